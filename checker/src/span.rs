@@ -1,18 +1,18 @@
-//! Ops as intervals, separately for each key, up to a cut.
+//! Represents the ops of each key as intervals within a prefix of the history.
 //!
 //! This is the only place that defines what an op's outcome means for a checker:
-//! - `ok`: it took effect once between its two lines, and its answer must fit.
+//! - `ok`: the op took effect once between invocation and completion, and its result must match the model.
 //! - `fail`: it did not take effect, and is left out.
-//! - `info`, or no outcome: the op is *open*. It may have taken effect at any moment after its invocation,
-//!   even after the end of the history, or never; and its answer is unknown.
+//! - `info`, or no outcome: the op is *open*. It may take effect at any time after its invocation, even after
+//!   the history ends, or never. Its result is unknown.
 //!
-//! Linearizability is prefix-closed: if the history up to some line cannot be explained, no continuation can
-//! be. So a history may be *cut* at a line: ops invoked after it are removed, and those acknowledged after it
-//! are open. Ops that fail are left out even of a cut before the line that says so; otherwise a prefix could
-//! be explained by an op that did not happen.
+//! Linearizability is prefix-closed: if a prefix is not linearizable, neither is any extension of it. A
+//! history can therefore be *cut* at a line. Ops invoked after the cut are removed, and ops acknowledged
+//! after it become open. A failed op is removed even if it fails after the cut, because otherwise an op that
+//! never happened could explain the prefix.
 //!
-//! Linearizability is also compositional: if the ops of each key can be explained, so can all together. So
-//! keys are checked separately.
+//! Linearizability is also compositional: a history is linearizable if each key's ops are. Keys are therefore
+//! checked separately.
 
 use std::num::NonZeroU64;
 
@@ -22,10 +22,10 @@ use rustc_hash::FxHashMap;
 use crate::interface::Interval;
 use crate::testing::Mutant;
 
-/// An op as seen from a cut. Small, since there may be ten million.
+/// An op as known at a cut. The type is kept small, because a history can have ten million ops.
 #[derive(Debug)]
 pub struct Span<'a, O: Operation> {
-    /// All that is known of the op, including what came after the cut.
+    /// The full record of the op, including any outcome after the cut.
     pub attempt: &'a Attempt<O, O::Ret>,
     /// The line that acknowledges it. Line 0 is an invocation, so no op ends there.
     to: Option<NonZeroU64>,
@@ -41,39 +41,39 @@ impl<O: Operation> Clone for Span<'_, O> {
 impl<O: Operation> Copy for Span<'_, O> {}
 
 impl<'a, O: Operation> Span<'a, O> {
-    /// The op with the line of its acknowledgement, if it has one.
+    /// Creates a span. `to` is the line that acknowledges the op, if any.
     pub(crate) fn new(attempt: &'a Attempt<O, O::Ret>, to: Option<u64>) -> Span<'a, O> {
         Span { attempt, to: to.and_then(NonZeroU64::new) }
     }
 
-    /// The same op without its answer: it may have taken effect at any time after its invocation, or never.
-    /// Whatever order explains the op as it was also explains this one.
+    /// Returns this span without its result, so the op may take effect at any time after its invocation, or
+    /// never. This only relaxes constraints: a valid linearization stays valid.
     #[must_use]
     pub fn opened(self) -> Span<'a, O> {
         Span { to: None, ..self }
     }
 
-    /// The line that acknowledges it; `None` if it is open at the cut.
+    /// The line that acknowledges the op, or `None` if the op is open at the cut.
     pub fn to(&self) -> Option<u64> {
         self.to.map(NonZeroU64::get)
     }
 
-    /// The line that invokes it.
+    /// The op's invocation line.
     pub fn from(&self) -> u64 {
         self.attempt.invoked.index
     }
 
-    /// The line that ends it; `u64::MAX` for an open op.
+    /// The op's completion line, or `u64::MAX` if the op is open.
     pub fn end(&self) -> u64 {
         self.to().unwrap_or(u64::MAX)
     }
 
-    /// The answer, if it is known at the cut.
+    /// The op's result, if it is known at the cut.
     pub fn ret(&self) -> Option<&'a O::Ret> {
         self.to.and(self.attempt.ret())
     }
 
-    /// Whether it is open at the cut.
+    /// True if the op is open at the cut.
     pub fn is_open(&self) -> bool {
         self.to.is_none()
     }
@@ -90,8 +90,7 @@ type OfKey<'a, O> = (Option<&'a Key>, Vec<&'a Attempt<O, <O as Operation>::Ret>>
 pub(crate) fn by_key<O: Operation>(history: &History<O, O::Ret>) -> Vec<OfKey<'_, O>> {
     let mut places: FxHashMap<Option<&Key>, usize> = FxHashMap::default();
     let mut attempts: Vec<Vec<_>> = Vec::new();
-    // There may be ten million ops, so keys are hashed, and only where the key differs from that of the op
-    // before.
+    // There may be ten million ops, so use a hash map, with one lookup per run of ops on the same key.
     for run in history.attempts.chunk_by(|one, two| one.key == two.key) {
         let place = *places.entry(run[0].key.as_ref()).or_insert(attempts.len());
         if place == attempts.len() {
@@ -117,13 +116,13 @@ pub(crate) fn spans<'a, O: Operation>(
     spans
 }
 
-/// All ops of one key as seen from a cut, including failed ones.
+/// Returns the spans of one key up to `cut`, including failed ops.
 pub(crate) fn all_spans<'a, O: Operation>(attempts: &[&'a Attempt<O, O::Ret>], cut: u64) -> Vec<Span<'a, O>> {
     let begun = attempts.iter().take_while(|attempt| attempt.invoked.index <= cut);
     begun.map(|&attempt| span_at(attempt, cut)).collect()
 }
 
-/// An op as seen from a cut after its invocation.
+/// Returns the op's span as known at `cut`, which must not precede its invocation.
 pub(crate) fn span_at<O: Operation>(attempt: &Attempt<O, O::Ret>, cut: u64) -> Span<'_, O> {
     let acknowledged = attempt.ret().and(attempt.completed).map(|at| at.index);
     Span::new(attempt, acknowledged.filter(|&index| index <= cut))

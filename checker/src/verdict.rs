@@ -9,26 +9,26 @@ use serde_json::Value;
 
 /// Whether a history is linearizable.
 ///
-/// Of several verdicts the worst counts ([`Verdict::and`]): *invalid*, then *unknown*, then *valid*.
-/// *Invalid* is the worst, since no further knowledge can make a violation undone.
+/// Combining verdicts with [`Verdict::and`] keeps the worst: *invalid*, then *unknown*, then *valid*.
+/// *Invalid* outranks *unknown* because no further information can undo a violation.
 ///
 /// To fail a test with the evidence, use [`assert_linearizable`](crate::testkit::assert_linearizable).
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(tag = "verdict", rename_all = "lowercase")]
 pub enum Verdict {
-    /// It is.
+    /// The history is linearizable.
     Valid {
-        /// An order of the ops, key by key, that explains every answer. `None` if the checker has no such
-        /// proof.
+        /// An order of each key's ops that explains every result, or `None` if the checker doesn't produce
+        /// one.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         linearization: Option<Linearization>,
     },
-    /// Undecided: the check had to stop.
+    /// The check stopped before reaching a decision.
     Unknown {
         /// The reason.
         why: Why,
     },
-    /// It is not.
+    /// The history is not linearizable.
     Invalid {
         /// The evidence.
         witness: Box<Witness>,
@@ -45,7 +45,7 @@ impl Verdict {
         }
     }
 
-    /// The worse of both; of two equally bad ones, the first.
+    /// Returns the worse of two verdicts, or the first if they are equally bad.
     #[must_use]
     pub fn and(self, other: Verdict) -> Verdict {
         match (self, other) {
@@ -86,13 +86,13 @@ impl fmt::Display for Verdict {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Why {
-    /// Its time or its steps ran out.
+    /// The check exceeded its time or step budget.
     OutOfTime,
-    /// Its memory ran out.
+    /// The check exceeded its memory budget.
     OutOfMemory,
 }
 
-/// The proof of a *valid*: for every key, an order of its ops that explains every answer.
+/// The proof of a *valid* verdict: for each key, an order of its ops that explains every result.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Linearization {
     /// One order for each key, sorted by key.
@@ -109,7 +109,8 @@ pub struct By {
 }
 
 impl By {
-    /// The engine of a witness that a user's invariant has given. Its ops need not contradict each other.
+    /// The engine name for violations of user-defined invariants. The witness's ops need not contradict each
+    /// other.
     pub const INVARIANT: &str = "invariant";
     /// The engine that checks isolation levels. Its witnesses [name their transactions](Witness::name_of).
     pub const TRANSACTIONS: &str = "the dependencies of transactions";
@@ -146,29 +147,27 @@ pub struct Witness {
     pub key: Option<Key>,
     /// Which rule or engine found it.
     pub by: By,
-    /// The last line of a prefix that is already not linearizable. The answer on it cannot be explained, unless the
-    /// budget ran out before the wrong answer was found: then the sentence names no op.
+    /// The last line of a non-linearizable prefix. This line has the invalid response, unless the budget ran
+    /// out before that response was located. In that case, the sentence names no op.
     pub prefix_ends: u64,
-    /// Whether that prefix is the shortest, so that everything up to the line before can be explained. If
-    /// not, the budget ran out during the search for a shorter one.
+    /// True if no shorter prefix is invalid. False if the budget ran out while searching for a shorter one.
     pub shortest: bool,
     /// The ops that contradict each other by themselves ([`WitnessOp::needed`]) and those that the sentence
     /// names, in the order of their invocations. If the budget ended before the contradiction was reduced to
     /// few ops, none is marked as needed, and these are the last ops of the prefix.
     pub ops: Vec<WitnessOp>,
-    /// Whether every needed op is necessary: without the answer of any one of them, the others could be
-    /// explained. If not, the budget ran out during the search for fewer.
+    /// True if the needed ops are minimal: ignoring the result of any one of them removes the contradiction.
+    /// False if the budget ran out during reduction.
     #[serde(default)]
     pub minimal: bool,
-    /// If the contradiction does not depend on anything before some line, that line. Ops that ended before it
-    /// are ignored, those in flight there may have happened or not, and the key may have held anything there
-    /// that any op could have left.
+    /// The line before which the history is irrelevant to the contradiction, if any. Ops that completed
+    /// earlier are ignored, and ops in flight at this line are treated as indeterminate. The key may start in
+    /// any state that earlier ops could have produced.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub since: Option<u64>,
-    /// How many other ops of that key are in the prefix. The needed ops contradict each other whatever those
-    /// did.
+    /// The number of other ops on this key in the prefix. Their results don't affect the contradiction.
     pub others: usize,
-    /// The states that the key may have had where the search got no further; not all if there are many.
+    /// The possible states of the key at the point where the search got stuck. A long list is truncated.
     pub states: Vec<String>,
 }
 
@@ -191,7 +190,8 @@ impl Witness {
         is_involved.then_some(last)
     }
 
-    /// What the contradiction does not depend on, as the end of a sentence; empty if there is nothing else.
+    /// Returns a trailing clause that names the ops and state that don't affect the contradiction, or an
+    /// empty string if there are none.
     pub fn irrelevant(&self) -> String {
         let key = self.key.as_ref().map_or_else(String::new, |key| format!(" of key {key}"));
         let others = match self.others {
@@ -214,32 +214,32 @@ impl Witness {
 pub struct WitnessOp {
     /// The client process that invoked it.
     pub process: Process,
-    /// The node that was asked.
+    /// The node that the request was sent to.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub node: Option<NodeId>,
     /// The op's name.
     pub f: String,
-    /// Its argument, or what it read.
+    /// The op's argument, or the value that it read.
     pub value: Value,
-    /// Its answer, where that is not the value.
+    /// The op's result, if that is separate from `value`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub result: Option<Value>,
     /// The line of its invocation.
     pub invoked: u64,
-    /// The line that ends it; `None` if there is none.
+    /// The op's completion line, if any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub completed: Option<u64>,
-    /// What was known of it at the end of the prefix.
+    /// The op's status at the end of the prefix.
     pub standing: Standing,
-    /// Whether it is one of the ops that contradict each other by themselves.
+    /// True if the op belongs to the reduced set of ops that contradict each other.
     #[serde(default)]
     pub needed: bool,
-    /// Whether the sentence names it.
+    /// True if the witness's sentence mentions the op.
     #[serde(default)]
     pub named: bool,
 }
 
-/// What is known of an op at the end of a prefix.
+/// The status of an op at the end of a prefix.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Standing {

@@ -1,16 +1,16 @@
 //! A log: values are appended, each gets the next offset, and reads go from an offset to the end.
 //!
-//! Nothing in it ever changes, so answers say much: an append returns its place, and a read shows the places
-//! of several values, and that there were no more.
+//! Entries are immutable, so responses reveal a lot. An append returns its offset, and a read shows both the
+//! offsets of its values and where the log ended.
 //!
 //! As JSON:
 //!
-//! | op | asked | answered |
+//! | op | invocation | completion |
 //! |---|---|---|
 //! | append | `"f":"append","value":7` | `"value":7,"result":3`: its offset, counted from 0 |
 //! | read | `"f":"read","value":2` | `"value":2,"result":[9,7]`: all from offset 2 on; `[]` if there is nothing yet |
 //!
-//! Left out: reads with a limit, which say less, and logs whose beginning is deleted.
+//! Reads with a limit, which reveal less, and log truncation are out of scope.
 
 use std::sync::Arc;
 
@@ -36,7 +36,7 @@ pub enum Op {
     },
 }
 
-/// An answer of a log.
+/// The result of a log op.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub enum Ret {
     /// The offset of the appended value.
@@ -110,7 +110,7 @@ impl Operation for Op {
 pub struct Log;
 
 impl Log {
-    /// The answer of an op.
+    /// Returns the result of `op` on a log that contains `values`.
     fn answer(values: &[u64], op: Op) -> Ret {
         match op {
             Op::Append(_) => Ret::Offset(values.len() as u64),

@@ -24,7 +24,7 @@ pub mod watch;
 use history::Unreadable;
 use serde_json::Value;
 
-/// This field has a value that the op or its answer cannot have.
+/// Builds the error for an invalid field in an op or its response.
 fn bad(field: &'static str, f: &str, expected: &'static str, found: &Value) -> Unreadable {
     Unreadable::BadValue { field, f: f.to_owned(), expected, found: found.to_string() }
 }

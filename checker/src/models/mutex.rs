@@ -13,7 +13,7 @@ pub struct Mutex;
 
 impl Model for Mutex {
     type Op = MutexOp;
-    /// Whether it is held.
+    /// True if the mutex is held.
     type State = bool;
 
     fn init(&self) -> bool {

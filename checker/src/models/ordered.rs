@@ -1,4 +1,4 @@
-//! Verdicts on systems whose answers tell the order of all changes, so that no search is needed.
+//! Builds verdicts for systems whose responses reveal the order of all changes, so that no search is needed.
 
 use history::{History, Operation};
 
@@ -6,17 +6,17 @@ use crate::evidence::explain::witness_op;
 use crate::span::Span;
 use crate::verdict::{By, Verdict, Witness};
 
-/// Why events need no search.
+/// The reason that witnesses give for checking events without a search.
 pub(crate) const EVERY: &str = "every event has a position";
 
-/// A contradiction: a sentence, and the ops that it names, by number.
+/// A contradiction: its explanation, and the span indexes of the ops involved.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Clash {
     pub(crate) sentence: String,
     pub(crate) ops: Vec<usize>,
 }
 
-/// All ops as they are known after this line.
+/// Returns the spans of the prefix that ends at `line`, inclusive.
 fn until<O: Operation>(history: &History<O, O::Ret>, line: u64) -> Vec<Span<'_, O>> {
     let known = history.attempts.iter().filter(|attempt| attempt.invoked.index <= line);
     let spans = known.map(|attempt| {
@@ -26,8 +26,8 @@ fn until<O: Operation>(history: &History<O, O::Ret>, line: u64) -> Vec<Span<'_, 
     spans.collect()
 }
 
-/// Checks a history with a function that finds a contradiction between ops, if there is any. A contradiction must
-/// remain one, whatever comes after it. `since` says why this is possible.
+/// Checks a history with `contradiction`, which must be monotonic: if it rejects a prefix, it must reject
+/// every longer prefix. `since` tells the user why no search is needed.
 pub(crate) fn check<O: Operation>(
     history: &History<O, O::Ret>,
     since: &'static str,
@@ -48,7 +48,7 @@ pub(crate) fn check<O: Operation>(
     let Some(Clash { sentence, ops: named }) = contradiction(&spans) else {
         return Verdict::Valid { linearization: None };
     };
-    // Whether the answers of these ops contradict each other, whatever the others were answered.
+    // True if these ops still contradict each other when all other responses are ignored.
     let alone = |ops: &[usize]| {
         let mut spans = spans.clone();
         let others = spans.iter_mut().enumerate().filter(|(op, _)| !ops.contains(op));
@@ -78,7 +78,7 @@ pub(crate) fn check<O: Operation>(
     Verdict::Invalid {
         witness: Box::new(Witness {
             sentence,
-            // The contradiction concerns the order of all changes together.
+            // The contradiction concerns the global order, not a single key.
             key: None,
             by: By { engine: "order".into(), since: since.into() },
             prefix_ends: last,

@@ -1,15 +1,16 @@
-//! A projection of an event store: balances that follow from transfers.
+//! Checks an event store projection that computes account balances from transfers.
 //!
-//! Clients append transfers between accounts as events, and query the balance of an account, which the store computes
-//! from the events. An answer names the position of the last event that it includes, so it is checked exactly: it must be
-//! the sum of all transfers up to there. And it must include everything that any answer had shown before the query began.
+//! Clients append transfers as events and query balances. Each response includes the position of the last
+//! event applied, so it can be checked exactly: the balance must equal the sum of the account's transfers up
+//! to that position. The position must also be at least as high as any that was returned before the query
+//! began.
 //!
 //! As JSON:
 //!
-//! | Op | Key | `value` | Answer |
+//! | Op | Key | `value` | Response |
 //! |---|---|---|---|
 //! | `transfer` | the stream | `{"event":7,"from":"a1","to":"a2","amount":5}` | `"result":{"position":19}` |
-//! | `query` | the account | `null`, or `{"after":19}` if the answer must include that position | `"value"`: the balance; `"result":{"position":23}` |
+//! | `query` | the account | `null`, or `{"after":19}` if the response must include that position | `"value"`: the balance; `"result":{"position":23}` |
 //! | `query` | `$all` | `null` | `"value"`: each transfer as `[position,event,from,to,amount]` |
 
 use std::sync::Arc;
@@ -47,17 +48,17 @@ pub enum Op {
     Transfer(Transfer),
     /// Queries the balance of an account, or reads all transfers. The key is the account, or [`ALL`].
     Query {
-        /// The answer must include all events up to this position.
+        /// The response must include all events up to this position.
         after: Option<u64>,
     },
 }
 
-/// An answer of the event store.
+/// The result of a transfer or a query.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub enum Ret {
     /// The transfer was appended.
     Appended {
-        /// Its position.
+        /// The position of the transfer's event.
         position: u64,
     },
     /// A balance.
@@ -183,9 +184,9 @@ impl Checker<Op, Ret> for Projection {
     }
 }
 
-/// A balance is compared with the transfers only if it has an account, and a read of all transfers includes them.
+/// Reports a balance that can't be checked, because its query has no key or no read of `$all` covers it.
 fn unchecked_balance(history: &History<Op, Ret>) -> Option<Caveat> {
-    // How far reads of all transfers have got, and the line on which the last one began.
+    // The highest position that a read of `$all` returned, and the invocation line of the last such read.
     let mut covered: Option<(u64, u64)> = None;
     for attempt in &history.attempts {
         if let Some(Ret::Transfers(all)) = attempt.ret() {
@@ -208,7 +209,7 @@ fn unchecked_balance(history: &History<Op, Ret>) -> Option<Caveat> {
     })
 }
 
-/// The op that made each transfer, by its event.
+/// Maps each transfer's event ID to the op that appended it.
 fn made_by(spans: &[Span<'_, Op>]) -> FxHashMap<u64, usize> {
     let mut made_by: FxHashMap<u64, usize> = FxHashMap::default();
     for (number, span) in spans.iter().enumerate() {
@@ -220,12 +221,12 @@ fn made_by(spans: &[Span<'_, Op>]) -> FxHashMap<u64, usize> {
     made_by
 }
 
-/// The line of an answer.
+/// The op's completion line, or its invocation line if it is open.
 fn index(span: &Span<'_, Op>) -> u64 {
     span.to().unwrap_or(span.from())
 }
 
-/// The transfer at each position, and the op that shows it.
+/// The transfers in position order, each with the first op that observed it.
 type Order<'a> = Vec<(u64, &'a Transfer, usize)>;
 
 fn contradiction(spans: &[Span<'_, Op>]) -> Result<(), Clash> {
@@ -234,7 +235,7 @@ fn contradiction(spans: &[Span<'_, Op>]) -> Result<(), Clash> {
     balances(spans, &order, &reads)
 }
 
-/// Collects the positions of all transfers, if all answers agree.
+/// Collects the positions of all transfers. Fails if the responses contradict each other.
 fn order<'a>(spans: &[Span<'a, Op>]) -> Result<Order<'a>, Clash> {
     let asked = made_by(spans);
     let mut order: FxHashMap<u64, (&Transfer, usize)> = FxHashMap::default();
@@ -244,7 +245,7 @@ fn order<'a>(spans: &[Span<'a, Op>]) -> Result<Order<'a>, Clash> {
         let known = order.entry(position).or_insert((transfer, by));
         let (other, before) = *known;
         if index(&spans[by]) < index(&spans[before]) {
-            // Every read that begins after the first answer must show the transfer.
+            // Keep the earliest response, because every read that begins after it must include the transfer.
             known.1 = by;
         }
         let (at, first) = *position_of.entry(event).or_insert((position, by));
@@ -308,15 +309,15 @@ fn order<'a>(spans: &[Span<'a, Op>]) -> Result<Order<'a>, Clash> {
     Ok(positions.into_iter().map(known).collect())
 }
 
-/// An answer with all transfers up to a position.
+/// A read of `$all`.
 struct Whole {
     by: usize,
-    /// The last position that it shows, and the line at which it was asked for.
+    /// The last position that the read returned. `from` is its invocation line.
     last: u64,
     from: u64,
 }
 
-/// Checks that no answer with all transfers lacks one.
+/// Checks that no read of `$all` is missing a transfer, and returns these reads.
 fn reads(spans: &[Span<'_, Op>], order: &Order<'_>) -> Result<Vec<Whole>, Clash> {
     let mut reads = Vec::new();
     for (number, span) in spans.iter().enumerate() {
@@ -340,7 +341,8 @@ fn reads(spans: &[Span<'_, Op>], order: &Order<'_>) -> Result<Vec<Whole>, Clash>
     Ok(reads)
 }
 
-/// The end of each answer, in order, with the greatest position that it or any before it has shown, and the op that did.
+/// Lists the responses in completion order. Each entry has the completion line, the highest position observed
+/// so far, and the op that observed that position.
 fn shown(spans: &[Span<'_, Op>]) -> Vec<(u64, u64, usize)> {
     let position = |ret: &Ret| match ret {
         Ret::Appended { position } | Ret::Balance { position, .. } => Some(*position),
@@ -374,7 +376,7 @@ fn balances(spans: &[Span<'_, Op>], order: &Order<'_>, reads: &[Whole]) -> Resul
     let shown = shown(spans);
     let mut transfers = order.iter().peekable();
     let mut sums: FxHashMap<&Key, i64> = FxHashMap::default();
-    // The transfer that was begun last, of those up to the current position.
+    // The last-invoked transfer among those up to the current position.
     let mut latest: Option<(u64, usize, u64)> = None;
     for (position, number, balance) in asked {
         while let Some((_, transfer, _)) = transfers.next_if(|(at, ..)| *at <= position) {
@@ -409,7 +411,7 @@ fn balances(spans: &[Span<'_, Op>], order: &Order<'_>, reads: &[Whole]) -> Resul
             );
             return Err(Clash { sentence, ops: vec![number, by] });
         }
-        // Without an answer that shows all transfers up to there, the sum is not known.
+        // The expected sum is known only if a read of `$all` covers this position.
         let whole = reads.iter().find(|whole| whole.last >= position || whole.from > line);
         let Some((whole, account)) = whole.zip(span.attempt.key.as_ref()) else { continue };
         let sum = sums.get(account).copied().unwrap_or(0);
@@ -430,7 +432,7 @@ mod tests {
 
     use super::*;
 
-    /// Ops that follow each other, each by a process of its own.
+    /// Records a sequential history, with a new process for each op.
     struct Recorder {
         writer: Writer<std::io::Sink, Op>,
         pairing: Pairing<Op, Ret>,
@@ -452,7 +454,7 @@ mod tests {
             self
         }
 
-        /// A transfer of 10 for each unit of its number, from a to b.
+        /// Records a transfer of `10 * event` from account `a` to account `b`.
         fn transfer(&mut self, event: u64, position: Option<u64>) -> &mut Recorder {
             let ret = position.map(|position| Ret::Appended { position });
             self.op("s", Op::Transfer(moved(event)), ret)
@@ -467,7 +469,7 @@ mod tests {
             self.op(ALL, Op::Query { after: None }, Some(Ret::Transfers(Arc::new(all))))
         }
 
-        /// The evidence, or nothing if the history is valid.
+        /// Returns the checker's explanation, or an empty string if the history is valid.
         fn sentence(&mut self) -> String {
             let history = std::mem::take(&mut self.pairing).finish();
             match Projection.check(&history, &Budget::default()) {

@@ -1,4 +1,4 @@
-//! What all models must have in common: nothing that could change a verdict is dropped.
+//! Tests that no model silently ignores input that could change the verdict.
 
 use history::{Line, MutexOp, Operation, Pairing, Reader};
 use serde_json::{Value, json};
@@ -11,8 +11,8 @@ use crate::{
     watch,
 };
 
-/// The lines of ops that follow each other, such as `write 1; read null -> 1 = true; @key add 2 -> fail`. An answer
-/// has a value and perhaps a result. Without one, the op is acknowledged with the value null.
+/// Converts sequential ops, such as `write 1; read null -> 1 = true; @key add 2 -> fail`, to JSON lines. A
+/// response is written `-> value` or `-> value = result`, and defaults to `ok` with a null value.
 fn lines(ops: &str) -> String {
     let json = |text: &str| serde_json::from_str::<Value>(text).unwrap_or_else(|_| panic!("no JSON: {text}"));
     let mut lines = Vec::new();
@@ -33,7 +33,7 @@ fn lines(ops: &str) -> String {
     lines.iter().map(|line| line.to_string() + "\n").collect()
 }
 
-/// What a user is told about these ops: the verdict or `refused`, and the reason.
+/// Returns the outcome that a user would see: the verdict or `refused`, followed by the reason.
 fn outcome<O: Operation>(checker: &dyn Checker<O, O::Ret>, ops: &str) -> String {
     let text = lines(ops);
     let lines: Vec<Line<O, O::Ret>> = match Reader::new(text.as_bytes()).collect() {

@@ -1,12 +1,12 @@
-//! Ids that are given out once.
+//! Checks that generated IDs are unique.
 //!
-//! Clients ask for ids, and no id may be given out twice. Nothing else is required: ids need not rise or be
-//! dense, and an id whose answer got lost is never used. So time does not matter, and any order of the ops
-//! proves that a history is valid.
+//! Uniqueness is the only requirement. IDs don't have to be increasing or contiguous, and an ID whose
+//! response was lost is never used. Timing is therefore irrelevant: if the IDs are unique, any order of the
+//! ops works.
 //!
-//! As JSON: `"f":"generate","value":null`, answered `"value":7`.
+//! In JSON, the invocation is `"f":"generate","value":null` and the completion has `"value":7`.
 //!
-//! Ids are numbers or texts. An [`Id`] holds the number of its value, see `interned`.
+//! IDs are numbers or strings. An [`Id`] holds the interned value (see `interned`).
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -26,7 +26,7 @@ use crate::span::Span;
 use crate::testing::Mutant;
 use crate::verdict::Verdict;
 
-/// The only op: asks for an id.
+/// Requests a new ID. This is the only op.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub struct Generate;
 
@@ -64,7 +64,7 @@ impl Operation for Generate {
     }
 }
 
-/// The model of an id generator. Its state is the set of ids given out.
+/// The model of an ID generator. Its state is the set of issued IDs.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct UniqueIds;
 
@@ -86,7 +86,7 @@ impl Model for UniqueIds {
         Some(id.is_none_or(|id| Arc::make_mut(given).insert(id.0)))
     }
 
-    /// Without an answer, the id is unknown, and not added to the state.
+    /// An op without a response has no known ID, so it doesn't change the state.
     fn only_looks(&self, _: &Generate, id: Option<&Id>) -> bool {
         id.is_none()
     }
@@ -104,7 +104,7 @@ impl Model for UniqueIds {
     }
 }
 
-/// Checks that no id was given out twice.
+/// Checks that no ID was issued twice.
 pub fn unique_ids() -> Once {
     Once(linearizable())
 }
@@ -113,11 +113,10 @@ fn linearizable() -> Linearizable<UniqueIds> {
     Linearizable::new("unique-ids", UniqueIds).ruled_by(&RULES)
 }
 
-/// The checker for ids.
+/// The checker for unique IDs.
 ///
-/// A complete history is checked by the rule. Line by line, the general search would copy the set of all ids
-/// from state to state. So here each id is only looked up when it arrives, and the first repeated one ends
-/// the check.
+/// A complete history is checked by a rule. For online checking, the general search would copy the set of IDs
+/// for every state. This checker instead looks up each ID as it arrives, and stops at the first duplicate.
 #[derive(Debug)]
 pub struct Once(Linearizable<UniqueIds>);
 
@@ -139,7 +138,7 @@ impl Checker<Generate, Id> for Once {
         let mut pairing = Pairing::default();
         let mut given = FxHashSet::default();
         for line in lines {
-            // Each key gives out ids of its own.
+            // IDs only have to be unique per key.
             let (index, is_repeated) = match &line {
                 Line::Client(seen) => {
                     (seen.index, matches!(seen.kind, Kind::Ok(id) if !given.insert((seen.key.clone(), id))))
@@ -159,10 +158,10 @@ impl Checker<Generate, Id> for Once {
 static RULES: [Rule<UniqueIds>; 1] =
     [Rule { name: "once", assumes: "the order of ids does not matter", decide }];
 
-/// How many bytes the rule needs for an op.
+/// The rule's memory use per op, in bytes.
 const BYTES: usize = 48;
 
-/// Looks for each id among those before it.
+/// Finds the first duplicate ID, or returns an order if there is none.
 #[expect(clippy::trivially_copy_pass_by_ref, reason = "a rule is given a model, however small")]
 fn decide(_: &UniqueIds, spans: &[Span<'_, Generate>], meter: &Meter, _: Mutant) -> Result<Ruling, Stop> {
     meter.check(0)?;
@@ -175,7 +174,7 @@ fn decide(_: &UniqueIds, spans: &[Span<'_, Generate>], meter: &Meter, _: Mutant)
             answers.push((to, number, *id));
         }
     }
-    // In the order of the answers, so that the first repetition ends the shortest bad prefix.
+    // Sort by completion, so that the first duplicate ends the shortest invalid prefix.
     answers.sort_unstable();
     let mut given: FxHashMap<Id, u32> = FxHashMap::default();
     let repeated = answers.into_iter().find_map(|(bad, number, id)| {

@@ -1,4 +1,4 @@
-//! For checkers that know a write by its value, and so need each value to be written once.
+//! Helpers for checkers that identify a write by its value, and therefore need unique values.
 //!
 //! A write that failed did not happen, so a client may try its value again.
 
@@ -9,12 +9,14 @@ use rustc_hash::FxHashMap;
 
 use crate::interface::Caveat;
 
-/// Whether the checker must know the value by this write, given the earlier write with the same value.
+/// True if `write` should replace `earlier` as the writer of their value. A failed write never replaces
+/// another.
 pub(super) fn replaces<O, R>(write: &Attempt<O, R>, earlier: Option<&Attempt<O, R>>) -> bool {
     earlier.is_none() || !write.failed()
 }
 
-/// Objects to two writes with the same `value` that both may have happened. `what` names the value.
+/// Reports two writes with the same `value` that may both have taken effect. `what` names the value in the
+/// message.
 pub(super) fn repeated<'a, O: Operation, V: Eq + Hash>(
     history: &'a History<O, O::Ret>,
     what: &str,

@@ -1,9 +1,8 @@
-//! Compares the checker with brute force, and checks that a broken checker is noticed.
+//! Tests the checker against brute force, and verifies that these tests catch planted bugs.
 //!
-//! On small random histories with every outcome, the checker must agree with a search through all orders that
-//! shares no code with it. Its orders must be right, and its bad prefixes the shortest. This proves something
-//! only if the histories can tell a right checker from a wrong one, so each deliberate bug must be noticed on
-//! the same histories.
+//! On small random histories with all kinds of outcomes, the checker must agree with an independent
+//! exhaustive search. Its linearizations must be valid, and its invalid prefixes must be the shortest. To
+//! show that such histories can expose a broken checker, they must also catch each mutant.
 
 use std::time::{Duration, Instant};
 
@@ -22,7 +21,7 @@ type Attempted = Attempt<Op, Ret>;
 
 // --- brute force ----------------------------------------------------------------------------------
 
-/// Whether some order of these ops explains them, found by trying all. An op that ends after `cut` is open.
+/// Decides whether the ops are linearizable by trying every order. An op that completes after `cut` is open.
 pub(crate) fn explainable(ops: &[&Attempted], cut: u64) -> bool {
     let left: Vec<&Attempted> =
         ops.iter().copied().filter(|op| !op.failed() && op.invoked.index <= cut).collect();
@@ -50,7 +49,7 @@ fn end(op: &Attempted, cut: u64) -> u64 {
 
 type Content = Option<u64>;
 
-/// The content of a register after this op; `None` if the op cannot have given its answer.
+/// Returns the register's content after the op, or `None` if the op's result is impossible.
 fn effect(op: &Attempted, content: Content, cut: u64) -> Option<Content> {
     let swaps = |from| content == Some(from);
     let given = if end(op, cut) == u64::MAX { None } else { op.ret().copied() };
@@ -70,10 +69,10 @@ fn effect(op: &Attempted, content: Content, cut: u64) -> Option<Content> {
 #[derive(Clone, Debug)]
 struct Step {
     process: usize,
-    /// The op that it invokes if it is idle.
+    /// The op to invoke if the process is idle.
     op: Op,
     key: u8,
-    /// What happens to its open op, if it has one.
+    /// The next event for the process's pending op, if it has one.
     fate: Fate,
 }
 
@@ -81,15 +80,15 @@ struct Step {
 enum Fate {
     /// The op takes effect.
     Effect,
-    /// The op is answered, and takes effect now if it had not before.
+    /// The op completes, taking effect now if it hasn't already.
     Answer,
-    /// The op gets a wrong answer.
+    /// The op completes with a corrupted result.
     Lie(u64),
     /// The op fails, if it has not taken effect.
     Fail,
     /// The op fails, although it may have taken effect.
     FalseFail,
-    /// The op is never answered.
+    /// The op ends with `info`.
     Lose,
 }
 
@@ -119,7 +118,7 @@ fn fate() -> impl Strategy<Value = Fate> {
 /// The values that are written.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Values {
-    /// Three values, repeatedly, also by compare-and-set.
+    /// Writes and compare-and-sets reuse three values.
     Few,
     /// Each value once, without compare-and-set.
     Unique,
@@ -131,12 +130,12 @@ pub(crate) fn histories(values: Values) -> impl Strategy<Value = History<Op, Ret
     proptest::collection::vec(step, 4..26).prop_map(move |steps| play(&steps, values))
 }
 
-/// The history of a register, except for wrong answers.
+/// Simulates `steps` on two registers and returns the history, including any corrupted outcomes.
 fn play(steps: &[Step], values: Values) -> History<Op, Ret> {
     let mut attempts: Vec<Attempted> = Vec::new();
     let mut contents = [None; 2];
     let mut processes: [u64; 4] = [0, 1, 2, 3];
-    // For each process, the index of its open op, and the answer if the op took effect.
+    // For each process, the index of its pending op, and the result if the op has taken effect.
     let mut open: [Option<(usize, Option<Ret>)>; 4] = [None; 4];
     let mut index = 0;
     for step in steps {
@@ -224,7 +223,7 @@ fn is_explainable(history: &History<Op, Ret>) -> bool {
     keys.iter().all(|key| explainable(&of_key(history, Some(key)), u64::MAX))
 }
 
-/// Whether the reported prefix is bad, and the one before it is not.
+/// True if the reported prefix is invalid, but becomes valid without its last line.
 fn is_shortest(history: &History<Op, Ret>, witness: &Witness) -> bool {
     let ops = of_key(history, witness.key.as_ref());
     !explainable(&ops, witness.prefix_ends) && explainable(&ops, witness.prefix_ends - 1)
@@ -241,8 +240,8 @@ fn names_enough(witness: &Witness) -> bool {
     named_ops >= named && named >= if witness.ops.iter().any(|op| other(&op)) { 2 } else { 1 }
 }
 
-/// Checks a short history. The search for evidence has time limits that the budget does not lift, the shortest of 100 ms. A
-/// short history reaches them only if the process stalls, so such a check is repeated.
+/// Checks a short history, and retries if the process stalled. The search for evidence has time limits of 100
+/// ms and up, regardless of the budget. A short history reaches them only during a stall.
 pub(crate) fn without_stall(check: impl Fn() -> Verdict) -> Verdict {
     for _ in 0..3 {
         let began = Instant::now();
@@ -254,12 +253,12 @@ pub(crate) fn without_stall(check: impl Fn() -> Verdict) -> Verdict {
     check()
 }
 
-/// So many cases in `.ci/nightly`, and an eighth of them otherwise.
+/// Returns the number of test cases: `at_night` in nightly CI, and an eighth of that otherwise.
 pub(crate) fn cases(at_night: u32) -> u32 {
     if std::env::var_os("HARNESS_NIGHT").is_some() { at_night } else { at_night / 8 }
 }
 
-/// Runs at least so many cases; `PROPTEST_CASES` can increase it.
+/// Creates a runner for at least `cases` cases. `PROPTEST_CASES` can raise the number.
 pub(crate) fn runner(cases: u32) -> TestRunner {
     let asked = Config::default();
     let config = Config { cases: cases.max(asked.cases), failure_persistence: None, ..asked };
@@ -276,7 +275,7 @@ fn frontier_agrees_with_brute_force() {
     agrees(Setup { engine: Choice::Frontier, ..Setup::default() }, 12_000);
 }
 
-/// With each reduction switched off, and with each as the only one.
+/// Tests each reduction both disabled and as the only one enabled.
 #[test]
 fn frontier_agrees_with_brute_force_for_all_reductions() {
     let all = Reductions::default();
@@ -366,7 +365,7 @@ fn named_ops_contradict_each_other_with_unique_writes() {
 /// Returns true if a broken checker disagrees with brute force on some history.
 fn is_noticed(engine: Choice, mutant: Mutant) -> bool {
     let setup = Setup { engine, mutant, ..Setup::default() };
-    // Some bugs show in very few histories, so these are the same at night.
+    // Few histories expose some of the bugs, so always use the same seed and the full number of cases.
     let config =
         Config { cases: 12_000, max_shrink_iters: 0, failure_persistence: None, ..Config::default() };
     let mut runner = TestRunner::new_with_rng(config, TestRng::deterministic_rng(RngAlgorithm::ChaCha));

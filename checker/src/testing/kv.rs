@@ -1,7 +1,7 @@
-//! Compares the two models of texts on small random histories of one key.
+//! Compares the two key-value models on small random histories of one key.
 //!
-//! [`Kv::of`] treats some texts as one that [`Kv::plain`] distinguishes. Both must give the same verdicts,
-//! and a model that treats too many texts as one must be noticed.
+//! [`Kv::of`] merges some strings that [`Kv::plain`] distinguishes. Both must give the same verdicts, and the
+//! comparison must catch a model that merges too many strings.
 
 use std::cell::RefCell;
 use std::sync::Arc;
@@ -29,15 +29,15 @@ pub(crate) struct Step {
 enum Fate {
     /// The op takes effect.
     Effect,
-    /// The op is answered, and takes effect now if it had not before.
+    /// The op completes, taking effect now if it hasn't already.
     Answer,
-    /// The op is answered with this text, if it is a get.
+    /// The op completes. A get returns this string instead of the real value.
     Lie(Arc<str>),
-    /// The op is never answered.
+    /// The op ends with `info` if it has taken effect, and otherwise stays pending.
     Lose,
 }
 
-/// Few texts, some of which are the beginning or the end of others.
+/// Samples from a few strings, some of which are prefixes or suffixes of others.
 fn text() -> impl Strategy<Value = Arc<str>> {
     prop::sample::select(vec!["a", "b", "ab", "ba", ""]).prop_map(Arc::from)
 }
@@ -70,7 +70,7 @@ fn apply(op: &Op, text: &mut String) -> Ret {
 pub(crate) fn history(steps: &[Step]) -> History<Op, Ret> {
     let mut history = History::default();
     let mut text = String::new();
-    // For each process, the index of its open op, and the answer if the op took effect.
+    // For each process, the index of its pending op, and the result if the op has taken effect.
     let mut open: [Option<(usize, Option<Ret>)>; 3] = [const { None }; 3];
     for Step { process, op, fate } in steps {
         let at = Moment { index: history.lines, time: history.lines };
@@ -119,7 +119,7 @@ fn verdict_of(model: Kv, history: &History<Op, Ret>) -> (&'static str, Option<u6
     }
 }
 
-/// Of 3000 random histories: how many are valid, how many invalid, and on how many the models disagree.
+/// Checks 3,000 random histories. Returns the counts of valid histories, invalid histories and disagreements.
 fn compare(other: impl Fn(&History<Op, Ret>) -> Kv) -> [usize; 3] {
     let counts = RefCell::new([0; 3]);
     let config = Config { failure_persistence: None, ..Config::with_cases(3000) };

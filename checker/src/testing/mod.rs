@@ -1,4 +1,4 @@
-//! What the checkers are tested with: generated histories, brute force, and bugs of the checkers themselves.
+//! Test support for the checkers: history generators, brute-force oracles and planted checker bugs.
 
 #[cfg(test)]
 pub(crate) mod brute_force;

@@ -1,4 +1,4 @@
-//! Deliberate bugs of the checkers, for their own tests.
+//! Planted checker bugs, for mutation testing.
 //!
 //! A property test that compares a checker with brute force proves something only if it would notice a broken
 //! checker. Outside of tests the value is always [`Mutant::None`], which changes nothing.
@@ -25,49 +25,49 @@ pub(crate) enum Mutant {
     MemoIgnoresOpenOps,
     /// The frontier keeps the dominated configurations instead of the others.
     DominanceInverted,
-    /// The frontier does not count which unanswered ops were used.
+    /// The frontier doesn't track which indeterminate ops were used.
     ForgetsUsedOps,
-    /// An unanswered op may be used twice.
+    /// An indeterminate op may take effect twice.
     UsesOpsTwice,
-    /// Unanswered ops take effect only where a single one enables an answer.
+    /// Indeterminate ops are applied only if a single one is enough to explain a result.
     UsesOpsOneByOne,
-    /// Ops that change something take effect as soon as they fit, like those that do not.
+    /// Mutating ops are linearized greedily, as if they were read-only.
     GreedyForAll,
-    /// The bit of an acknowledged op stays set for the next op that gets it.
+    /// An acknowledged op's bit isn't cleared before another op reuses it.
     KeepsBitSet,
     /// An op need not have taken effect when it is acknowledged.
     IgnoresAcknowledgements,
-    /// Checking line by line does not wait for ops to end.
+    /// Online checking doesn't wait for ops to complete.
     ChecksTooSoon,
-    /// Shrinking removes ops instead of ignoring their answers.
+    /// Reduction removes ops instead of ignoring their results.
     ShrinkDropsOps,
-    /// Shrinking to what came after a line removes the ops in flight there.
+    /// Reducing to a suffix drops the ops that are in flight at its start.
     ShrinkDropsOpsInFlight,
-    /// Shrinking to what came after a line assumes that nothing had happened before.
+    /// Reducing to a suffix assumes that it starts in the initial state.
     ShrinkStartsEmpty,
     /// Forward zones may overlap by one line.
     OverlapOffByOne,
     /// A backward zone may lie inside a forward one.
     AllowsBackwardInForward,
-    /// An unanswered write ended as soon as it began.
+    /// An indeterminate write is treated as completing immediately after its invocation.
     EndsOpenWrites,
-    /// Two cas may take the same value away.
+    /// Two compare-and-sets may replace the same value.
     TakesValueTwice,
-    /// The ops of a block are in the right order, whatever their lines say.
+    /// The order of ops within a block isn't checked against real time.
     TrustsBlockOrder,
-    /// A text that is as long as the beginning of another one counts as that beginning.
+    /// The prefix test for strings compares only their lengths.
     ComparesOnlyLengths,
-    /// The offsets of a log are the order, whatever the lines of the ops say.
+    /// The order of log offsets isn't checked against real time.
     IgnoresRealTime,
 }
 
 impl Mutant {
-    /// Whether this bug is on. Outside of tests, the compiler knows that none is.
+    /// True if `bug` is enabled. Outside tests, this compiles to `false`.
     pub(crate) fn is(self, bug: Mutant) -> bool {
         cfg!(test) && self == bug
     }
 
-    /// The span as the bug changes it.
+    /// Marks an indeterminate or failed op as acknowledged, if this bug calls for it.
     pub(crate) fn apply<O: Operation>(self, span: Span<'_, O>) -> Span<'_, O> {
         let takes_as_ok = (self.is(Mutant::TakesInfoAsOk) && span.attempt.is_open())
             || (self.is(Mutant::TakesFailAsOk) && span.attempt.failed());

@@ -1,4 +1,4 @@
-//! Compares checking line by line with checking the complete history.
+//! Compares online (line-by-line) checking with checking the complete history.
 
 use std::collections::BTreeMap;
 
@@ -29,7 +29,7 @@ pub(crate) fn lines(history: &History<Op, Ret>) -> Vec<Line<Op, Ret>> {
     lines.into_values().collect()
 }
 
-/// The verdict of a check line by line, and the lines that were checked.
+/// Runs the online checker. Returns its verdict and the lines that it checked.
 fn watched(history: &History<Op, Ret>, setup: Setup) -> (Verdict, Vec<u64>) {
     let mut checked = Vec::new();
     let lines = &mut lines(history).into_iter();
@@ -74,7 +74,7 @@ fn checking_a_line_before_its_op_ended_is_noticed() {
     assert!(outcome.is_err());
 }
 
-/// Ten clients, no two ops alike: the memory does not grow with the length of the history.
+/// Uses ten concurrent clients that write unique values.
 #[test]
 #[ignore = "night: takes long"]
 fn memory_does_not_grow_with_length() {
@@ -97,7 +97,7 @@ fn memory_does_not_grow_with_length() {
             lines.extend((0..10).map(|process| line(process, Kind::Invoke(Op::Write(10 * round + process)))));
             lines.extend((0..10).map(|process| line(process, Kind::Ok(Ret::Written))));
         }
-        // The least sufficient budget, rounded up by a quarter at most.
+        // Find the smallest sufficient memory budget, to within 25%.
         let enough = |memory| {
             let budget = Budget { memory, ..Budget::default() };
             register().watch(&mut lines.clone().into_iter(), &budget, &mut |_| {}).word() == "valid"
@@ -137,7 +137,7 @@ fn lines_waiting_for_an_endless_op_are_bounded() {
     assert!(checked > 199_990, "{checked} lines were checked or given up");
 }
 
-/// Readers of histories refuse such a line; here it is only ignored.
+/// History readers reject such a line, but the online checker just ignores it.
 #[test]
 fn end_without_invocation_is_ignored() {
     let seen = Observation {

@@ -1,8 +1,7 @@
 //! Small random histories of any data type, for comparing a checker with the plain search.
 //!
-//! Ops of a few processes take effect at some moment after their invocation, and are then answered, rightly
-//! or wrongly; or they fail, or are never answered. A comparison proves something only with enough valid and
-//! enough invalid histories, so this is asserted, too.
+//! A few processes run ops that return a correct result, return a corrupted result, fail or time out. The
+//! comparison is meaningful only with enough valid and enough invalid histories, so it asserts that too.
 
 use std::cell::Cell;
 use std::fmt::Debug;
@@ -20,15 +19,15 @@ use crate::testing::brute_force::without_stall;
 use crate::testing::shrink::reduced;
 use crate::verdict::Verdict;
 
-/// A plain implementation of a data type.
+/// A reference implementation of a data type.
 pub(crate) trait Subject {
     type Op: Operation;
     type State: Default;
 
-    /// Carries an op out.
+    /// Executes an op.
     fn effect(&self, state: &mut Self::State, op: &Self::Op) -> <Self::Op as Operation>::Ret;
 
-    /// A wrong answer in place of `ret`. The number is below 5.
+    /// Corrupts `ret`, using a random `number` below 5.
     fn lie(&self, ret: <Self::Op as Operation>::Ret, number: u64) -> <Self::Op as Operation>::Ret;
 }
 
@@ -36,16 +35,16 @@ pub(crate) trait Subject {
 #[derive(Clone, Debug)]
 pub(crate) struct Step<O> {
     client: usize,
-    /// The op that it invokes if it is idle.
+    /// The op to invoke if the process is idle.
     pub op: O,
-    /// What happens to its open op, if it has one.
+    /// The next event for the process's pending op, if it has one.
     fate: Fate,
 }
 
 #[derive(Clone, Copy, Debug)]
 enum Fate {
     Effect,
-    /// The op is answered, and takes effect now if it had not before.
+    /// The op completes, taking effect now if it hasn't already.
     Answer,
     Lie(u64),
     /// The op fails, if it has not taken effect.
@@ -70,14 +69,14 @@ pub(crate) fn steps<O: Debug>(op: impl Strategy<Value = O>) -> impl Strategy<Val
     proptest::collection::vec(step, 4..26)
 }
 
-/// The op of a process.
+/// The progress of a process's current op.
 enum Open<O: Operation> {
     Nothing,
     Asked(O),
     Done(O, O::Ret),
 }
 
-/// A history, and whether all its answers are right.
+/// A history, and whether it is free of corrupted outcomes.
 type Simulated<O> = (History<O, <O as Operation>::Ret>, bool);
 
 fn play<S: Subject>(subject: &S, steps: Vec<Step<S::Op>>) -> Simulated<S::Op> {
@@ -150,8 +149,8 @@ impl<O: Operation> Lines<O> {
     }
 }
 
-/// Checks that the checker and the plain search agree on many histories, valid and invalid ones, and that
-/// orders are right.
+/// Asserts that the checker agrees with the plain search on many valid and invalid histories, and that its
+/// linearizations are valid.
 pub(crate) fn agrees_with_plain_search<M, S>(
     checker: &dyn Fn() -> Linearizable<M>,
     subject: &S,

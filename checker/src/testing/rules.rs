@@ -1,9 +1,9 @@
-//! Compares every rule with the plain search, and checks that broken rules are noticed.
+//! Tests every rule against the plain search, and verifies that these tests catch planted bugs.
 //!
-//! On small generated histories with some changed answers, seen from some line, a rule must decide as the
-//! search does. Its orders must be right. Its contradictions must be complete at the line that it reports,
-//! hold for the reported ops alone, and hold if only their answers are known. And for every deliberate bug
-//! there must be a history on which these tests notice it.
+//! The inputs are small generated histories, some with corrupted results and some cut short. A rule must
+//! reach the same verdict as the search, and its linearizations must be valid. A contradiction must hold in
+//! the reported prefix, for the reported ops alone, and when all other results are ignored. Each mutant must
+//! fail on at least one history.
 
 use std::sync::Arc;
 
@@ -48,7 +48,7 @@ fn plan(rng: &mut ChaCha8Rng) -> Plan {
     }
 }
 
-/// Generates a history, and changes some answers.
+/// Generates a history, and randomly corrupts some of its results.
 fn changed<Op, Ret>(
     seed: u64,
     play: fn(&Plan) -> History<Op, Ret>,
@@ -93,7 +93,7 @@ fn cas_registers(seed: u64) -> Of<Register> {
     changed(seed, Plan::cas_register, change_register)
 }
 
-/// The same history with values that are too large for any table.
+/// Scales the values up so that they are too large to index a lookup table.
 fn spread(history: &mut Of<Register>) {
     use register::{Op, Ret};
     let far = |value: u64| value << 40;
@@ -165,7 +165,7 @@ struct Trial<M: Model + 'static> {
 }
 
 impl<M: Model> Trial<M> {
-    /// The results of the rule, or the first error.
+    /// Tests the rule on all generated histories. Returns the tally, or the first error.
     fn run(&self, mutant: Mutant) -> Result<Tally, String> {
         let mut tally = Tally::default();
         for seed in 0..cases() {

@@ -1,8 +1,8 @@
-//! Compares the evidence with brute force, and checks that a broken reduction is noticed.
+//! Tests witnesses against brute force, and verifies that these tests catch planted bugs in reduction.
 //!
-//! The histories are those of a register, except for one wrong answer. What a witness claims is checked by a
-//! search through all orders that shares no code with the checker: the needed ops have no order whatever the
-//! others did, and there is one as soon as the answer of any of them is ignored.
+//! The inputs are register histories with one corrupted result. An independent exhaustive search verifies
+//! each witness. The needed ops must be non-linearizable regardless of the other results, and must become
+//! linearizable when any one of their own results is ignored.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -34,7 +34,7 @@ pub(crate) struct Settings {
     pub values: Option<u64>,
     /// The percentage of compare-and-sets.
     pub cas: u32,
-    /// The percentages of ops that are never answered, and that fail.
+    /// The percentage of ops that end with `info`. `failed` is the percentage that end with `fail`.
     pub lost: u32,
     pub failed: u32,
 }
@@ -46,7 +46,7 @@ struct Open {
 }
 
 impl Settings {
-    /// A correct history, except for one wrong answer.
+    /// Generates a linearizable history, and then corrupts one result.
     pub(crate) fn broken(self, seed: u64) -> History<Op, Ret> {
         let mut rng = ChaCha8Rng::seed_from_u64(seed);
         let mut history = self.correct(&mut rng);
@@ -151,7 +151,7 @@ fn effect(op: Op, content: Content) -> (Ret, Content) {
 
 // --- brute force ----------------------------------------------------------------------------------
 
-/// An op as a witness sees it. Without an answer, it need not have taken effect.
+/// An op in a witness's prefix. An op without a result need not have taken effect.
 #[derive(Clone, Copy, Debug)]
 struct Seen {
     op: Op,
@@ -198,7 +198,7 @@ fn prefix(history: &History<Op, Ret>, ends: u64) -> Vec<Seen> {
     .collect()
 }
 
-/// Whether there is an order if only these answers are taken into account, in the way that a witness claims.
+/// True if the witness's part of the history is linearizable when only the results of `needed` are kept.
 pub(crate) fn weakened(history: &History<Op, Ret>, witness: &Witness, needed: &BTreeSet<u64>) -> bool {
     let since = witness.since.unwrap_or(0);
     let mut ops = prefix(history, witness.prefix_ends);
@@ -249,7 +249,7 @@ fn witness(history: &History<Op, Ret>, mutant: Mutant) -> Option<Witness> {
     }
 }
 
-/// A history that is small enough for brute force.
+/// Returns settings for a history that is small enough for brute force.
 pub(crate) fn small(seed: u64) -> Settings {
     let mut rng = ChaCha8Rng::seed_from_u64(!seed);
     Settings {
@@ -278,7 +278,7 @@ fn needed_ops_are_contradictory_and_minimal() {
     );
 }
 
-/// The history of one key as a witness sees it, if only these answers are taken into account.
+/// Returns the witness's prefix for its key, with every op outside `needed` made indeterminate.
 pub(crate) fn reduced<O: Operation>(
     history: &History<O, O::Ret>,
     witness: &Witness,
@@ -296,8 +296,8 @@ pub(crate) fn reduced<O: Operation>(
     kept
 }
 
-/// Checks that witnesses are minimal, with the plain search instead of brute force. For data types that
-/// cannot ignore their past.
+/// Asserts that witnesses are minimal, using the plain search instead of brute force. This is for data types
+/// whose witnesses never set `since`.
 fn check_minimal<O: Operation, C: Checker<O, O::Ret>>(
     checker: &C,
     plain: &impl Checker<O, O::Ret>,
@@ -346,7 +346,7 @@ fn needed_ops_are_minimal_for_logs() {
     check_minimal(&log(), &log().with(by_plain_search()), Plan::log);
 }
 
-/// After how many histories a broken reduction is noticed.
+/// Returns the first seed whose history exposes the mutant.
 fn noticed_after(mutant: Mutant) -> Option<u64> {
     (0..12_000).find(|&seed| {
         let history = small(seed).broken(seed);

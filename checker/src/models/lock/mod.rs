@@ -374,7 +374,7 @@ mod tests {
         assert_eq!(read(7.into(), None), Ok(Ret::Done));
         assert_eq!(read(false.into(), None), Ok(Ret::Refused));
         assert_eq!(read(Value::Null, Some(false.into())), Ok(Ret::Refused));
-        // Clients in Python pass on a None if the lock is held.
+        // Python clients may record `None` when the lock is already held.
         for unclear in [0.into(), "refused".into(), Value::Null] {
             assert!(read(Value::Null, Some(unclear)).is_err());
         }

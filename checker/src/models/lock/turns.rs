@@ -1,4 +1,4 @@
-//! The moments at which clients get and give up locks, in the order in which they are checked.
+//! Orders the moments at which clients acquire and release locks.
 
 use history::{History, Moment};
 use rustc_hash::{FxHashMap, FxHashSet};
@@ -7,12 +7,12 @@ use super::{Op, Ret};
 use crate::shared_sort::SharedSort as _;
 use crate::span::Span;
 
-/// The effect of a line on the holds of its client.
+/// The effect of a history line on the locks that its client holds.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Turn {
     Acquired,
     Released,
-    /// The client is gone.
+    /// An op ended with `info`, so the client counts as crashed and loses all its locks.
     Left,
 }
 
@@ -36,7 +36,7 @@ impl Order {
     }
 }
 
-/// Returns all turns in order, each with the number of its op.
+/// Returns all turns in order, each with the index of its span.
 pub(super) fn turns(spans: &[Span<'_, Op>], order: Order) -> Vec<(Turn, usize)> {
     let mut turns: Vec<(Moment, Turn, usize)> = Vec::new();
     for (number, span) in spans.iter().enumerate() {
@@ -63,15 +63,15 @@ pub(super) fn turns(spans: &[Span<'_, Op>], order: Order) -> Vec<(Turn, usize)> 
     }
 }
 
-/// Arranges turns with equal timestamps so that holds overlap only if they must.
+/// Orders turns with equal timestamps so that holders overlap only if that is unavoidable.
 ///
-/// Earlier holds end first. Then each client in turn has the holds that both begin and end at this timestamp. Holds that
-/// last longer begin last.
+/// Locks that were acquired earlier are released first. Next, one client at a time, come the locks that are
+/// both acquired and released at this timestamp. Locks that are still held afterwards are acquired last.
 fn untangle(spans: &[Span<'_, Op>], mut tick: Vec<(Turn, usize)>) -> Vec<(Turn, usize)> {
     tick.shared_sort_by_key(|&(turn, number)| (spans[number].attempt.process, number, turn));
     let endings = tick.iter().copied().filter(|&(turn, _)| turn != Turn::Acquired);
 
-    // Go backwards, to know whether a client gives up a lock again.
+    // Iterate backwards, so that we know at each acquire whether the lock is released in the same tick.
     let mut released = FxHashSet::default();
     let mut gone = FxHashSet::default();
     let mut brief = Vec::new();

@@ -1,12 +1,12 @@
-//! Explains in words what contradicts a register's answer.
+//! Explains why the result of a register op is invalid.
 //!
-//! If only one op can have put a value in, the ops that put it in or saw it form a *cluster*, and the
-//! register held the value in one unbroken stretch of time. If an op of cluster 7 ended before one of cluster
-//! 9 began, the stretch of 7 comes before that of 9. If the opposite holds, too, this is a contradiction
-//! between at most four ops; stale reads and lost writes are its simplest forms. (Gibbons & Korach show that
-//! unique writes allow no others. Compare-and-set does, and needs the general sentence.)
+//! If only one op can have written a value, the register held that value for one contiguous interval. The ops
+//! that wrote or observed the value form a *cluster*. If an op in the cluster of 7 completed before an op in
+//! the cluster of 9 began, then 7 precedes 9. If 9 also precedes 7, at most four ops contradict each other.
+//! Stale reads and lost writes are the simplest cases. Gibbons and Korach show that unique writes allow no
+//! other kind of ordering violation. Compare-and-set does, so it needs the fallback explanation.
 //!
-//! *Nothing*, the content before the first write, is simpler: it never returns.
+//! The initial empty state, *nothing*, is simpler: the register never returns to it.
 
 use crate::evidence::explain::{Explanation, Refuted, among_themselves, index, place};
 use crate::models::interned::Shown;
@@ -15,7 +15,7 @@ use crate::span::Span;
 
 type Prefix<'r, 'a> = &'r Refuted<'a, Register>;
 
-/// Explains why no order explains the answers of a register.
+/// Explains why a register history is not linearizable.
 pub(crate) fn explain(refuted: Prefix<'_, '_>) -> Explanation {
     let special = match seen(refuted.culprit()) {
         Some(Content::Nothing) => emptied(refuted),
@@ -58,7 +58,7 @@ impl From<Option<u64>> for Content {
     }
 }
 
-/// What an op found in the register, if its answer says so.
+/// The content that an op observed, if its result reveals it.
 fn seen(span: &Span<'_, Op>) -> Option<Content> {
     match (span.attempt.op, span.ret()?) {
         (Op::Read, Ret::Value(value)) => Some(Content::from(*value)),
@@ -67,7 +67,7 @@ fn seen(span: &Span<'_, Op>) -> Option<Content> {
     }
 }
 
-/// The value that an op put in, or may have.
+/// The value that an op wrote or may have written.
 fn put(span: &Span<'_, Op>) -> Option<u64> {
     match (span.attempt.op, span.ret()) {
         (Op::Write(value), _) => Some(value),
@@ -76,7 +76,7 @@ fn put(span: &Span<'_, Op>) -> Option<u64> {
     }
 }
 
-/// What an acknowledged op left in the register, if that is known.
+/// The content of the register right after an acknowledged op, if known.
 fn left(span: &Span<'_, Op>) -> Option<Content> {
     if span.is_open() { None } else { put(span).map(Content::Value).or_else(|| seen(span)) }
 }
@@ -85,7 +85,7 @@ fn failed(span: &Span<'_, Op>) -> bool {
     span.attempt.failed()
 }
 
-/// The ops that may have put this value in.
+/// The ops, other than the culprit, that may have written this value.
 fn producers(refuted: Prefix<'_, '_>, value: u64) -> Vec<usize> {
     let produces = |&number: &usize| {
         let span = &refuted.spans[number];
@@ -96,7 +96,7 @@ fn producers(refuted: Prefix<'_, '_>, value: u64) -> Vec<usize> {
 
 // --- the contradictions ---------------------------------------------------------------------------
 
-/// The culprit found nothing, although the register had held a value.
+/// Detects a read that found the register empty after it had held a value.
 fn emptied(refuted: Prefix<'_, '_>) -> Option<Explanation> {
     let culprit = refuted.culprit();
     let before =
@@ -111,7 +111,7 @@ fn emptied(refuted: Prefix<'_, '_>) -> Option<Explanation> {
     })
 }
 
-/// The culprit saw a value that no op put in.
+/// Detects that the culprit observed a value that no op wrote.
 fn never_written(refuted: Prefix<'_, '_>, value: u64) -> Option<Explanation> {
     if !producers(refuted, value).is_empty() {
         return None;
@@ -140,19 +140,20 @@ fn never_written(refuted: Prefix<'_, '_>, value: u64) -> Option<Explanation> {
     Some(Explanation { sentence, named })
 }
 
-/// The ops that concern one value that was present and that only one op can have put in.
+/// The ops that wrote or observed a value that has only one possible writer.
 struct Cluster {
-    /// The op that put it in.
+    /// The op that wrote the value.
     producer: usize,
     /// The acknowledged op that ended first.
     first_end: usize,
-    /// The op that began last. It may be unanswered: since the value was seen, the producer did take effect,
-    /// and did so after it began.
+    /// The op that began last. This may be an indeterminate producer: its value was observed, so it did take
+    /// effect, some time after it began.
     last_start: usize,
 }
 
 impl Cluster {
-    /// The cluster of a value, if all ops that concern it are `speakers`.
+    /// Builds a cluster from `speakers`, the ops that wrote or observed `value`. Returns `None` unless there
+    /// is exactly one writer and at least one acknowledged op.
     fn of(refuted: Prefix<'_, '_>, value: u64, speakers: &[usize]) -> Option<Cluster> {
         let spans = &refuted.spans;
         let content = Some(Content::Value(value));
@@ -185,7 +186,7 @@ impl Cluster {
     }
 }
 
-/// The culprit saw a value that had been replaced for good.
+/// Detects that the culprit observed a value after its only write had been overwritten.
 fn out_of_order(refuted: Prefix<'_, '_>, value: u64) -> Option<Explanation> {
     let spans = &refuted.spans;
     let culprit = refuted.culprit();
@@ -196,7 +197,7 @@ fn out_of_order(refuted: Prefix<'_, '_>, value: u64) -> Option<Explanation> {
     }
     let clusters = Cluster::all(refuted);
     let (_, own) = clusters.iter().find(|(other, _)| *other == value)?;
-    // Of the values present before the culprit began, and after its own value was: the newest.
+    // Find the newest value that was present after the culprit's value, and before the culprit began.
     let others = clusters.iter().filter(|(other, _)| *other != value).map(|(_, cluster)| cluster);
     let newer = others.filter(|other| {
         spans[other.first_end].end() < culprit.from()
@@ -231,7 +232,7 @@ fn out_of_order(refuted: Prefix<'_, '_>, value: u64) -> Option<Explanation> {
     })
 }
 
-/// Two compare-and-sets replaced the same value, which was put in only once.
+/// Detects two compare-and-sets that both replaced a value that was written only once.
 fn replaced_twice(refuted: Prefix<'_, '_>, value: u64) -> Option<Explanation> {
     let culprit = refuted.culprit();
     let [only] = producers(refuted, value)[..] else { return None };
@@ -251,7 +252,7 @@ fn replaced_twice(refuted: Prefix<'_, '_>, value: u64) -> Option<Explanation> {
     })
 }
 
-/// Another value was present, and no op put the culprit's value back.
+/// Detects that the register held a different value, and that no op can have restored the culprit's value.
 fn overwritten(refuted: Prefix<'_, '_>, value: u64) -> Option<Explanation> {
     let culprit = refuted.culprit();
     let puts = |span: &Span<'_, Op>| put(span) == Some(value);
@@ -273,7 +274,8 @@ fn overwritten(refuted: Prefix<'_, '_>, value: u64) -> Option<Explanation> {
     })
 }
 
-/// A compare-and-set did not find the value that was present, and that no op had replaced.
+/// Detects a compare-and-set that reported a mismatch, although the expected value was present and no op can
+/// have replaced it.
 fn unchanged(refuted: Prefix<'_, '_>) -> Option<Explanation> {
     let culprit = refuted.culprit();
     let (Op::Cas { from, .. }, Some(Ret::Swapped(false))) = (culprit.attempt.op, culprit.ret()) else {
@@ -293,7 +295,7 @@ fn unchanged(refuted: Prefix<'_, '_>) -> Option<Explanation> {
     })
 }
 
-/// The reduced contradiction consists of the culprit and one other op that had ended before.
+/// Explains a minimal contradiction between the culprit and one op that completed before it began.
 fn not_put_back(refuted: Prefix<'_, '_>) -> Option<Explanation> {
     let culprit = refuted.culprit();
     let contradiction = refuted.contradiction.as_ref()?;
@@ -333,7 +335,8 @@ fn settled(
     })
 }
 
-/// A compare-and-set found another value, although only the expected one was possible.
+/// Detects a compare-and-set that reported a mismatch, although the expected value was the only possible
+/// state.
 fn found_another(refuted: Prefix<'_, '_>) -> Option<Explanation> {
     let culprit = refuted.culprit();
     let (Op::Cas { from, .. }, Some(Ret::Swapped(false))) = (culprit.attempt.op, culprit.ret()) else {
@@ -352,7 +355,7 @@ fn found_another(refuted: Prefix<'_, '_>) -> Option<Explanation> {
     })
 }
 
-/// The general explanation: the states that all earlier ops together allow.
+/// The fallback explanation, which lists the states that are possible after all earlier ops.
 fn by_states(refuted: Prefix<'_, '_>) -> Explanation {
     let answer = statement(refuted.culprit());
     let why = match refuted.possible_states() {
@@ -373,7 +376,7 @@ fn by_states(refuted: Prefix<'_, '_>) -> Explanation {
 
 // --- phrases --------------------------------------------------------------------------------------
 
-/// Such as "process 3 read 7 from n1 (index 41)".
+/// Describes an op and its result, for example "process 3 read 7 from n1 (index 41)".
 fn statement(span: &Span<'_, Op>) -> String {
     let process = span.attempt.process;
     let index = index(span);
@@ -401,7 +404,7 @@ fn statement(span: &Span<'_, Op>) -> String {
     }
 }
 
-/// Such as "process 1's write of 9 to n2 (index 37)".
+/// Names an op, for example "process 1's write of 9 to n2 (index 37)".
 fn op_name(span: &Span<'_, Op>) -> String {
     let (process, index) = (span.attempt.process, index(span));
     match span.attempt.op {

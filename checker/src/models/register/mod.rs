@@ -1,19 +1,19 @@
-//! A register: one value that is read, written, and compared-and-set.
+//! A register: a single value with read, write and compare-and-set.
 //!
-//! It starts absent, which a read answers with `null`. A compare-and-set that found another value is checked,
-//! too: `ok` with the result `false` says that at some moment during the op the register did *not* hold the
-//! expected value. Knossos drops these answers, and with them the bugs that only they show.
+//! The register starts empty, and a read then returns `null`. A compare-and-set that reports a mismatch is
+//! checked too: `ok` with the result `false` means that at some point during the op, the register did *not*
+//! hold the expected value. Knossos discards these results, so it misses the bugs that only they reveal.
 //!
 //! As JSON:
 //!
-//! | op | asked | answered |
+//! | op | invocation | completion |
 //! |---|---|---|
 //! | read | `"f":"read","value":null` | `"value":7`, or `"value":null` when absent |
 //! | write | `"f":"write","value":7` | `"value":7` |
 //! | cas | `"f":"cas","value":[7,8]` | `"value":[7,8],"result":true` or `false`; without a result, true |
 //!
-//! Values are numbers, texts, true or false. An op holds each as a number, see `interned`; an integer from 0
-//! stands for itself.
+//! Values are numbers, strings or booleans. Ops store them as integer IDs (see `interned`), and a
+//! non-negative integer is its own ID.
 
 mod explain;
 mod precheck;
@@ -46,12 +46,12 @@ pub enum Op {
     },
 }
 
-/// An answer of a register.
+/// The result of a register op.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum Ret {
     /// The value that was read.
     Value(Option<u64>),
-    /// A write was carried out.
+    /// The write was applied.
     Written,
     /// Whether a compare-and-set found the expected value, and set the new one.
     Swapped(bool),
@@ -134,7 +134,7 @@ impl Operation for Op {
 }
 
 impl Op {
-    /// Whether the value of an answer repeats the value of the op, or is left out.
+    /// True if the response's `value` is null or echoes the op's argument.
     fn repeats(&self, value: &Value) -> bool {
         match *self {
             _ if value.is_null() => true,
@@ -145,7 +145,7 @@ impl Op {
     }
 }
 
-/// What a value can be. The hint is for histories with a pair of key and value here.
+/// Describes a valid value in error messages. The hint is for histories that put `[key, value]` in `value`.
 const ONE_VALUE: &str = "one value, such as 7 or \"a\" (a key has a field of its own: \"key\")";
 
 fn pair(value: &Value) -> Option<(u64, u64)> {
@@ -204,7 +204,8 @@ pub fn register() -> Linearizable<Register> {
     named("register")
 }
 
-/// Checks registers that are also compared-and-set. The model is the same, under the name of its workload.
+/// Checks registers with compare-and-set. It differs from `register` only in its name, which matches the
+/// workload.
 pub fn cas_register() -> Linearizable<Register> {
     named("cas-register")
 }

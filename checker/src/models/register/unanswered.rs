@@ -1,33 +1,33 @@
-//! Which unanswered ops of a register can help to explain an answer.
+//! Prunes indeterminate register ops that can't help to explain any result.
 //!
-//! An answer distinguishes values: a read of 7 distinguishes 7 from all others, and so does a compare-and-set
-//! from 7, whether it found 7 or not. Values that no answer distinguishes can be treated as one. So an
-//! unanswered op can help only if it puts in a distinguished value, or replaces one. And replacing one by a
-//! value that is not distinguished helps only a compare-and-set that found another value.
+//! A result *distinguishes* a value from all others. A read of 7 distinguishes 7, and so does a
+//! compare-and-set from 7, whether or not it matched. Undistinguished values are interchangeable, so an
+//! indeterminate op matters only if it writes or overwrites a distinguished value. Writing an undistinguished
+//! value can only explain a compare-and-set that reported a mismatch.
 //!
-//! An unanswered compare-and-set from 5 to 7 makes 5 a distinguished value if 7 is one, since it needs a 5 to
-//! put in the 7.
+//! If 7 is distinguished, an indeterminate compare-and-set from 5 to 7 makes 5 distinguished too, because it
+//! needs a 5 to write the 7.
 //!
-//! Of many unanswered ops with the same effect, a few are enough. Between two answers the register needs to
-//! pass through each value at most once, since any detour can be left out. So each kind of op is needed at
-//! most once before each answer, and the earliest ops of a kind can replace later ones.
+//! Only a few indeterminate ops with the same effect are needed. Between two acknowledged ops, the register
+//! has to take each value at most once, because cycles can be removed. Each effect is thus needed at most
+//! once per acknowledged op, and earlier ops can substitute for later ones.
 
 use rustc_hash::{FxHashMap, FxHashSet};
 
 use crate::register::{Op, Ret};
 use crate::span::Span;
 
-/// The values that the answers of some ops distinguish.
+/// The values that the results of a set of ops distinguish.
 struct Distinguished {
     values: FxHashSet<u64>,
-    /// Whether some compare-and-set answered that a value was *not* there.
+    /// True if any compare-and-set reported a mismatch.
     some_absent: bool,
 }
 
 impl Distinguished {
     fn by(ops: &[Span<'_, Op>]) -> Distinguished {
         let mut distinguished = Distinguished { values: FxHashSet::default(), some_absent: false };
-        // For each value, the expected values of the unanswered compare-and-sets that put it in.
+        // Maps `to` to the `from` values of indeterminate compare-and-sets.
         let mut needed_for: FxHashMap<u64, Vec<u64>> = FxHashMap::default();
         let mut new: Vec<u64> = Vec::new();
         for op in ops {
@@ -49,13 +49,13 @@ impl Distinguished {
         distinguished
     }
 
-    /// The value, or `None` for all that are not distinguished.
+    /// Returns the value if it is distinguished, and `None` otherwise.
     fn content(&self, value: u64) -> Option<u64> {
         self.values.get(&value).copied()
     }
 
-    /// The effect of an unanswered op, if it can make a difference: the value that it needs (`None` if any
-    /// will do), and the value that it leaves.
+    /// Returns the effect of an indeterminate op, or `None` if the op can't matter. The effect is the value
+    /// that it requires (`None` for any) and the value that it writes (`None` if undistinguished).
     fn effect(&self, op: Op) -> Option<(Option<u64>, Option<u64>)> {
         let (from, to) = match op {
             Op::Read => return None,
@@ -67,7 +67,7 @@ impl Distinguished {
     }
 }
 
-/// Removes the unanswered ops that cannot help; see [`Model::thin`](crate::Model::thin).
+/// Removes indeterminate ops that can't explain any result. See [`Model::thin`](crate::Model::thin).
 pub(crate) fn thin(ops: &mut Vec<Span<'_, Op>>) {
     let distinguished = Distinguished::by(ops);
     let answers = ops.iter().filter(|op| !op.is_open()).count();
@@ -82,14 +82,15 @@ pub(crate) fn thin(ops: &mut Vec<Span<'_, Op>>) {
     });
 }
 
-/// The states that the earlier ops may have left, as far as the later ones distinguish them.
+/// Returns the possible states after the `earlier` ops, merging values that the `later` ops can't
+/// distinguish.
 pub(crate) fn left_by(earlier: &[Span<'_, Op>], later: &[Span<'_, Op>]) -> Vec<Option<u64>> {
     let distinguished = Distinguished::by(later);
     let mut seen = FxHashSet::default();
     let mut states = vec![None];
     for op in earlier.iter().filter(|op| !op.attempt.failed()) {
         let (Op::Write(value) | Op::Cas { to: value, .. }) = op.attempt.op else { continue };
-        // Of the values that are not distinguished, one is enough.
+        // One undistinguished value represents all of them.
         if seen.insert(distinguished.content(value)) {
             states.push(Some(value));
         }

@@ -1,8 +1,12 @@
-//! Explains in words what contradicts a read of a set.
+//! Explains why a set read is invalid.
 //!
-//! Only reads matter, and each says two things: these values had been added, and all others had not. Four
-//! simple cases cover most contradictions: a value that was never added; a value that was present before and
-//! is missing; two reads neither of which can be the first; and a value that is shown without an older one.
+//! A read claims that its values had been added, and that no others had. Four cases cover most
+//! contradictions:
+//!
+//! - The read includes a value that was never added.
+//! - It is missing a value that was present earlier.
+//! - Neither of two reads is a subset of the other.
+//! - It includes a value but is missing an older one.
 
 use std::collections::BTreeSet;
 
@@ -13,7 +17,7 @@ use crate::span::Span;
 
 type Prefix<'r, 'a> = &'r Refuted<'a, Set>;
 
-/// Explains why no order explains what was read.
+/// Explains why a read can't be linearized.
 pub(crate) fn explain(refuted: Prefix<'_, '_>) -> Explanation {
     let Some(Ret::Elements(shown)) = refuted.culprit().ret() else { return in_general(refuted) };
     listed_twice(refuted, shown)
@@ -27,7 +31,7 @@ pub(crate) fn explain(refuted: Prefix<'_, '_>) -> Explanation {
 
 // --- the contradictions ---------------------------------------------------------------------------
 
-/// The read shows a value more than once.
+/// Detects a read that contains a duplicate.
 fn listed_twice(refuted: Prefix<'_, '_>, shown: &BTreeSet<u64>) -> Option<Explanation> {
     let value = Shown(shown.iter().copied().find_map(interned::repeated)?);
     let answer = statement(refuted.culprit());
@@ -35,7 +39,7 @@ fn listed_twice(refuted: Prefix<'_, '_>, shown: &BTreeSet<u64>) -> Option<Explan
     Some(Explanation { sentence, named: vec![refuted.culprit] })
 }
 
-/// The read shows a value that no op can have added.
+/// Detects a read of a value that no op can have added.
 fn never_asked(refuted: Prefix<'_, '_>, shown: &BTreeSet<u64>) -> Option<Explanation> {
     let spans = &refuted.spans;
     let adds = |span: &Span<'_, Op>, value| span.attempt.op == Op::Add(value);
@@ -55,7 +59,7 @@ fn never_asked(refuted: Prefix<'_, '_>, shown: &BTreeSet<u64>) -> Option<Explana
     Some(Explanation { sentence, named: [refuted.culprit].into_iter().chain(failed).collect() })
 }
 
-/// The read lacks a value that was present before it began.
+/// Detects a read that is missing a value that was present before it began.
 fn lost(refuted: Prefix<'_, '_>, shown: &BTreeSet<u64>) -> Option<Explanation> {
     let start = refuted.culprit().from();
     let other = refuted.last_before(|span| span.end() < start && missing(span, shown).is_some())?;
@@ -74,7 +78,7 @@ fn lost(refuted: Prefix<'_, '_>, shown: &BTreeSet<u64>) -> Option<Explanation> {
     })
 }
 
-/// Another read shows a value that this one lacks, and lacks one that this one shows.
+/// Detects two reads where neither is a subset of the other.
 fn unordered(refuted: Prefix<'_, '_>, shown: &BTreeSet<u64>) -> Option<Explanation> {
     let both = |span: &Span<'_, Op>| match span.ret() {
         Some(Ret::Elements(other)) => {
@@ -95,7 +99,7 @@ fn unordered(refuted: Prefix<'_, '_>, shown: &BTreeSet<u64>) -> Option<Explanati
     })
 }
 
-/// The read shows a value, but lacks another one whose add had ended before the add of the first began.
+/// Detects a read that includes a value, but is missing one that was present before that value's add began.
 fn skipped(refuted: Prefix<'_, '_>, shown: &BTreeSet<u64>) -> Option<Explanation> {
     let spans = &refuted.spans;
     let lacked = |span: &Span<'_, Op>| !span.is_open() && missing(span, shown).is_some();
@@ -118,7 +122,7 @@ fn skipped(refuted: Prefix<'_, '_>, shown: &BTreeSet<u64>) -> Option<Explanation
     })
 }
 
-/// A value that was certainly present after this op, and is not shown.
+/// Returns a value that was definitely present after this op but is not in `shown`.
 fn missing(span: &Span<'_, Op>, shown: &BTreeSet<u64>) -> Option<u64> {
     match (span.attempt.op, span.ret()?) {
         (Op::Add(value), _) => Some(value).filter(|value| !shown.contains(value)),
@@ -129,7 +133,7 @@ fn missing(span: &Span<'_, Op>, shown: &BTreeSet<u64>) -> Option<u64> {
 
 // --- phrases --------------------------------------------------------------------------------------
 
-/// Such as "process 3 read {2, 7} from n1 (index 41)".
+/// Describes an op and its result, for example "process 3 read {2, 7} from n1 (index 41)".
 fn statement(span: &Span<'_, Op>) -> String {
     match span.ret() {
         Some(Ret::Elements(elements)) => {
@@ -141,7 +145,7 @@ fn statement(span: &Span<'_, Op>) -> String {
     }
 }
 
-/// Such as "process 1's add of 9 to n2 (index 37)".
+/// Names an op, for example "process 1's add of 9 to n2 (index 37)".
 fn op_name(span: &Span<'_, Op>) -> String {
     let (process, index) = (span.attempt.process, index(span));
     match span.attempt.op {
@@ -155,7 +159,7 @@ fn op_name(span: &Span<'_, Op>) -> String {
 /// How many values of a set are shown.
 const SHOWN: usize = 8;
 
-/// The content as text for people: its greatest values, since those were most often added last.
+/// Formats a set for display. Lists only the largest values, because they are usually the newest.
 pub(crate) fn shown(elements: &BTreeSet<u64>) -> String {
     if elements.is_empty() {
         return "an empty set".to_owned();

@@ -1,22 +1,23 @@
-//! A set that only grows: values are added, and a read shows all of them.
+//! A grow-only set: clients add values, and a read returns all of them.
 //!
-//! It starts empty. The value of an unanswered add may appear in a read at once, an hour later, or never; but
-//! once one read has shown it, every later one does.
+//! The set starts empty. The value of an indeterminate add may appear immediately, an hour later, or never.
+//! Once a read has returned it, every later read must return it too.
 //!
 //! As JSON:
 //!
-//! | op | asked | answered |
+//! | op | invocation | completion |
 //! |---|---|---|
 //! | add | `"f":"add","value":7` | `"value":7` |
 //! | read | `"f":"read","value":null` | `"value":[3,7]`, each value once |
 //!
-//! Checking each value separately (was it added, and is it shown from then on?) would miss contradictions
-//! between reads. While 1 and 2 are being added, one read may show only 1 and another only 2. Each value by
-//! itself looks fine, but a set that only grows cannot have had both contents. So reads are compared as a whole.
-//! Where every value is added once, this is as fast, since the contents determine their own order: see
-//! [`decide`]. Where values are added repeatedly, the search decides. Either way, *valid* means linearizable.
+//! Checking each value separately would miss contradictions between reads. For example, while 1 and 2 are
+//! being added, one read returns only 1 and another only 2. Each value looks fine by itself, but a grow-only
+//! set can't have had both states. The checker therefore compares whole reads.
 //!
-//! Left out: removal. With it, an old content could return.
+//! If every value is added once, this is just as fast, because inclusion orders the reads (see [`decide`]).
+//! Otherwise the general search decides. Either way, *valid* means linearizable.
+//!
+//! Removal is not supported, because it would let the set return to an earlier state.
 
 mod explain;
 mod precheck;
@@ -47,10 +48,10 @@ pub enum Op {
     Read,
 }
 
-/// An answer of a set.
+/// The result of a set op.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub enum Ret {
-    /// An add was carried out.
+    /// The add was applied.
     Added,
     /// The values that were read.
     Elements(Arc<BTreeSet<u64>>),
@@ -107,7 +108,7 @@ impl Operation for Op {
         *self == Op::Read && is_list(&answered.value) && fields::answer_in_value("read", answered).is_ok()
     }
 
-    /// The second occurrence of a value becomes an element of its own, which no op can have added.
+    /// Represents a duplicate as a distinct element that no op can have added, which makes the read invalid.
     fn read_impossible(&self, answered: &Answered) -> Option<Ret> {
         let mut elements = BTreeSet::new();
         for value in answered.value.as_array().filter(|_| self.is_impossible(answered))? {
@@ -120,17 +121,17 @@ impl Operation for Op {
     }
 }
 
-/// The value that a read has listed for this element.
+/// Maps the placeholder for a duplicate back to its value. Other elements are unchanged.
 fn listed(element: u64) -> u64 {
     interned::repeated(element).unwrap_or(element)
 }
 
-/// A list of plain values, and of nulls.
+/// True if `value` is an array of scalars, which may be null.
 pub(super) fn is_list(value: &Value) -> bool {
     value.as_array().is_some_and(|all| !all.iter().any(|one| one.is_array() || one.is_object()))
 }
 
-/// `None` unless it is a list that contains no value twice.
+/// Parses a list of values. Returns `None` if it is malformed or has duplicates.
 fn elements(value: &Value) -> Option<BTreeSet<u64>> {
     let listed = value.as_array()?;
     let elements: BTreeSet<u64> = listed.iter().map(interned::number).collect::<Option<_>>()?;
@@ -199,17 +200,17 @@ pub fn set() -> Linearizable<Set> {
 
 static RULES: [Rule<Set>; 1] = [Rule { name: "inclusion", assumes: "every value is added once", decide }];
 
-/// How many bytes the rule needs for an op.
+/// The rule's memory use per op, in bytes.
 const BYTES: usize = 64;
 
-/// Orders the reads by inclusion, which also determines the places of the adds.
+/// Orders the reads by inclusion, which also determines where the adds go.
 ///
-/// The contents of a set that only grows are a sequence, in which each includes those before it. So of any
-/// two reads, one shows all that the other shows, and the smaller one comes first. A value that only the
-/// greater one shows was added between them. A value that no read shows was added after the last of them, or
-/// never if its add was not answered. This leaves only a choice of the order among ops between the same two
-/// contents, and these can be kept in the order of their invocations. Then it remains to check that no op
-/// ended before one that precedes it began.
+/// Each state of a grow-only set includes all earlier states. So for any two reads, one must be a subset of
+/// the other, and the smaller read comes first. A value that is only in the larger read was added between
+/// them. A value that is in no read was added after the last read, or never if its add is indeterminate.
+///
+/// Only the order of the adds between two consecutive reads, and of equal reads, remains free, and invocation
+/// order works for both. The last step checks that the result respects real-time order.
 #[expect(clippy::trivially_copy_pass_by_ref, reason = "a rule is given a model, however small")]
 fn decide(_: &Set, spans: &[Span<'_, Op>], meter: &Meter, _: Mutant) -> Result<Ruling, Stop> {
     meter.check(0)?;
@@ -220,14 +221,14 @@ fn decide(_: &Set, spans: &[Span<'_, Op>], meter: &Meter, _: Mutant) -> Result<R
     }))
 }
 
-/// Spans whose answers contradict each other.
+/// The indexes of spans whose results contradict each other.
 type Culprits = Vec<u32>;
 
 struct Inclusion<'s, 'a> {
     spans: &'s [Span<'a, Op>],
     /// The span that added each value.
     adds: FxHashMap<u64, u32>,
-    /// The answered reads, the smallest first; those of the same size in the order of their invocations.
+    /// The acknowledged reads, sorted by size and then by invocation.
     reads: Vec<(u32, &'a BTreeSet<u64>)>,
 }
 
@@ -287,10 +288,11 @@ impl<'s, 'a> Inclusion<'s, 'a> {
         Ok(order)
     }
 
-    /// Checks that no op is placed after one that began only when the first had ended. Ops between two reads
-    /// are in the order of their invocations, so two ops in the wrong order are separated by a read. If both
-    /// are adds, the first read with the value of the earlier one lacks that of the later one, and is
-    /// evidence, too.
+    /// Checks that the order respects real time: no op comes after an op that began after it completed.
+    ///
+    /// Ops between two reads are in invocation order, so a violation always involves a read. If both
+    /// misordered ops are adds, the evidence also includes the first read that contains one value but not the
+    /// other.
     fn check_real_time(&self, order: &[Item]) -> Result<(), Culprits> {
         let mut latest: Option<Item> = None;
         for item in order {
@@ -350,7 +352,7 @@ mod tests {
             }
         }
 
-        /// One value too few or one too many.
+        /// Corrupts a read by adding or removing one value.
         fn lie(&self, ret: Ret, number: u64) -> Ret {
             match ret {
                 Ret::Added => Ret::Added,
@@ -369,7 +371,7 @@ mod tests {
         prop_oneof![(0_u64..5).prop_map(Op::Add), Just(Op::Read)]
     }
 
-    /// The same ops, but with every value added once.
+    /// Renumbers the adds so that their values are unique.
     fn once(mut ops: Vec<crate::testing::random::Step<Op>>) -> Vec<crate::testing::random::Step<Op>> {
         let mut next = 0;
         for step in &mut ops {
@@ -393,7 +395,8 @@ mod tests {
         assert_is_sound(&Set, &precheck::PRECHECK, &initial, histories(Reference, few()));
     }
 
-    /// The verdict on these lines, see [`history`]; if it is invalid, the sentence.
+    /// Checks lines in the format of [`history`]. Returns the explanation if they are invalid, or else the
+    /// verdict.
     fn check_lines(lines: &str) -> String {
         verdict_of(&set(), &history::<Op>(lines))
     }

@@ -38,7 +38,7 @@ pub(super) const RULES: [(Rule, &str); 9] = [
     (Rule::FalseCompaction, "false compaction"),
 ];
 
-/// What an op has shown of a change.
+/// A change as one op observed it.
 #[derive(Clone, Copy, PartialEq, Eq)]
 struct Fact {
     revision: u64,
@@ -53,14 +53,14 @@ struct Stream {
     from: u64,
 }
 
-/// Ops are known by their numbers.
+/// The observations collected so far. Ops are identified by their index in `spans`.
 struct Claims<'a, 'b> {
     spans: &'a [Span<'b, Op>],
     /// The rule to check, or `None` for all rules.
     only: Option<Rule>,
-    /// By their values.
+    /// Each change and its op, keyed by the value written.
     changes: HashMap<u64, (&'a Change, usize)>,
-    /// The first op that has shown the change with this value, and the first that has shown this revision.
+    /// The first observation of each value, and its op. The next two maps are keyed by revision instead.
     by_value: HashMap<u64, (Fact, usize)>,
     by_revision: HashMap<u64, (Fact, usize)>,
     by_group: BTreeMap<(Option<&'a Key>, u64), (Fact, usize)>,
@@ -86,7 +86,8 @@ pub(super) fn check(spans: &[Span<'_, Op>], only: Option<Rule>) -> Result<(), Cl
         }
     }
 
-    // After an early progress note, the stream is behind the client. Its late events, or its compaction, are the same bug.
+    // After an early progress notification, the stream lags behind the client. Late events or a compaction on
+    // that stream are symptoms of the same bug.
     let is_explained =
         matches!(only, Some(Rule::RepeatedEvent | Rule::ReorderedEvent | Rule::FalseCompaction))
             && check(spans, Some(Rule::EarlyProgress)).is_err();
@@ -122,8 +123,8 @@ pub(super) fn check(spans: &[Span<'_, Op>], only: Option<Rule>) -> Result<(), Cl
         .try_for_each(|(op, stream, from, received)| claims.is_complete(op, stream, from, received))
 }
 
-/// For each watch that continues the previous one of its process, returns the revisions that only progress notes have
-/// covered since the last event.
+/// For each watch that resumes its process's previous watch, returns the revisions since the last event that
+/// only progress notifications have covered.
 fn backlogs(spans: &[Span<'_, Op>]) -> HashMap<usize, Range<u64>> {
     let mut by_op = HashMap::new();
     let mut by_stream: HashMap<_, Range<u64>> = HashMap::new();
@@ -146,7 +147,7 @@ impl Claims<'_, '_> {
         self.only.is_none_or(|only| only == rule)
     }
 
-    /// Such as "the watch of process 3 (index 17)".
+    /// Names an op, for example "the watch of process 3 (index 17)".
     fn name(&self, op: usize) -> String {
         let span = &self.spans[op];
         let what = if matches!(span.attempt.op, Op::Watch(_)) { "watch" } else { "change" };
@@ -184,7 +185,7 @@ impl Claims<'_, '_> {
         Err(Clash { sentence, ops: vec![by, op] })
     }
 
-    /// The events are in order, and those of each revision are those of one change.
+    /// Checks that the events are in order, and that each revision's events come from a single change.
     fn has_causes(&mut self, op: usize, stream: Stream, from: u64, events: &[Event]) -> Result<(), Clash> {
         let mut next = from;
         for batch in events.chunk_by(|one, other| one.0 == other.0) {
@@ -263,8 +264,8 @@ impl Claims<'_, '_> {
         }
     }
 
-    /// A client resumes after the revision of a progress note. After one that is too low, it would get events again, or
-    /// events from before its start.
+    /// Checks that a progress notification doesn't go backwards. A client resumes after the notified
+    /// revision, so if that is too low, it would get duplicates or events from before its start.
     fn never_goes_back(&self, op: usize, from: u64, received: &Received) -> Result<(), Clash> {
         if !self.checks(Rule::StaleProgress) {
             return Ok(());
@@ -279,8 +280,9 @@ impl Claims<'_, '_> {
         Err(Clash { sentence, ops: vec![op] })
     }
 
-    /// The watcher skips to `oldest`. A store may compact by itself, so no request is needed for that. But the watch must
-    /// need an older revision, and the store must have reached the revision before `oldest`.
+    /// Checks a compaction response, which makes the watcher skip to `oldest`. Stores may compact
+    /// automatically, so no `compact` op is required. However, the watch must have asked for an older
+    /// revision, and the store must have reached the revision before `oldest`.
     fn was_compacted(&self, op: usize, from: u64, oldest: u64) -> Result<(), Clash> {
         let end = self.spans[op].end();
         let claim =
@@ -304,11 +306,12 @@ impl Claims<'_, '_> {
         Err(Clash { sentence, ops: vec![op, by] })
     }
 
-    /// The watch has each change that any op has shown within its revisions.
+    /// Checks that the watch received every change in its revision range that any op observed.
     fn is_complete(&self, op: usize, stream: Stream, from: u64, received: &Received) -> Result<(), Clash> {
         let group = self.spans[op].attempt.key.as_ref();
         let events = &received.events;
-        // A gap before an event is a missed event. After the last event, only the progress note claims too much.
+        // A gap before an event is a missed event. A gap after the last event is an early progress
+        // notification.
         let after_events = events.iter().map(|event| event.0.saturating_add(1)).fold(from, u64::max);
         let start = if self.checks(Rule::MissedEvent) { from } else { after_events };
         let end =

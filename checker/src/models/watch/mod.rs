@@ -1,21 +1,24 @@
-//! Watches of a store that numbers its changes, as etcd does.
+//! Checks watches on a store that gives every change a revision, such as etcd.
 //!
-//! The key of an op names a group of keys. A *change* puts a value that is written only once, and may delete another key in
-//! the same revision. A watch of the group returns the events from a revision on, and perhaps a progress note. So it claims
-//! that there is no other event of the group from its first revision up to that of its last event or note. A note never
-//! goes back. Each claim is compared with all acknowledged changes, and with what other watches have seen (`claims`).
-//! Each `watch` op is a new watch, even of the same process: it may begin before an earlier one's note, at a node that lags.
+//! An op's key names a group of keys. A *change* puts a unique value, and may delete another key in the same
+//! revision. A watch returns the group's events from a start revision, optionally followed by a progress
+//! notification, which must not go backwards. The watch thereby claims that the group has no other events
+//! between its start and its last event or notification. `claims` compares each claim with the acknowledged
+//! changes and with the other watches.
+//!
+//! Each `watch` op is a new watch, even within one process. On a lagging node, it may start before the
+//! revision of an earlier watch's notification.
 //!
 //! As JSON:
 //!
-//! | op | asked | `result` |
+//! | op | invocation | `result` |
 //! |---|---|---|
 //! | change | `"f":"change","value":{"put":"a","value":7,"delete":"b"}`; `delete` is optional | `{"revision":12,"deleted":true}` |
 //! | watch | `"f":"watch","value":12`, or null from the present on | `{"from":12,"events":[[12,"a",7],[12,"b",null]],"progress":15}`, or `{"compacted":20}` |
 //! | compact | `"f":"compact","value":20` | none |
 //!
-//! Left out: whether revisions agree with real time, which the workload `register` checks; and whether a compaction was
-//! wanted, since stores also compact by themselves.
+//! The checker doesn't compare revisions with real time, which the `register` workload covers. It also
+//! doesn't require a compaction to have been requested, because stores compact automatically.
 
 mod claims;
 #[cfg(test)]
@@ -31,12 +34,12 @@ use crate::interface::{Audit, Budget, Checker};
 use crate::models::{bad, bad_value, fields, ordered, unique_values};
 use crate::verdict::Verdict;
 
-/// A put, and perhaps a deletion, in one revision.
+/// A put and an optional deletion, applied in one revision.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub struct Change {
     /// The key that is put.
     pub put: String,
-    /// Its value. No other change has the same.
+    /// The value to put, which must be unique across changes.
     pub value: u64,
     /// The key that is deleted after that, if it exists.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -58,46 +61,46 @@ pub enum Op {
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub struct Event(pub u64, pub String, pub Option<u64>);
 
-/// What a watch has received during one op.
+/// The events and progress that a watch received during one op.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub struct Received {
-    /// The revision at which it began.
+    /// The watch's start revision.
     pub from: u64,
     /// The events.
     pub events: Vec<Event>,
-    /// The revision of a progress note behind them.
+    /// The revision of the progress notification that followed the events, if any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub progress: Option<u64>,
 }
 
 impl Received {
-    /// The revision at which the watcher goes on.
+    /// The revision from which the watcher resumes.
     pub fn next(&self) -> u64 {
         let last = self.events.last().map(|event| event.0).max(self.progress);
         last.map_or(self.from, |last| last.saturating_add(1).max(self.from))
     }
 }
 
-/// An answer.
+/// The result of a change, a watch or a compaction.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 #[serde(untagged)]
 pub enum Ret {
-    /// To a change.
+    /// The change was applied.
     Changed {
-        /// Its revision.
+        /// The revision of the change.
         revision: u64,
-        /// Whether it has deleted a key.
+        /// True if the change deleted a key.
         #[serde(default)]
         deleted: bool,
     },
-    /// To a watch.
+    /// The watch succeeded.
     Received(Received),
-    /// To a watch whose events are gone.
+    /// The watch asked for revisions that have been compacted.
     Compacted {
         /// The oldest revision that can be watched.
         compacted: u64,
     },
-    /// To a compaction.
+    /// The compaction succeeded.
     Done,
 }
 

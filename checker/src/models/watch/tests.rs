@@ -2,13 +2,13 @@ use history::{Key, Kind, Line, Observation, Pairing, Process};
 
 use super::*;
 
-/// The verdict on three changes and then these watches. The second change deletes a key and is not answered; the third
-/// has failed.
+/// Checks a history of three changes followed by `watches`. The first change succeeds, the second deletes a
+/// key and is indeterminate, and the third fails.
 fn verdict(watches: &[(u64, Value)]) -> String {
     verdict_with(watches, None)
 }
 
-/// The same, perhaps with a last change at this revision.
+/// Like `verdict`, with an optional final change at revision `last_change`.
 fn verdict_with(watches: &[(u64, Value)], last_change: Option<u64>) -> String {
     match Watch.check(&history(watches, last_change), &Budget::default()) {
         Verdict::Invalid { witness } => witness.sentence,

@@ -1,13 +1,12 @@
 //! Generates histories of any length, linearizable by construction or with one deliberate error.
 //!
-//! A checker must be tried on histories that were never recorded: ten million ops, a hundred of them
-//! unanswered, one wrong read after nine tenths. Here they are simulated. A client invokes an op; at a later
-//! moment the op takes effect on the data type, atomically; later still the client gets the answer. The
-//! result is linearizable, since the moments of effect are the order. An op that is to stay unanswered takes
-//! effect at some moment after its invocation, perhaps long after the client gave up, or never. One that is
-//! to fail never does.
+//! Testing a checker takes histories that are hard to record, such as ten million ops with a hundred timeouts
+//! and one wrong read near the end. This module simulates them. A client invokes an op, the op later takes
+//! effect atomically, and the client then receives the result. Every op thus has a linearization point. An
+//! indeterminate op takes effect at any time after its invocation, possibly long after the client gave up, or
+//! never. A failed op never takes effect.
 //!
-//! [`Planted`] selects the error, if any: a wrong answer, or a write that is acknowledged but has no effect.
+//! [`Planted`] selects the error, if any: a wrong result, or an acknowledged write that has no effect.
 //!
 //! The same plan gives the same history on every machine.
 
@@ -31,11 +30,11 @@ pub struct Plan {
     pub keys: usize,
     /// The values that are written.
     pub values: Values,
-    /// The percentage of ops that are never answered.
+    /// The percentage of ops that end with `info`.
     pub info: f64,
     /// The percentage of ops that fail.
     pub fail: f64,
-    /// The seed of everything else.
+    /// The random seed.
     pub seed: u64,
     /// The error in the history.
     pub planted: Planted,
@@ -44,29 +43,28 @@ pub struct Plan {
 /// The values that clients write.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Values {
-    /// A new one each time.
+    /// Every write uses a new value.
     Unique,
-    /// One of so many.
+    /// Writes choose from this many distinct values.
     Few(u64),
 }
 
-/// The error in a history. It occurs after the fraction `at` of all ops: 0.9 is near the end.
+/// The error to plant in a history. It occurs after the fraction `at` of all ops, so 0.9 is near the end.
 ///
-/// With unique values, the history is then certainly not linearizable, provided that there is an opportunity
-/// for the error after `at`, which a history of some length has. With few values, the wrong answer may be
-/// right by chance.
+/// With unique values, the error makes the history non-linearizable, provided that a suitable op comes after
+/// `at`. Any reasonably long history has one. With few values, the corrupted result may happen to be valid.
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub enum Planted {
-    /// None.
+    /// No error.
     Nothing,
-    /// One read gets a wrong answer.
+    /// One read returns a wrong value.
     WrongRead {
         /// After this fraction of all ops.
         at: f64,
-        /// The wrong answer.
+        /// The value that the read returns.
         value: WrongValue,
     },
-    /// Writes are acknowledged and lost, until one read has shown it.
+    /// Some writes are acknowledged but dropped, until a read exposes the loss.
     LostWrite {
         /// After this fraction of all ops.
         at: f64,
@@ -81,16 +79,16 @@ pub enum Planted {
 /// The value of a wrong read.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum WrongValue {
-    /// One that was never written.
+    /// A value that was never written.
     NeverWritten,
-    /// The one that was acknowledged first of all, and overwritten long ago.
+    /// The value of the first acknowledged write, which has since been overwritten.
     Old,
-    /// Any that was ever written. By chance it may be the right one.
+    /// An arbitrary value that an earlier op may have written. It may happen to be correct.
     Any,
 }
 
 impl Default for Plan {
-    /// A thousand ops of ten clients on one key, with unique values, all answered, and without an error.
+    /// 1,000 ops by ten clients on one key, with unique values and no timeouts, failures or planted error.
     fn default() -> Plan {
         Plan {
             ops: 1000,
@@ -111,13 +109,13 @@ impl Plan {
         play(self, &Registers { cas: false, values: self.values })
     }
 
-    /// A history of a register that is also compared-and-set. A cas that finds another value is answered so
-    /// if values are few, and fails if they are unique.
+    /// Generates a register history with compare-and-set. A mismatch returns `false` with `Values::Few`, and
+    /// is recorded as `fail` with `Values::Unique`.
     pub fn cas_register(&self) -> History<register::Op, register::Ret> {
         play(self, &Registers { cas: true, values: self.values })
     }
 
-    /// A history of a map of texts. Puts are frequent enough to keep the texts short.
+    /// Generates a key-value history. Puts are frequent enough to keep the strings short.
     pub fn kv(&self) -> History<kv::Op, kv::Ret> {
         play(self, &Texts { values: self.values })
     }

@@ -37,15 +37,15 @@ struct Client<R, M> {
     attempt: usize,
     planned: Planned,
     key: usize,
-    /// A content that had certainly been replaced when the op was invoked.
+    /// A state that had definitely been overwritten when the op was invoked.
     replaced: Option<M>,
-    /// The content after the first acknowledged write of all.
+    /// The state after the key's first acknowledged write.
     oldest: Option<M>,
-    /// The content before a write that was acknowledged and lost before the op was invoked.
+    /// The state that preceded a lost write, if that write was acknowledged before this op was invoked.
     lost: Option<M>,
-    /// The content after the op, if it is a write.
+    /// The state after the op, if it is a write.
     left: Option<M>,
-    /// The content that stays, if the op is a write that is lost.
+    /// The state that remains in place, if the op is a lost write.
     losing: Option<M>,
 }
 
@@ -85,7 +85,7 @@ struct Simulation<'p, S: Subject> {
     history: History<S::Op, S::Ret>,
     clients: Vec<Client<S::Ret, S::Mark>>,
     contents: Vec<Content<S>>,
-    /// Ops that clients have given up, and their keys. They may still take effect.
+    /// The indexes and keys of timed-out ops, which may still take effect.
     pending: Vec<(usize, usize)>,
     /// Ops from this index on may get the planned error. `None` if there is none, or it has occurred.
     wrong_from: Option<usize>,
@@ -129,7 +129,7 @@ impl<'p, S: Subject> Simulation<'p, S> {
         }
     }
 
-    /// The moment of the next line.
+    /// Allocates the index and timestamp of the next line.
     fn line(&mut self) -> Moment {
         let index = self.history.lines;
         self.history.lines += 1;
@@ -169,7 +169,7 @@ impl<'p, S: Subject> Simulation<'p, S> {
         });
     }
 
-    /// The op takes effect, if it is to have one.
+    /// Applies, defers or rejects the client's op, according to its planned outcome.
     fn take_effect(&mut self, number: usize) {
         let client = &self.clients[number];
         let turn = match client.planned {
@@ -243,7 +243,7 @@ impl<'p, S: Subject> Simulation<'p, S> {
         };
     }
 
-    /// From time to time, an op that was given up takes effect, or is dropped for good.
+    /// Occasionally picks a timed-out op, and either applies or discards it.
     fn run_given_up(&mut self) {
         if !self.pending.is_empty() && self.rng.random_bool(0.1) {
             let late = self.rng.random_range(0..self.pending.len());
@@ -256,7 +256,7 @@ impl<'p, S: Subject> Simulation<'p, S> {
     }
 }
 
-/// The planned wrong answer to a read, if there is an opportunity for it.
+/// Returns the planted wrong result, if `op` is a read that is suitable for it.
 fn wrong<S: Subject>(
     plan: &Plan,
     subject: &S,

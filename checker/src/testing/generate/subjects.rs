@@ -1,4 +1,4 @@
-//! Plain implementations of the data types, and the ops that clients invoke on them.
+//! Reference implementations of the data types, and generators for their ops.
 
 use std::sync::Arc;
 
@@ -15,31 +15,31 @@ pub(super) trait Subject {
     type Ret: Clone + PartialEq;
     /// The content of one key.
     type State: Default;
-    /// The content at some moment, as far as a wrong read needs it.
+    /// A snapshot of the state, with enough detail to produce a stale read.
     type Mark: Clone + Default;
 
-    /// The next op. `fresh` is a number that no earlier op had.
+    /// Generates the next op. `fresh` is a number that is unique to this op.
     fn ask(&self, state: &Self::State, fresh: u64, rng: &mut ChaCha8Rng) -> Self::Op;
 
-    /// Carries an op out; `None` if it is refused.
+    /// Executes an op. Returns `None` if the op fails.
     fn effect(&self, state: &mut Self::State, op: &Self::Op) -> Option<Self::Ret>;
 
-    /// The answer of an op that is acknowledged and lost.
+    /// Returns the result of a write without applying it, to simulate a lost write.
     fn answer_without_effect(&self, state: &Self::State, op: &Self::Op) -> Self::Ret;
 
-    /// Whether the op is a write that does not depend on the content.
+    /// True if the op is an unconditional write.
     fn writes(op: &Self::Op) -> bool;
 
-    /// The present content.
+    /// Takes a snapshot of the current state.
     fn mark(state: &Self::State) -> Self::Mark;
 
-    /// The answer of a read at that moment; `None` if the op is not a read.
+    /// Returns the result of reading the snapshot `mark`, or `None` if the op is not a suitable read.
     fn read_at(op: &Self::Op, mark: &Self::Mark, state: &Self::State) -> Option<Self::Ret>;
 
-    /// An answer that no read can have; `None` if the op is not a read.
+    /// Returns a result with a value that is never written, or `None` if the op is not a suitable read.
     fn read_never(&self, op: &Self::Op, state: &Self::State) -> Option<Self::Ret>;
 
-    /// The answer after the write of one of so many ops; `None` if the op is not a read.
+    /// Returns a result with the value `number`, or `None` if the op is not a suitable read.
     fn read_any(&self, op: &Self::Op, state: &Self::State, number: u64) -> Option<Self::Ret>;
 }
 
@@ -51,7 +51,7 @@ impl Values {
         }
     }
 
-    /// A value that may have been written, for any number.
+    /// Maps an arbitrary number to a value that may have been written.
     pub(super) fn one_of(self, number: u64) -> u64 {
         match self {
             Values::Unique => number,
@@ -60,7 +60,7 @@ impl Values {
     }
 }
 
-/// More than the number of ops in any history.
+/// A value that is never written, because it exceeds the number of ops in any history.
 const NEVER: u64 = 1 << 40;
 
 // --- registers ------------------------------------------------------------------------------------
@@ -140,7 +140,7 @@ pub(super) struct Texts {
 }
 
 impl Texts {
-    /// No such text is the beginning of another one.
+    /// Formats a number with a terminator, so that no value is a prefix of another.
     fn text(number: u64) -> Arc<str> {
         format!("{number};").into()
     }
@@ -214,7 +214,7 @@ impl Subject for Logs {
     type Op = log::Op;
     type Ret = log::Ret;
     type State = Vec<u64>;
-    /// Its length.
+    /// The length of the log.
     type Mark = usize;
 
     fn ask(&self, state: &Vec<u64>, fresh: u64, rng: &mut ChaCha8Rng) -> log::Op {
