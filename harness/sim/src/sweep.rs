@@ -1,7 +1,7 @@
-//! Many runs, as many at a time as there are cores.
+//! Runs many seeds in parallel.
 //!
-//! Runs share nothing, so the seeds are divided among threads. The result does not depend on their number: the failure
-//! that is reported has the smallest seed, and only runs up to it are counted.
+//! Runs share no state, so the seeds are divided among threads. The result doesn't depend on the thread
+//! count: a sweep reports the failure with the smallest seed, and only counts runs up to that seed.
 
 use std::ops::{ControlFlow, Range};
 use std::sync::atomic::AtomicBool;
@@ -18,9 +18,9 @@ use crate::run::plan::Plan;
 /// The result of a sweep.
 #[derive(Clone, Debug, Default)]
 pub struct SweepResult {
-    /// What the runs covered.
+    /// The combined coverage of all runs.
     pub table: CoverageTable,
-    /// How their ops ended.
+    /// The number of ops with each outcome, across all runs.
     pub counts: Counts,
     /// The fewest ops of any run.
     pub fewest_ops: Option<u64>,
@@ -32,9 +32,9 @@ pub struct SweepResult {
     pub no_verdicts: Vec<NoVerdict>,
     /// How many runs have no verdict.
     pub without_verdict: u64,
-    /// How many runs could have shown a violation.
+    /// The number of runs that tested enough to reveal a violation.
     pub conclusive: u64,
-    /// Why the first of the other runs could not.
+    /// The reason that the first inconclusive run tested too little.
     pub unproven: Option<String>,
     /// The digests of all runs, combined.
     pub digest: u64,
@@ -49,14 +49,15 @@ pub struct NoVerdict {
     pub why: String,
     /// How many runs it applies to.
     pub runs: u64,
-    /// The first seeds of them.
+    /// The first few seeds of those runs.
     pub seeds: Vec<u64>,
 }
 
-/// The most reasons that are kept, and the most seeds of each.
+/// The maximum number of reasons to keep, and of seeds per reason.
 const NAMED: usize = 10;
 
-/// Runs these seeds up to the first failure. `progress` is called after each run; `stop` ends the runs under way.
+/// Runs these seeds until the first failure. Calls `progress` after each run that doesn't fail. Setting
+/// `stop` aborts the runs in progress.
 pub fn sweep(
     plan: &Plan,
     seeds: Range<u64>,

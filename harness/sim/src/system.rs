@@ -1,4 +1,5 @@
-//! What can be simulated: a replicated state machine, and how the clients of a workload call it.
+//! The interfaces of a simulated system: its replicated state machine, and the calls that a workload makes to
+//! it.
 //!
 //! The clients of `raft-node` are in [`key_value`](crate::clients::key_value), those of `event-store` in
 //! [`event_store`](crate::clients::event_store), and those of `cache-server` in [`cache`](crate::clients::cache).
@@ -43,16 +44,16 @@ use crate::shrink::recorded_ops::{Drained, RecordedOps, ReplayOp};
 pub(crate) trait Machine:
     StateMachine<Query: Clone + Debug, Reply: Clone + Debug + Eq + Hash> + Sized + 'static
 {
-    /// Whether published tables contain seeds of this system. Then a seed must keep its meaning.
+    /// True if published results cite seeds of this system. Those seeds must keep producing the same runs.
     const HAS_PUBLISHED_SEEDS: bool;
 
-    /// What a server computes beside it.
+    /// The server's background work, such as projections or lease expiry.
     type Background: Background<Self>;
 
-    /// What a process runs beside the replica, with clients and messages of its own.
+    /// The component that runs next to the replica, with its own clients and messages.
     type Second: SecondCore<Self>;
 
-    /// The names of further situations that can occur with these settings.
+    /// Returns the system-specific situations that can occur with these settings, for the coverage report.
     fn situations(_: &Settings) -> &'static [&'static str] {
         &[]
     }
@@ -66,22 +67,22 @@ pub(crate) trait Machine:
     /// A write that no workload sees, with a value of about this length.
     fn probe_write(length: usize) -> Call<Self::Query>;
 
-    /// A write during the faults, beside those of the workload. `length` is random.
+    /// Returns an extra write to issue alongside the workload. `length` is random.
     fn other_write(length: usize) -> Call<Self::Query> {
         Self::probe_write(length)
     }
 
-    /// What has to happen before a member is removed. `is_lost` says that its node will not run again.
+    /// Returns the precondition for removing a member. `is_lost` is true if its node will never run again.
     fn removal(&self, _member: raft::NodeId, _is_lost: bool) -> Removal<Self::Query> {
         Removal::Free
     }
 
-    /// A call that the present members of the cluster require.
+    /// Returns a call that brings the state machine in line with the Raft membership, if one is needed.
     fn follow_members(&self, _members: &raft::Membership) -> Option<Call<Self::Query>> {
         None
     }
 
-    /// What a call changes beside the op that it belongs to, for the trace.
+    /// Describes a call's side effect beyond its op, for the trace.
     fn side_effect(_: &Call<Self::Query>) -> Option<String> {
         None
     }
@@ -92,62 +93,61 @@ pub(crate) trait Machine:
     }
 }
 
-/// What has to happen before a member is removed.
+/// The precondition for removing a member.
 pub(crate) enum Removal<Q> {
-    /// Nothing.
+    /// The member may be removed now.
     Free,
-    /// Nothing, and it cannot stay.
+    /// The member has already left the state machine, and must be removed.
     Due,
-    /// This call.
+    /// This call must be made first.
     First(Call<Q>),
-    /// It was asked to leave, and still has to hand something over.
+    /// The member can't be removed yet, for example because it is still handing over data.
     Wait,
 }
 
-/// What a server computes beside its state machine, from the same log. It belongs to a process and ends with it, but it can
-/// store something on a second disk. The defaults are for one that does nothing.
+/// Background work that a server derives from its state machine, such as projections. Its state is lost when
+/// the process exits, except for what it stores on a second disk. The default methods do nothing.
 pub(crate) trait Background<M: Machine>: Sized {
-    /// Begins with a process.
+    /// Creates the state when a process starts.
     fn begin(second_disk: SimDisk, node: raft::NodeId, boot: u32, settings: &Settings) -> Self;
 
-    /// Continues, and returns what it has for the log.
+    /// Does one step of work, and returns the calls to submit to the replica.
     fn work(&mut self, _replica: &Replica<M, SimDisk>, _disk: &SimDisk, _now: Now) -> Vec<Call<M::Query>> {
         Vec::new()
     }
 
-    /// Whether there is nothing left to do as long as nothing new happens.
+    /// True if the background work has caught up with the replica.
     fn is_settled(&self, _replica: &Replica<M, SimDisk>) -> bool {
         true
     }
 
-    /// What it must bring to an end without any client, once the faults are healed.
+    /// Describes any work that must still finish without client activity once the faults are healed.
     fn outstanding(&self, _replica: &Replica<M, SimDisk>) -> Option<String> {
         None
     }
 
-    /// Why a part of it has stopped for good, if one has.
+    /// Returns the error if any part of the work has failed permanently.
     fn failure(&self) -> Option<String> {
         None
     }
 
-    /// Checks everything that it has computed, at the end of a run. Returns the [situations](Machine::situations) in which it
-    /// was.
+    /// Checks all results at the end of a run. Returns the [situations](Machine::situations) that occurred.
     ///
     /// # Errors
-    /// What is wrong.
+    /// Describes the incorrect result.
     fn check(&self, _replica: &Replica<M, SimDisk>, _disk: &SimDisk) -> Result<Vec<&'static str>, String> {
         Ok(Vec::new())
     }
 }
 
-/// For servers that compute nothing else.
+/// The implementation for servers without background work.
 impl<M: Machine> Background<M> for () {
     fn begin(_: SimDisk, _: raft::NodeId, _: u32, _: &Settings) {}
 }
 
 /// The process that has replied to a call, if it still runs.
 pub(crate) struct Responder<'a, M: Machine> {
-    /// The client that has called.
+    /// The client that made the call.
     pub(crate) process: Process,
     pub(crate) disk: &'a SimDisk,
     pub(crate) background: Option<&'a mut M::Background>,
@@ -157,25 +157,25 @@ pub(crate) struct Responder<'a, M: Machine> {
 pub(crate) type QueryOf<W> = <<W as Simulated>::Machine as StateMachine>::Query;
 pub(crate) type ReplyOf<W> = <<W as Simulated>::Machine as StateMachine>::Reply;
 
-/// A workload with the calls of its simulated clients.
+/// A workload whose ops can be translated into calls to simulated nodes.
 pub(crate) trait Simulated: Workload + Clone {
-    /// The state machine that they call.
+    /// The state machine that the clients call.
     type Machine: Machine;
-    /// What a client remembers while a call is under way.
+    /// The client's state while a call is in flight.
     type Open: Clone;
-    /// Whether it needs what servers compute beside the state machine.
+    /// True if the workload needs the servers' background work.
     const HAS_BACKGROUND: bool = false;
-    /// Whether its final ops depend on the responses, so that a recording cannot stand for them.
+    /// True if the final ops depend on the responses, so they can't be replayed from a recording.
     const ENDS_WITH_DRAIN: bool = false;
     /// The names of [situations](Machine::situations) that only this workload has.
     const SITUATIONS: &[&str] = &[];
-    /// What checks the log at the end of a run.
+    /// An optional check of the log at the end of a run.
     const AUDIT: Option<Audit> = None;
 
     /// The first call of an op, as a server with these bugs would make it.
     fn begin(&self, op: &Self::Op, key: Option<&Key>, bugs: Bugs) -> (Call<QueryOf<Self>>, Self::Open);
 
-    /// The [situations](Machine::situations) in which the clients of this history were.
+    /// Returns the [situations](Machine::situations) that occur in this history.
     fn situations(_: &[Line<Self::Op, Self::Ret>]) -> Vec<&'static str> {
         Vec::new()
     }
@@ -192,7 +192,7 @@ pub(crate) trait Simulated: Workload + Clone {
     ) -> Result<Next<Self>, InvalidResponse>;
 }
 
-/// What follows a call.
+/// The next step of an op after a call completes.
 pub(crate) enum Next<W: Simulated> {
     /// The op ends with this outcome.
     Over(Outcome<W::Ret>),
@@ -215,7 +215,7 @@ pub enum System {
 }
 
 impl System {
-    /// All of them.
+    /// All simulated systems.
     pub const ALL: [System; 3] = *System::VARIANTS.as_array().unwrap();
 
     /// The name on the command line.
@@ -228,7 +228,7 @@ impl System {
         System::ALL.into_iter().find(|system| system.name() == name)
     }
 
-    /// The first system that has this workload.
+    /// Returns the default system for this workload.
     pub fn of(workload: Name) -> System {
         match workload {
             Name::Events | Name::Subscription | Name::Projection => System::EventStore,
@@ -257,10 +257,10 @@ impl System {
         &Kind::SIMULATED
     }
 
-    /// Its bugs with these names; none in a build without bugs.
+    /// Looks up this system's bugs by name. The set is empty in builds without switchable bugs.
     ///
     /// # Errors
-    /// It has no bug of that name.
+    /// Fails if the system has no bug with one of these names.
     pub fn bugs(self, names: &[String]) -> Result<Bugs, UnknownBug> {
         match self {
             System::Raft => kv::bug::named(names.iter().map(String::as_str)),
@@ -309,7 +309,7 @@ fn enabled_cache_bugs(bugs: Bugs) -> impl Iterator<Item = &'static str> {
         .map(|(_, name)| name)
 }
 
-/// The bugs of the cache among these.
+/// Extracts the cache's bugs from this set.
 pub(crate) fn cache_bugs(bugs: Bugs) -> cache::Bugs {
     #[cfg(feature = "bugs")]
     return cache::Bugs::of(enabled_cache_bugs(bugs).filter_map(|name| name.parse().ok()))
@@ -330,8 +330,8 @@ pub(crate) enum OpSource<'a> {
     Recorded(&'a [ReplayOp]),
 }
 
-/// Simulates a run of a workload on this system, which must have it. Programs can ask for workloads that exist for real
-/// nodes only, and get the ones that these extend.
+/// Simulates one run of a workload, which the system must support. A workload that only exists for real
+/// clusters falls back to the workload that it extends. For example, `CachedReads` runs as `Register`.
 pub(crate) fn simulate(
     Variant { system, placement }: Variant,
     name: AnyName,
@@ -404,7 +404,7 @@ impl Simulation<'_> {
     }
 }
 
-/// An older function: the simulator can run every workload.
+/// Always returns true. Kept for backward compatibility.
 #[doc(hidden)]
 pub fn supports(_: Name) -> bool {
     true

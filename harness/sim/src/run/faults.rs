@@ -1,4 +1,4 @@
-//! Faults of a run: what the nemesis decides is applied to the cluster, and the effect of each fault is counted.
+//! Applies the nemesis's faults to the cluster, and records whether each fault had an effect.
 
 use std::time::Duration;
 
@@ -79,7 +79,8 @@ impl<M: Machine> Run<'_, M> {
     }
 }
 
-/// A fault as the value of a line in the history. The second line of each fault also has the evidence.
+/// Serializes a fault for the history. Faults are logged before and after they are applied, and the second
+/// line includes the evidence.
 pub(super) fn as_value(fault: &Fault, evidence: Option<&Evidence>) -> Value {
     let mut value = json!(fault);
     if let Value::Object(fields) = &mut value {

@@ -1,7 +1,8 @@
-//! Writes that no client sees, beside those of the workload.
+//! Extra writes that are invisible to the workload.
 //!
-//! Clients write short values of nearly the same length. Limits in bytes would hardly ever be reached, and an entry
-//! that replaces another in the log would always fit into its place. And no workload has keys that expire.
+//! Workloads write short values of similar length. Without extra writes, byte limits would rarely be reached,
+//! and a log entry would always fit in the space of the entry that it replaces. For the cache, these writes
+//! add keys that expire, which no workload does.
 
 use rand::RngExt;
 use rand_chacha::ChaCha8Rng;

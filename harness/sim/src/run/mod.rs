@@ -54,24 +54,26 @@ use crate::system::{Background as _, Machine};
 const SECOND: u64 = 1_000_000_000;
 /// How long a new cluster may take to elect its first leader.
 const FIRST_ELECTION: u64 = 10 * SECOND;
-/// When a new cluster holds and serves all its shards, at the latest.
+/// The deadline for a new cluster to replicate and serve all its shards.
 const FIRST_COPIES: u64 = 20 * SECOND;
-/// How long a healed cluster may take to answer everything. Clients pause for up to half a second and wait for up to
-/// one, so a working cluster needs a few seconds.
+/// The time limit for each recovery step after healing. Clients back off for up to half a second and time out
+/// after one second, so a healthy cluster needs a few seconds.
 const RECOVERY: u64 = 60 * SECOND;
 /// How long messages from before the healing may still be in flight.
 const RESIDUE: u64 = 3 * SECOND;
-/// How long a healed cluster may go without progress towards one leader and equal logs on all nodes. Slow progress, on
-/// a slow disk for example, is not a failure, so the time starts again whenever the cluster is closer than ever before.
+/// How long a healed cluster may go without progress toward one leader and identical logs. Slow progress, for
+/// example on a slow disk, isn't a failure, so the timer restarts whenever the lag reaches a new minimum.
 const CATCH_UP: u64 = 20 * SECOND;
 
 /// The first call ID of the writes that test whether nodes can commit.
 const PROBE: CallId = CallId(1 << 52);
 
-/// How many membership changes may restart that time: about two per slot, with learners and joint memberships.
-const MOST_CHANGES: u32 = 50;
+/// The maximum number of membership changes that may restart the `CATCH_UP` timer. It allows for about two
+/// replacements per slot, including learner and joint consensus steps.
+const MAX_MEMBERSHIP_CHANGES: u32 = 50;
 
-/// The most ops of a run. The history stays in memory until it is checked, about two kilobytes per op.
+/// The maximum number of ops in a run. The history stays in memory until it is checked, and takes about two
+/// kilobytes per op.
 pub const MOST_OPS: u64 = 1_000_000;
 
 /// Everything that determines a run, except the ops of its clients.
@@ -79,9 +81,9 @@ pub const MOST_OPS: u64 = 1_000_000;
 pub struct RunConfig {
     /// The seed of all random streams.
     pub seed: u64,
-    /// How many nodes.
+    /// The number of nodes.
     pub nodes: u16,
-    /// How many clients at once.
+    /// The number of concurrent clients.
     pub concurrency: usize,
     /// How long clients and faults are active, in virtual time.
     pub time_limit: Duration,
@@ -91,7 +93,7 @@ pub struct RunConfig {
     pub schedule: Schedule,
     /// Bugs to switch on.
     pub bugs: Bugs,
-    /// Cuts the power of a node at one call to its disk.
+    /// A power cut to inject at a specific disk call.
     pub power_cut: Option<PowerCut>,
 }
 
@@ -102,12 +104,12 @@ impl RunConfig {
     }
 }
 
-/// A power cut at one call to a disk.
+/// A power cut at a specific disk call.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct PowerCut {
     /// The number of the node.
     pub node: u16,
-    /// After how many calls to its disk.
+    /// The number of disk calls that complete before the cut.
     pub calls: u64,
 }
 
@@ -120,11 +122,11 @@ pub struct RunResult {
     pub lasted: u64,
     /// When clients and faults began, in virtual nanoseconds.
     pub began: u64,
-    /// How its ops ended.
+    /// The number of ops with each outcome.
     pub counts: Counts,
-    /// Why the run could not have shown a violation, although none was found.
+    /// The reason that the run tested too little to reveal a violation, if it did.
     pub unproven: Option<String>,
-    /// What the run covered.
+    /// The coverage counters.
     pub coverage: Coverage,
     /// A hash of the run: the time and content of every message, every change on a disk, the state of every node, what
     /// clients saw, and the outcome.
@@ -133,7 +135,7 @@ pub struct RunResult {
     pub faults: Vec<AppliedFault>,
     /// How many calls each disk received.
     pub disk_calls: Vec<u64>,
-    /// What happened, line by line, if that was requested.
+    /// The trace, with one line per event, if tracing was enabled.
     pub trace: Option<String>,
     /// The inputs of each Raft core, in order, if that was requested.
     pub moves: Vec<Move>,
@@ -171,12 +173,12 @@ impl ObservedRun {
     }
 }
 
-/// What a workload needs of a run, beside its ops.
+/// The simulator features that a workload needs.
 #[derive(Clone, Copy)]
 pub(crate) struct Needs {
-    /// Whether processes also do what servers do beside the state machine.
+    /// Whether processes run background work in addition to the state machine.
     pub(crate) background: bool,
-    /// The situations that it can be in.
+    /// The workload-specific situations to include in the coverage report.
     pub(crate) situations: &'static [&'static str],
     pub(crate) audit: Option<Audit>,
     /// The placement with which the cache is created.
@@ -191,7 +193,7 @@ pub(crate) fn run<M: Machine>(
     options: RunOptions<'_>,
 ) -> ObservedRun {
     let mut run = Run::new(config, ops, needs, options);
-    // After a panic, the run is only asked for what it recorded.
+    // After a panic, the run doesn't continue. `finish` only collects what was recorded.
     match panics::catch(|| run.run()).unwrap_or_else(|panic| Err(vec![Failure::from_panic(panic)])) {
         Ok(outcome) => run.finish(outcome, Vec::new()),
         Err(failures) => run.finish(failures[0].outcome.clone(), failures),
@@ -207,7 +209,7 @@ struct Run<'a, M: Machine> {
     audit: Option<Audit>,
     nemesis: Nemesis,
     active_faults: Vec<ActiveFault>,
-    /// Changes members and transfers leadership, in runs that have this.
+    /// The operator, in runs with membership changes or operator-initiated leadership transfers.
     operator: Option<Operator>,
     replacements: Vec<Replacement>,
     /// Writes long values, in runs with low limits.
@@ -293,7 +295,8 @@ impl<'a, M: Machine> Run<'a, M> {
             return fail(RunOutcome::Broken(breach));
         }
 
-        // The history is checked even if the cluster is stuck: a safety violation says more than missing progress.
+        // Check the history even if the cluster is stuck, because a safety violation matters more than a
+        // liveness failure.
         let mut failures = Vec::from_iter(self.audit_log());
         let checked = self.check_history();
         if checked.is_failure() {
@@ -310,7 +313,7 @@ impl<'a, M: Machine> Run<'a, M> {
         }
 
         let outcome = match self.compare_states() {
-            RunOutcome::Passed if self.has_most_ops() => RunOutcome::Unknown(format!(
+            RunOutcome::Passed if self.reached_op_limit() => RunOutcome::Unknown(format!(
                 "the run ended after {MOST_OPS} ops, the most that are kept: use fewer clients or a lower rate"
             )),
             RunOutcome::Passed => self.check_background().map_or(checked, RunOutcome::Broken),
@@ -341,21 +344,21 @@ impl<'a, M: Machine> Run<'a, M> {
         self.check_replacements();
     }
 
-    /// Clients and faults are active until `limit`. Returns whether no invariant was violated.
+    /// Runs clients and faults until `limit`. Returns false if an invariant was violated.
     fn safety(&mut self, limit: u64) -> bool {
         loop {
             self.advance_nemesis(limit);
             if let Issued::Until(Some(until)) = self.clients.issue_ops(&mut self.cluster) {
                 self.check_at(until);
             }
-            if self.cluster.now >= limit || self.has_most_ops() || !self.wait(limit) {
+            if self.cluster.now >= limit || self.reached_op_limit() || !self.wait(limit) {
                 return self.cluster.breach.is_none();
             }
         }
     }
 
-    /// Whether clients have made the most ops that a run may have.
-    fn has_most_ops(&self) -> bool {
+    /// True if the run has reached its op limit.
+    fn reached_op_limit(&self) -> bool {
         self.clients.invoked >= MOST_OPS
     }
 
@@ -375,7 +378,7 @@ impl<'a, M: Machine> Run<'a, M> {
                 return false;
             }
         }
-        // Slow links may still deliver old messages. The cluster must be in order afterwards as well.
+        // Slow links may still deliver old messages, so check again after those have arrived.
         self.catch_up()
             && self.idle(RESIDUE)
             && self.catch_up()
@@ -383,7 +386,7 @@ impl<'a, M: Machine> Run<'a, M> {
             && self.wait_until(self.cluster.now + RECOVERY, 50_000_000, |run| run.outstanding().is_none())
     }
 
-    /// What a node must still bring to an end without any client.
+    /// Describes background work that a node must still finish on its own, such as expiring a lease.
     fn outstanding(&self) -> Option<String> {
         self.cluster
             .nodes
@@ -421,7 +424,7 @@ impl<'a, M: Machine> Run<'a, M> {
             && self.has_all_copies()
     }
 
-    /// Looks at these intervals whether `is_so` is true. Returns `false` if it is not by `limit`.
+    /// Polls `is_so` every `interval` nanoseconds. Returns false if it isn't true by `limit`.
     fn wait_until(&mut self, limit: u64, interval: u64, is_so: fn(&Run<'a, M>) -> bool) -> bool {
         while !is_so(self) {
             self.cluster.wake_at(self.cluster.now + interval, Alarm::Check);
@@ -432,7 +435,7 @@ impl<'a, M: Machine> Run<'a, M> {
         true
     }
 
-    /// Whether the second cores come to serve all data with all copies.
+    /// Waits until the second cores serve and fully replicate all data. Returns false on timeout.
     fn has_all_copies(&mut self) -> bool {
         let limit = self.cluster.now + RECOVERY;
         while self.missing_copies().is_some() {
@@ -449,7 +452,8 @@ impl<'a, M: Machine> Run<'a, M> {
         M::Second::missing(&self.cluster.nodes)
     }
 
-    /// Whether every node can commit a write, if it is asked repeatedly: nothing from before may block it for ever.
+    /// Checks that every running node can commit a write, with retries. No earlier fault may block a node
+    /// forever.
     fn every_node_commits(&mut self) -> bool {
         let limit = self.cluster.now + RECOVERY;
         (0..self.cluster.nodes.len())
@@ -474,13 +478,14 @@ impl<'a, M: Machine> Run<'a, M> {
         false
     }
 
-    /// Whether all running nodes come to follow one leader and to have applied the same entries.
+    /// Waits until all running nodes follow one leader and have applied the same entries. Returns false if
+    /// progress stops.
     fn catch_up(&mut self) -> bool {
         let (mut limit, mut closest) = (self.cluster.now, u64::MAX);
-        // A new member starts without entries. That is no step back.
+        // A new member starts with an empty log, so reset the minimum lag when the membership changes.
         let (mut members, mut changes) = (self.members_and_slots(), 0);
         while !(self.all_running() && self.follow_one_leader() && self.all_caught_up()) {
-            if members != self.members_and_slots() && changes < MOST_CHANGES {
+            if members != self.members_and_slots() && changes < MAX_MEMBERSHIP_CHANGES {
                 (members, changes, closest) = (self.members_and_slots(), changes + 1, u64::MAX);
             }
             let entries_behind = self.entries_behind();
@@ -502,7 +507,7 @@ impl<'a, M: Machine> Run<'a, M> {
         first.is_some() && leaders.all(|other| other == first)
     }
 
-    /// The entry that made the current members, and the member in each slot.
+    /// Returns the log index of the current membership, and the member in each slot.
     fn members_and_slots(&self) -> (raft::Index, Vec<raft::NodeId>) {
         (self.cluster.members.0, self.cluster.nodes.iter().map(|node| node.id).collect())
     }
@@ -529,9 +534,9 @@ impl<'a, M: Machine> Run<'a, M> {
         last.index == applied && states.all(|other| other == (last, applied))
     }
 
-    /// How many entries are missing: each counts once for every node that has not applied it, and once more for every
-    /// node that has not received it. Received entries count because a new leader can commit its uncommitted entries,
-    /// and nodes can apply them, only after a quorum has received all of them.
+    /// Returns the total lag. Each entry counts once per node that hasn't applied it, and once more per node
+    /// that hasn't received it. Receiving counts as progress because a new leader can't commit anything until
+    /// a quorum has all its uncommitted entries.
     fn entries_behind(&self) -> u64 {
         let last = self.replicas().map(|replica| replica.status().last.index.0).max().unwrap_or(0);
         let missing = |replica: &Replica<_, _>| {
@@ -591,7 +596,7 @@ impl<'a, M: Machine> Run<'a, M> {
         true
     }
 
-    /// Tells the clients of ended processes that their connections broke.
+    /// Schedules the disconnection of clients whose server process has exited.
     fn break_connections(&mut self) {
         for node in std::mem::take(&mut self.cluster.ended) {
             // Replies in flight arrive first.
@@ -629,7 +634,7 @@ impl<'a, M: Machine> Run<'a, M> {
         outcome
     }
 
-    /// Counts the situations that the log shows. Returns its first violation, unless the run sees only what clients see.
+    /// Audits the log and records its coverage. Returns the first violation, except in black-box mode.
     fn audit_log(&mut self) -> Option<Failure> {
         let findings = self.audit?(self.cluster.view.timeline.as_ref()?, self.config.bugs);
         self.cluster.coverage.occurred(&findings.situations);
@@ -647,7 +652,7 @@ impl<'a, M: Machine> Run<'a, M> {
         states.and(data).map_or_else(RunOutcome::Broken, |()| RunOutcome::Passed)
     }
 
-    /// What nodes do beside the state machine must not stop.
+    /// Returns a violation if background work has failed permanently on any node.
     fn background_failure(&self) -> Option<Breach> {
         self.cluster.nodes.iter().find_map(|node| {
             let why = node.background.as_ref()?.failure()?;
@@ -655,7 +660,7 @@ impl<'a, M: Machine> Run<'a, M> {
         })
     }
 
-    /// Checks what nodes have computed beside the state machine.
+    /// Checks the results of each node's background work.
     fn check_background(&mut self) -> Option<Breach> {
         self.cluster.nodes.iter().find_map(|node| {
             match node.background.as_ref()?.check(node.replica.as_ref()?, &node.disk) {
@@ -668,7 +673,7 @@ impl<'a, M: Machine> Run<'a, M> {
         })
     }
 
-    /// What a cluster without progress is missing.
+    /// Determines why the cluster is stuck.
     fn missing(&self) -> Missing {
         let ended = |node: &Node<M>| matches!(node.state, NodeState::Halted(_) | NodeState::Refused(_));
         if self.cluster.leader().is_none() {
@@ -707,8 +712,8 @@ impl<'a, M: Machine> Run<'a, M> {
         format!("{open}{unanswered_reads}{copies}{outstanding}{}", nodes.join("; "))
     }
 
-    /// See [`RunResult::digest`]. The texts of errors in the history are part of it; the wording of the outcome is not,
-    /// since how far a witness is reduced depends on the time available.
+    /// Computes [`RunResult::digest`]. It includes the error messages in the history. It excludes the
+    /// checker's explanation, because how far a witness is reduced depends on the time available.
     fn digest(&self, outcome: &RunOutcome) -> u64 {
         let mut digest = self.cluster.digest();
         self.clients.ops.history().digest(&mut digest);

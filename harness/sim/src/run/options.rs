@@ -1,4 +1,4 @@
-//! What a run records, when it is stopped, and what it may observe.
+//! Options for tracing, stopping and observing a run.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -9,9 +9,9 @@ pub struct RunOptions<'a> {
     pub trace: bool,
     /// Record the inputs of each Raft core.
     pub core_inputs: bool,
-    /// Ends the run as soon as it is true.
+    /// A flag that stops the run when it is set.
     pub stop: Option<&'a AtomicBool>,
-    /// Don't look into the nodes: only what clients and operators notice is a failure, not a broken invariant.
+    /// Ignore internal invariants, and only report failures that clients or operators could observe.
     pub black_box: bool,
 }
 

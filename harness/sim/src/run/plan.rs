@@ -1,4 +1,4 @@
-//! The parameters of a sweep, and the run that a seed makes of them.
+//! The parameters of a sweep, and how they combine with a seed to define a run.
 
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
@@ -17,18 +17,18 @@ use crate::run::settings::Settings;
 use crate::run::{ObservedRun, RunConfig, RunResult};
 use crate::system::{OpSource, System, simulate};
 
-/// What the runs of a sweep have in common.
+/// The configuration that all runs of a sweep share.
 #[derive(Clone, Debug)]
 pub struct Plan {
-    /// The system. `None` for the first one that has the workload.
+    /// The system, or `None` for the workload's default system.
     pub system: Option<System>,
     /// The workload.
     pub workload: Name,
-    /// How many nodes.
+    /// The number of nodes.
     pub nodes: u16,
-    /// How many clients at once.
+    /// The number of concurrent clients.
     pub concurrency: usize,
-    /// Ops per second of virtual time, over all clients; 0 for as fast as they are answered.
+    /// The total rate in ops per virtual second, or 0 for no limit.
     pub rate: f64,
     /// How long clients and faults are active, in virtual time.
     pub time_limit: Duration,
@@ -63,7 +63,8 @@ impl Plan {
         self.simulated().name()
     }
 
-    /// The system: another one than that of the plan if that does not have the workload.
+    /// Returns the system to simulate. Falls back to the workload's default system if `system` is unset or
+    /// doesn't support the workload.
     pub fn simulated(&self) -> System {
         let planned = self.system.filter(|system| system.workloads().contains(&self.workload));
         planned.unwrap_or(System::of(self.workload))
@@ -87,7 +88,7 @@ impl Plan {
         } else {
             let (drawn, settings) =
                 (settings.within_leases(drawn_schedule()), settings.for_faults(&self.kinds));
-            // Published tables contain seeds of `raft`: those must keep their meaning.
+            // Published `raft` seeds must keep producing the same runs, so they get no extra power cuts.
             let settings = match self.simulated() {
                 System::Raft | System::Cache => settings,
                 System::EventStore => {
@@ -133,7 +134,7 @@ impl Plan {
         self.observe(config, options).result
     }
 
-    /// The same, with the history.
+    /// Runs this configuration, and returns the history along with the result.
     pub(crate) fn observe(&self, config: &RunConfig, options: RunOptions<'_>) -> ObservedRun {
         simulate(
             self.simulated().into(),

@@ -1,9 +1,9 @@
-//! The fault `membership`: a member is replaced.
+//! The `membership` fault, which replaces a member.
 //!
-//! Other faults begin and end at once. This one is a request to the [operator](crate::cluster::operator), who has to
-//! ask the cluster for each change while clients and other faults go on. So its evidence comes later: the member may be
-//! removed after a while, or not at all before the fault is healed, and its successor may get its vote long after that.
-//! Only then is it known whether the fault had an effect.
+//! Other faults are injected and healed immediately. This fault is a request to the
+//! [operator](crate::cluster::operator), which makes each membership change while clients and other faults
+//! continue. The removal takes time, and may not happen before the fault is healed. The successor may become
+//! a voter much later still. Only then is the fault's effect known.
 
 use nemesis::evidence::{Joining, Removal};
 use nemesis::{Evidence, Fault, NodeId, ProcessStart, Span, effect_of};
@@ -24,11 +24,11 @@ pub(super) struct Replacement {
     healed: Option<Healed>,
 }
 
-/// The fault was healed: a successor is to join.
+/// The state of a healed replacement that is waiting for the successor to become a voter.
 struct Healed {
     at: u64,
     met: nemesis::Met,
-    /// The new member in the slot, and since when it belongs to the cluster.
+    /// The new member in the slot, and the time at which it joined.
     successor: Option<(raft::NodeId, u64)>,
 }
 
@@ -42,7 +42,7 @@ impl<M: Machine> Run<'_, M> {
             operator.vacate_slot(slot);
             self.replacements.push(Replacement { slot, member, led, active, removed_at: None, healed: None });
         } else {
-            // The texts of the history are part of the digest, and so stay as they are.
+            // Don't reword this message: it goes into the history, which is part of the run's digest.
             let why = "somebody is at work there already";
             self.end_without_effect(
                 &Replacement { slot, member, led, active, removed_at: None, healed: None },

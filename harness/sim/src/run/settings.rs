@@ -1,4 +1,4 @@
-//! The environment of a run, drawn from its seed: the speed of links, disks and nodes, the layout of the log, limits.
+//! The environment of a run, generated from its seed: link, disk and node speeds, log layout and limits.
 //!
 //! Bugs often need unusual conditions, so each run has its own: log segments that fill within seconds, links with and
 //! without reordering, slow nodes.
@@ -14,7 +14,7 @@ use crate::clients::cache::CacheSettings;
 use crate::clients::event_store::EventStoreSettings;
 use crate::cluster::network::LinkDelay;
 
-/// What the operator asks for without need.
+/// The kinds of optional request that the operator makes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum OperatorRequest {
@@ -53,7 +53,7 @@ pub struct Limits {
     pub sessions: usize,
     /// How many bytes of uncommitted entries a leader accepts.
     pub uncommitted: usize,
-    /// The longest value, in bytes, that is written beside those of the clients, so that entries differ in length.
+    /// The maximum length, in bytes, of the extra values that are written to vary the size of log entries.
     pub value: usize,
 }
 
@@ -74,14 +74,14 @@ pub struct Settings {
     pub segment_size: u64,
     /// How many bytes of zeros are written ahead of the log.
     pub zeros_ahead: u64,
-    /// The most bytes of entries in one append; 1 means one entry at a time.
+    /// The maximum size of the entries in one append, in bytes. With 1, each append has one entry.
     pub append: usize,
     /// How many appends may be in flight to a follower.
     pub window: usize,
     /// The chance, in percent, that a node loses its power again while it recovers from a power cut.
     #[serde(default, rename = "relapse")]
     pub power_cut_again: u8,
-    /// How many nodes the clients talk to: n1 and the next ones.
+    /// The number of nodes that clients talk to, starting from n1.
     #[serde(rename = "crowd")]
     pub client_nodes: u16,
     /// How long a node keeps a call open. Clients wait for one second.
@@ -90,21 +90,20 @@ pub struct Settings {
     /// The leader's heartbeat interval.
     #[serde(with = "crate::durations::duration")]
     pub heartbeat: Duration,
-    /// The election timeout: at least the first, less than the second.
+    /// The election timeout's lower bound (inclusive) and upper bound (exclusive).
     #[serde(with = "crate::durations::pair")]
     pub election: (Duration, Duration),
-    /// After how many entries a snapshot is taken; how many entries stay in the log behind it, at least and at most;
-    /// and the size of the pieces in which it is sent, in bytes. `None` for the defaults.
+    /// The snapshot interval in entries, the minimum and maximum number of entries that compaction retains,
+    /// and the transfer chunk size in bytes. `None` selects the defaults.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub snapshots: Option<(u64, u64, u64, usize)>,
-    /// Leaders answer reads by lease, and rely on clocks whose rates differ from true time by at most this many
-    /// thousandths. No fault may exceed that.
+    /// Enables lease reads with this bound on clock drift, in thousandths. No fault may exceed the bound.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lease: Option<u32>,
-    /// How often, about, the operator asks for a membership change or leader transfer without need.
+    /// The approximate interval between the operator's optional membership changes and leadership transfers.
     #[serde(default, rename = "wishes", skip_serializing_if = "Option::is_none")]
     pub operator_interval: Option<Span>,
-    /// What the operator then asks for. Older files do not say it, and mean both.
+    /// The kinds of optional request. Older files omit this field, which allows both kinds.
     #[serde(default, rename = "wish", skip_serializing_if = "OperatorRequest::is_any")]
     pub operator_requests: OperatorRequest,
     /// Whether clients have sessions, and so can repeat a request whose outcome they do not know.
@@ -118,14 +117,14 @@ pub struct Settings {
     /// Low limits, and values long enough to reach them. `None` for the defaults.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub limits: Option<Limits>,
-    /// A node also loses its power after a random number of changes on its disk, up to this many, again and again. A
-    /// fault at a given time rarely falls between two changes that follow each other at once.
+    /// Repeatedly cuts each node's power after a random number of disk changes, up to this many. Timed faults
+    /// rarely land between two back-to-back changes.
     #[serde(default, rename = "power", skip_serializing_if = "Option::is_none")]
     pub power_cut_within: Option<u64>,
-    /// What only the cache has. Older files do not say it.
+    /// Settings that are specific to the cache. Older files omit them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cache: Option<CacheSettings>,
-    /// What only the event store has. Older files do not say it.
+    /// Settings that are specific to the event store. Older files omit them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub event_store: Option<EventStoreSettings>,
 }
@@ -159,7 +158,7 @@ impl Settings {
         Settings { window, snapshots, lease, operator_interval, uneven, stalls, limits, ..drawn }
     }
 
-    /// Fast and uniform, without any random element.
+    /// Returns fixed settings for a fast, uniform cluster.
     pub fn plain() -> Settings {
         Settings {
             link_delay: LinkDelay { least: 200_000, spread: 0, ordered: true },
@@ -188,29 +187,31 @@ impl Settings {
         }
     }
 
-    /// These settings, as far as a schedule of the user allows them: if it changes clocks, leases are off.
+    /// Adapts the settings to a user's schedule, by disabling lease reads if it has clock faults.
     #[must_use]
     pub(crate) fn for_schedule(self, schedule: &Schedule) -> Settings {
         let lease = self.lease.filter(|_| !schedule.kinds().as_slice().contains(&Kind::Clock));
         Settings { lease, ..self }
     }
 
-    /// These settings for the cache: its clients have no sessions, and some of its keys expire. A power cut that comes
-    /// without a fault could destroy the last copy of a shard. In async mode, only the workload writes, since it finds out how many
-    /// answered writes are lost. And no node is removed without a fault: the losses of a process that has ended are unknown, and
-    /// the history would not say that one has.
+    /// Adapts the settings to the cache. Clients have no sessions, and extra writes add keys that expire.
+    /// Unscheduled power cuts are disabled, because they could destroy a shard's last copy.
+    ///
+    /// Async mode has no extra writes, because the workload must be able to count every lost acknowledged
+    /// write. It also has no optional member removals: the losses of an exited process are unknown, and the
+    /// history wouldn't show the exit.
     #[must_use]
     pub(crate) fn for_cache(self, cache: CacheSettings) -> Settings {
         let limits = Limits { sessions: replica::sessions::LIMIT, uncommitted: 64 << 20, value: 300 };
         let limits = cache.window.is_none().then_some(limits);
         let is_sync = cache.window.is_none();
         let operator_interval = self.operator_interval.filter(|_| is_sync);
-        // Its clocks are right without a fault: nodes measure by them how old a write is that may be lost.
+        // Leases enable clock drift. Async mode needs accurate clocks to bound the age of lost writes.
         let (lease, cache) = (self.lease.filter(|_| is_sync), Some(cache));
         Settings { sessions: false, limits, lease, operator_interval, power_cut_within: None, cache, ..self }
     }
 
-    /// These settings, with an operator that asks only for what is among these kinds of faults.
+    /// Restricts the operator's optional requests to these kinds of fault.
     #[must_use]
     pub(crate) fn for_faults(self, kinds: &Kinds) -> Settings {
         match OperatorRequest::of(kinds) {
@@ -219,20 +220,20 @@ impl Settings {
         }
     }
 
-    /// These settings, perhaps with power cuts between two changes on a disk, if power cuts are among these faults.
+    /// If `kinds` includes power cuts, enables cuts between disk changes in half of the runs.
     #[must_use]
     pub(crate) fn with_power_cuts(self, kinds: &Kinds, rng: &mut ChaCha8Rng) -> Settings {
         let goes = kinds.as_slice().contains(&Kind::Power) && rng.random_bool(0.5);
         Settings { power_cut_within: goes.then(|| *pick(rng, &[300, 1_000, 3_000])), ..self }
     }
 
-    /// How many percent too fast a clock runs without a fault: zero, or plus or minus as much as the lease allows.
+    /// Picks a clock's drift without faults, in percent: zero, or the lease's bound in either direction.
     pub(crate) fn usual_drift(&self, rng: &mut ChaCha8Rng) -> i8 {
         let most = self.lease.map_or(0, percent);
         if most == 0 { 0 } else { *pick(rng, &[-most, 0, most]) }
     }
 
-    /// The same schedule, with clock drifts limited to what the lease allows.
+    /// Clamps the schedule's clock drifts to the lease's bound.
     pub(crate) fn within_leases(&self, mut schedule: Schedule) -> Schedule {
         let Some(lease) = self.lease else { return schedule };
         let most = percent(lease);
@@ -250,7 +251,8 @@ fn percent(thousandths: u32) -> i8 {
     i8::try_from(thousandths / 10).unwrap_or(i8::MAX)
 }
 
-/// Frequent snapshots, and a log so short that a node that was away for a moment needs one.
+/// Generates settings with frequent snapshots, and a log so short that a brief outage requires a snapshot
+/// transfer.
 fn frequent_snapshots(rng: &mut ChaCha8Rng) -> (u64, u64, u64, usize) {
     let entries = *pick(rng, &[15, 40, 120]);
     let usual = *pick(rng, &[0, 5, 30]);
@@ -258,8 +260,8 @@ fn frequent_snapshots(rng: &mut ChaCha8Rng) -> (u64, u64, u64, usize) {
     (entries, usual, most, *pick(rng, &[400, 4 << 10, 64 << 10]))
 }
 
-/// Few more sessions than nodes, so that a restarted node displaces an old session, and a log in which a few entries
-/// are too many uncommitted bytes.
+/// Generates limits that a run can reach. For example, a restarted node may evict an old session, and a few
+/// entries may exceed the limit on uncommitted bytes.
 fn low_limits(nodes: u16, rng: &mut ChaCha8Rng) -> Limits {
     let nodes = usize::from(nodes);
     Limits {
@@ -281,7 +283,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn most_lives_have_snapshots_and_some_have_leases() {
+    fn most_runs_have_snapshots_and_some_have_leases() {
         let drawn: Vec<Settings> =
             (0..400).map(|seed| Settings::draw(5, &mut ChaCha8Rng::seed_from_u64(seed))).collect();
         let share = |of: &dyn Fn(&Settings) -> bool| drawn.iter().filter(|drawn| of(drawn)).count();
@@ -289,7 +291,7 @@ mod tests {
         assert!((70..130).contains(&share(&|drawn| drawn.lease.is_some())));
     }
 
-    /// Files from before the operator's requests could be limited to one kind.
+    /// Older replay files have no `wish` field.
     #[test]
     fn operator_of_older_file_asks_for_members_and_leaders() {
         let settings = Settings { operator_interval: Some(Span::seconds(3)), ..Settings::plain() };
@@ -304,7 +306,7 @@ mod tests {
     }
 
     #[test]
-    fn where_reads_rest_on_clocks_none_is_worse_than_promised() {
+    fn clock_drift_stays_within_lease_bound() {
         let aim = |percent| Aim::Harm { who: Who::All, harm: Harm::Clock(Skew::Drift { percent }) };
         let at = |percent| Step::at(Time(0), Time(1), aim(percent));
         let schedule = || Schedule::from(vec![at(50), at(-50), at(3)]);

@@ -1,21 +1,21 @@
-//! Minimizes a failed run: which ops and faults does the failure need?
+//! Reduces a failed run to the ops and faults that the failure needs.
 //!
-//! A failed run has a thousand ops and a dozen faults, of which a handful matter. The search leaves something out, runs
-//! the rest, and keeps the smaller case if it fails for the same [reason](Reason): the same violated property, the same
-//! assertion, or the same thing missing in a cluster without progress.
+//! A typical run has a thousand ops and a dozen faults, but only a handful matter. The reducer removes
+//! something, runs the rest, and keeps the smaller case if it fails for the same [reason](Reason): the same
+//! violated property, assertion or liveness condition.
 //!
-//! Leaving something out changes all later random choices, such as delays and elections. So ops come from a
-//! [recording](crate::shrink::recorded_ops), faults are fixed as they were injected, and every candidate is run with
-//! several seeds. The one that fails becomes the seed of the smaller case.
+//! Removing anything changes all later random choices, such as delays and elections. Ops therefore come from
+//! a [recording](crate::shrink::recorded_ops), faults are replayed as they were injected, and each candidate
+//! runs with several seeds. The smaller case keeps the seed that failed.
 //!
-//! The beginning is left out first. Most failures need only the last moments before them, but a rare coincidence takes
-//! many attempts. So the last quarter of a second is run with many seeds, which is cheap, then the last half second,
-//! and so on.
+//! The reducer first trims both ends of the run. Most failures only need the last moments before them, but a
+//! rare race takes many attempts to reproduce. It therefore tries the last quarter of a second with many
+//! seeds, which is cheap, then the last half second, and so on.
 //!
-//! Then, from coarse to fine: settings are replaced by plain ones; what came after the failure is left out; then
-//! faults, keys, single ops and nodes; faults are made weaker and shorter; idle time is removed. This is repeated until
-//! nothing changes or the budget is spent. The budget counts simulated events, not seconds, so that the result is the
-//! same on any machine.
+//! The remaining steps go from coarse to fine. They simplify the settings, remove faults, keys, ops and
+//! nodes, weaken and shorten faults, and remove idle time. The steps repeat until nothing changes or the
+//! budget is spent. The budget counts simulated events instead of seconds, so the result is the same on any
+//! machine.
 
 pub(crate) mod recorded_ops;
 pub(crate) mod replay_file;
@@ -37,21 +37,21 @@ use crate::run::{ObservedRun, RunConfig, RunResult, nanoseconds};
 use crate::shrink::recorded_ops::ReplayOp;
 use crate::system::{OpSource, simulate};
 
-/// The most events in all runs together.
+/// The maximum number of simulated events across all runs.
 const BUDGET: u64 = 100_000_000;
 /// Starting and checking a run costs about as much as this many events.
 const RUN_COST: u64 = 2_000;
-/// The most passes over all reductions.
+/// The maximum number of passes over all reduction steps.
 const ROUNDS: usize = 8;
-/// The fewest seeds for a candidate.
+/// The minimum number of seeds to try per candidate.
 const SEEDS: u64 = 4;
-/// The most seeds for a candidate: short runs are cheap.
-const MOST_SEEDS: u64 = 40;
-/// The most events in all runs of one candidate, unless it needs more for [`SEEDS`].
+/// The maximum number of seeds to try per candidate. Short runs are cheap, so they get more seeds.
+const MAX_SEEDS: u64 = 40;
+/// The event budget per candidate. A candidate always gets at least [`SEEDS`] seeds.
 const CANDIDATE_BUDGET: u64 = 200_000;
-/// The most seeds for the unreduced case.
+/// The maximum number of seeds to try for the unreduced case.
 const FIRST_SEEDS: u64 = 40;
-/// Each choice of last moments may use the remaining budget divided by this.
+/// Each suffix that `cut_head` tries may use `1 / SHARE` of the remaining budget.
 const SHARE: u64 = 20;
 
 /// Everything that determines a run, with its ops.
@@ -59,7 +59,7 @@ const SHARE: u64 = 20;
 pub(crate) struct Case {
     pub(crate) variant: Variant,
     pub(crate) workload: AnyName,
-    /// Its schedule is replaced by `faults`.
+    /// The run's configuration. Its schedule is ignored in favor of `faults`.
     config: RunConfig,
     pub(crate) faults: Vec<AppliedFault>,
     pub(crate) ops: Vec<ReplayOp>,
@@ -83,7 +83,7 @@ impl Case {
         RunConfig { schedule: Schedule { steps, ..Schedule::default() }, ..self.config.clone() }
     }
 
-    /// The part from `start` on. Faults that had begun earlier begin with it.
+    /// Returns the case from `start` onward, shifted to time 0. Faults that are active at `start` begin at 0.
     fn from(&self, start: u64) -> Case {
         let mut left = self.clone();
         left.ops.retain(|op| op.is_final_read || op.time >= start);
@@ -102,10 +102,10 @@ impl Case {
     }
 }
 
-/// Why a failure was not minimized.
+/// The reason that a failure couldn't be reduced.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum NotShrunk {
-    /// It needs a generator that reacts to responses, and does not occur with the same ops in a fixed order.
+    /// The failure needs a generator that reacts to responses. Replaying recorded ops doesn't reproduce it.
     #[error("the failure does not occur when the same ops are repeated from a list")]
     NotReproducible,
     /// The search was stopped too early.
@@ -113,7 +113,7 @@ pub enum NotShrunk {
     Stopped,
 }
 
-/// Minimizes a failed run until `stop` is raised. Also returns whether the budget was spent.
+/// Reduces a failed run, ending early if `stop` is set. Also returns whether the budget ran out.
 pub(crate) fn shrink(
     failed: &Case,
     reason: &Reason,
@@ -135,7 +135,8 @@ pub(crate) fn shrink(
 /// The failure that each smaller case must have.
 struct Goal<'a> {
     reason: &'a Reason,
-    /// True if the failure is the outcome of the run. It must then remain so, or a replay would lead with another one.
+    /// True if this is the run's first failure. It must then stay first, or a replay would report a different
+    /// outcome.
     is_first: bool,
     stop: &'a AtomicBool,
 }
@@ -177,7 +178,7 @@ impl Reducible for Goal<'_> {
     }
 }
 
-/// Offers smaller cases.
+/// Generates smaller candidate cases for the reducer.
 struct Shrinker<'a> {
     reducer: Reducer<'a, Goal<'a>>,
 }
@@ -324,7 +325,7 @@ impl Shrinker<'_> {
         while entries(&self.case()) > 1 && self.attempt_with(sooner) {}
     }
 
-    /// Makes everything happen twice as early, repeatedly.
+    /// Repeatedly halves all timestamps while the failure still occurs.
     fn compress_time(&mut self) {
         while self.attempt_with(|case| {
             case.ops.iter_mut().for_each(|op| op.time /= 2);
@@ -365,7 +366,7 @@ impl Shrinker<'_> {
         }
     }
 
-    /// Replaces unusual settings by plain ones: all at once, otherwise one by one.
+    /// Tries to reset the settings to plain values, first all together and then one by one.
     fn simplify_settings(&mut self) {
         let plain = Settings::plain();
         let simpler: [fn(&mut Settings, &Settings); 18] = [
@@ -412,7 +413,7 @@ fn cost(result: &RunResult) -> u64 {
     RUN_COST + result.coverage.events
 }
 
-/// How many seeds a candidate gets, if this is the run of the smallest case so far.
+/// Returns the number of seeds per candidate, based on the cost of the smallest failing run so far.
 fn seeds_after(result: &RunResult) -> u64 {
-    (CANDIDATE_BUDGET / cost(result)).clamp(SEEDS, MOST_SEEDS)
+    (CANDIDATE_BUDGET / cost(result)).clamp(SEEDS, MAX_SEEDS)
 }

@@ -1,11 +1,11 @@
-//! The ops of one run, to be repeated in another.
+//! Records the ops of one run and replays them in another.
 //!
-//! A generator reacts to responses, so it would issue other ops as soon as one response differs. To find out which ops
-//! a failure needs, the others must stay the same. So these ops are issued at recorded times by recorded clients,
-//! whatever the responses are. A client that is still busy issues its next op as soon as it is idle.
+//! A generator reacts to responses, so one different response changes the later ops. To find out whether a
+//! failure needs an op, the other ops must stay the same. A replay therefore issues each op at its recorded
+//! time from its recorded client, regardless of responses. A busy client issues its next op as soon as it is
+//! idle.
 //!
-//! Final reads come after all faults were healed, in their order. A read without an answer is repeated up to [`TRIES`]
-//! times, as usual for final reads.
+//! Final reads run in order after all faults are healed. Each is attempted up to [`TRIES`] times.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::marker::PhantomData;
@@ -17,14 +17,14 @@ use workload::{Generator, Next, Now};
 
 use crate::clients::ops::OpSource;
 
-/// How often a final read is issued at most.
+/// The maximum number of attempts for a final read.
 const TRIES: u32 = 20;
 
 /// A recorded op, as in a replay file.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ReplayOp {
-    /// When it is issued, in nanoseconds since the start; in a file as text, such as `"1.5s"`.
+    /// The invocation time, in nanoseconds since the start. Serialized as a string such as `"1.5s"`.
     #[serde(with = "crate::durations::nanoseconds")]
     pub time: u64,
     /// The client, counted from 0: process p belongs to client p modulo the concurrency.
@@ -44,14 +44,14 @@ pub struct ReplayOp {
 }
 
 impl ReplayOp {
-    /// The op as a value.
+    /// Parses the op into the workload's op type.
     pub(crate) fn read<O: Operation>(&self) -> Result<O, Unreadable> {
         O::read_ask(&Asked { f: self.f.clone(), value: self.value.clone() })
     }
 }
 
-/// The ops of a history, whose final reads begin at line `concluded`. Of a final read that was repeated, only the first
-/// is kept, since a replay repeats it by itself.
+/// Extracts the ops from a history whose final reads begin at line `concluded`. Retries of final reads are
+/// dropped, because a replay makes its own.
 pub(crate) fn record<O: Operation>(
     lines: &[Line<O, O::Ret>],
     concluded: usize,
@@ -76,9 +76,9 @@ pub(crate) fn record<O: Operation>(
 /// An op that has not been issued yet.
 #[derive(Clone, Copy)]
 struct Queued {
-    /// The position in the recording: of several due ops, the earliest comes first.
+    /// The position in the recording. If several ops are due, the lowest position goes first.
     place: usize,
-    /// How often it was issued before.
+    /// The number of earlier attempts.
     tries: u32,
 }
 
@@ -109,7 +109,7 @@ impl<O> RecordedOps<O> {
     }
 }
 
-/// The ops of each client: the final reads, or all others.
+/// Builds each client's queue, from either the final reads or all other ops.
 fn queues(ops: &[ReplayOp], final_reads: bool, concurrency: usize) -> Vec<VecDeque<Queued>> {
     let mut clients = vec![VecDeque::new(); concurrency];
     for (place, op) in ops.iter().enumerate().filter(|(_, op)| op.is_final_read == final_reads) {
@@ -159,7 +159,7 @@ impl<O: Operation> Generator for RecordedOps<O> {
         let Some(Queued { place, tries }) = self.open[client].take() else { return };
         if self.concluded && !matches!(seen.kind, Kind::Ok(_)) {
             if tries + 1 < TRIES {
-                // Another client talks to another node; the node of this one may be down for good.
+                // Retry with the next client, because this client's node may be permanently down.
                 let next = (client + 1) % self.clients.len();
                 self.clients[next].push_back(Queued { place, tries: tries + 1 });
             } else {
@@ -179,7 +179,7 @@ impl<O: Operation> Generator for RecordedOps<O> {
     }
 }
 
-/// Recorded ops, and then the final ops of the workload's own generator instead of the recorded ones.
+/// A generator that replays recorded ops, but uses the workload's own generator for the final drain.
 pub(crate) struct Drained<O: Operation> {
     current: OpSource<O>,
     drain: Option<OpSource<O>>,

@@ -1,8 +1,8 @@
 //! Replay files: everything that determines a run, as JSON that can be read and edited.
 //!
-//! A seed identifies a run only as long as the simulator makes the same random choices for it, and a minimized run has
-//! no such seed: its ops and faults were not drawn. So the file lists the environment, the faults as a schedule in the
-//! usual format, and every op.
+//! A seed only identifies a run as long as the simulator's random choices don't change. A reduced run has no
+//! such seed at all, because its ops and faults weren't generated. The file therefore lists the environment,
+//! the fault schedule in the usual format, and every op.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -25,7 +25,7 @@ use crate::shrink::script::{self, NoScript};
 use crate::shrink::{Case, NotShrunk, shrink};
 use crate::system::{OpSource, System, simulate};
 
-/// A run in a file.
+/// A serializable description of a run.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ReplayFile {
@@ -33,13 +33,13 @@ pub struct ReplayFile {
     pub system: String,
     /// The workload.
     pub workload: String,
-    /// The seed of all remaining random choices: delays, timeouts, what a power cut leaves.
+    /// The seed for all remaining random choices, such as delays, timeouts and data lost in power cuts.
     pub seed: u64,
     /// The number of nodes.
     pub nodes: u16,
     /// The number of clients.
     pub concurrency: usize,
-    /// How long clients and faults are active, in nanoseconds; in a file as text, such as `"1.5s"`.
+    /// How long clients and faults are active, in nanoseconds. Serialized as a string such as `"1.5s"`.
     #[serde(with = "crate::durations::nanoseconds")]
     pub time_limit: u64,
     /// The environment.
@@ -56,7 +56,7 @@ pub struct ReplayFile {
 /// Why a replay file cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub enum ReplayError {
-    /// It is not JSON, or has other fields.
+    /// The file isn't valid JSON, or doesn't match the schema.
     #[error("{0}")]
     Json(#[from] serde_json::Error),
     /// The system is not simulated, or does not serve this workload.
@@ -85,7 +85,7 @@ pub enum ReplayError {
         index: usize,
         /// The number of ops.
         of: usize,
-        /// What is wrong with it.
+        /// A description of the problem.
         problem: String,
     },
     /// A value is out of range.
@@ -102,12 +102,12 @@ pub struct RecordedRun {
     pub history: Vec<u8>,
 }
 
-/// A minimized failure.
+/// A reduced failure.
 #[derive(Clone, Debug)]
 pub struct Shrunk {
     /// The replay file.
     pub file: ReplayFile,
-    /// Its run.
+    /// The result of running the replay file.
     pub recorded: RecordedRun,
     /// How many ops are left.
     pub ops: usize,
@@ -121,10 +121,10 @@ pub struct Shrunk {
 }
 
 impl Shrunk {
-    /// Exports the failure as a script for the Raft cores alone, reduced until `stop` is raised.
+    /// Exports the failure as a script for the Raft cores alone. Setting `stop` ends its reduction early.
     ///
     /// # Errors
-    /// Why that is not possible.
+    /// Fails if the Raft cores alone can't reproduce the failure.
     pub fn script(&self, stop: &AtomicBool) -> Result<String, NoScript> {
         script::export(&self.config, &self.recorded.result, stop)
     }
@@ -169,7 +169,7 @@ impl ReplayFile {
         text
     }
 
-    /// Runs it.
+    /// Replays the run.
     pub fn run(&self, options: RunOptions<'_>) -> Result<RecordedRun, ReplayError> {
         self.observe(options).map(RecordedRun::from)
     }
@@ -188,7 +188,7 @@ impl ReplayFile {
         Ok(simulate(variant, workload, &config, OpSource::Recorded(&self.ops), options))
     }
 
-    /// Checks the ops. One that would never be issued is an error in the file.
+    /// Checks that every op is valid, and that a replay would issue it.
     fn check_ops(&self) -> Result<(), ReplayError> {
         let read = match self.name()?.1 {
             AnyName::Listed(name) => name.visit(Reader),
@@ -256,7 +256,7 @@ impl ReplayFile {
     }
 }
 
-/// Reads an op of a workload, and drops it.
+/// Selects a function that checks whether a recorded op parses for a workload.
 struct Reader;
 
 impl Visitor for Reader {
@@ -271,7 +271,7 @@ fn reader<W: Workload>(_: &W) -> fn(&ReplayOp) -> Result<(), Unreadable> {
     |op| op.read::<W::Op>().map(drop)
 }
 
-/// A day, in nanoseconds.
+/// The maximum time limit: one day, in nanoseconds.
 const LONGEST: u64 = 86_400_000_000_000;
 
 /// Checks settings that may have been edited by hand.
@@ -330,7 +330,7 @@ pub fn bugs_of(bugs: &[Bug]) -> Bugs {
     Bugs::of(bugs.iter().copied())
 }
 
-/// No bugs: this build has none.
+/// Returns the empty set, because this build has no switchable bugs.
 #[cfg(not(feature = "bugs"))]
 pub fn bugs_of(_: &[Bug]) -> Bugs {
     Bugs::none()
@@ -342,7 +342,7 @@ impl Plan {
         self.observe(&self.config(seed), options).into()
     }
 
-    /// The whole run of this seed, which minimizing starts from.
+    /// Returns the replay file for this seed's full, unreduced run.
     // Public for its test. A unit test that runs a whole simulation would make Cargo optimize all of it a second time.
     #[doc(hidden)]
     pub fn replay_file(&self, seed: u64) -> ReplayFile {
@@ -354,7 +354,7 @@ impl Plan {
     /// See [`AnyPlan::shrink`].
     ///
     /// # Errors
-    /// Why there is no smaller case.
+    /// Fails if the failure can't be reproduced from recorded ops, or `stop` is set before it is.
     pub fn shrink(
         &self,
         seed: u64,
@@ -371,11 +371,11 @@ impl AnyPlan {
         self.observe(&self.config(seed), options).into()
     }
 
-    /// Minimizes the failed run of this seed. `progress` is called with the numbers of ops and faults that are left,
-    /// and with the events of all runs so far. When `stop` is raised, the smallest case so far is returned.
+    /// Reduces the failed run of this seed. `progress` receives the numbers of remaining ops and faults, and
+    /// the total number of simulated events. If `stop` is set, returns the smallest case so far.
     ///
     /// # Errors
-    /// Why there is no smaller case.
+    /// Fails if the failure can't be reproduced from recorded ops, or `stop` is set before it is.
     pub fn shrink(
         &self,
         seed: u64,
@@ -388,7 +388,7 @@ impl AnyPlan {
     /// Reduces a run as [`AnyPlan::shrink`] does, but preserves the given failure. The default is the first one.
     ///
     /// # Errors
-    /// Why there is no smaller case.
+    /// Fails if the failure can't be reproduced from recorded ops, or `stop` is set before it is.
     pub fn shrink_failure(
         &self,
         seed: u64,
@@ -406,7 +406,8 @@ impl AnyPlan {
         let (case, out_of_budget) =
             shrink(&Case::of(self, &config, &observed), &reason, is_first, progress, stop)?;
         let file = ReplayFile::of(&case);
-        // This run must not be stopped: it is the result. It uses the file, to show that the file is complete.
+        // This run produces the result, so it ignores `stop`. Running from the file verifies that the file is
+        // complete.
         let mut replayed =
             file.observe(RunOptions::traced().with_core_inputs()).expect("a written file can be run");
         replayed.select(&reason).expect("the replay file must repeat the failure");
@@ -474,7 +475,7 @@ mod tests {
     }
 
     #[test]
-    fn invalid_replay_file_is_refused_with_reason() {
+    fn invalid_replay_file_is_rejected_with_reason() {
         for (bad, word) in [
             (changed(|file| file.system = "etcd".into()), "etcd"),
             (changed(|file| file.workload = "poker".into()), "poker"),

@@ -1,7 +1,7 @@
 //! Exports a failure as a script for the Raft cores: their inputs, without time, disks and clients.
 //!
-//! A script is the shortest description of a failure in the protocol, and stays valid when the simulator makes other
-//! random choices. [`raft::script`] plays it.
+//! A script is the shortest description of a protocol failure, and stays valid when the simulator's random
+//! choices change. [`raft::script`] executes it.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
