@@ -1,11 +1,11 @@
 //! Reads a history, line by line.
 //!
-//! The reader trusts nothing. A line that does not have its [`Format`], breaks a rule ([`Breach`]) or is no
-//! op of the workload is an error with the line number and the reason. The one exception is an incomplete
-//! last line: a harness that was killed leaves one, and everything before it is intact. It is skipped and
-//! reported by [`Reader::torn`].
+//! The reader validates all input. If a line does not match its [`Format`], violates a rule ([`Breach`]) or
+//! is not an op of the workload, the reader returns an error with the line number. The exception is a
+//! truncated last line, which a killed harness can leave after an otherwise intact history. That line is
+//! skipped and reported by [`Reader::torn`].
 //!
-//! Some things are no errors and still affect a verdict: see [`Reader::unknown_fields`],
+//! Some conditions are not errors but can still affect a verdict. See [`Reader::unknown_fields`],
 //! [`Reader::mixed_keys`], [`Reader::unended`] and [`Reader::remarks`].
 
 mod completions;
@@ -46,19 +46,19 @@ use ops::Invocation;
 pub struct Reader<R, O> {
     records: Records<R>,
     rules: Rules<Begun<O>>,
-    /// All keys so far; lines with the same key share its text.
+    /// The interned keys.
     keys: Keys,
     unknown: BTreeSet<String>,
-    /// The first op with each modifier that it does not know.
+    /// For each unsupported modifier, the index of the first op that used it.
     unread_modifiers: BTreeMap<String, u64>,
-    /// The ops that a modifier on their last line has changed, each with the index of its invocation.
+    /// Ops changed by a modifier on their completion, with their invocation indexes.
     revised: Vec<(u64, O)>,
-    /// Those of the last line, if the lines are read to be copied.
+    /// The extra fields of the last line. `Some` only if the history is being copied.
     extras: Option<Extras>,
     takes_impossible_answers: bool,
     impossible_answer: Option<Attempt<Plain, Answered>>,
     has_ambiguous_lines: bool,
-    /// Whether one of them was taken for a failure, which no checker looks at.
+    /// True if an ambiguous line was treated as a failure, which checkers ignore.
     has_skipped_ambiguous_lines: bool,
     cas_errors: CasErrors,
     nil_reads: NilReads,
@@ -66,7 +66,7 @@ pub struct Reader<R, O> {
     times: Times,
     /// Whether the lines may be in any order, since they are about to be sorted by time.
     any_order: bool,
-    /// The first line that begins an op with a key, and the first that begins one without.
+    /// The line numbers of the first invocation with a key and the first without.
     keyed: Option<u64>,
     keyless: Option<u64>,
     done: bool,
@@ -75,13 +75,13 @@ pub struct Reader<R, O> {
 /// A history in which some ops have a key and others have none.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct MixedKeys {
-    /// The first line that begins an op with a key, from 1.
+    /// The line number, starting at 1, of the first invocation with a key.
     pub with: u64,
-    /// The first line that begins an op without a key.
+    /// The line number of the first invocation without a key.
     pub without: u64,
 }
 
-/// What the line that ends an op must match.
+/// The state of an open op, against which its completion is checked.
 #[derive(Clone, Debug)]
 struct Begun<O> {
     invocation: Invocation<O>,
@@ -89,18 +89,18 @@ struct Begun<O> {
     node: Option<NodeId>,
     key: Option<Key>,
     began: Began,
-    /// Those of the invocation.
+    /// The modifiers on the invocation.
     modifiers: Vec<String>,
 }
 
-/// Why a history cannot be read, and where.
+/// An error while reading a history, with its position.
 #[derive(Debug, thiserror::Error)]
 pub struct ReadError {
-    /// The number of the line in the file, from 1.
+    /// The line number in the file, starting at 1.
     pub line: u64,
-    /// The position on that line, in bytes from 1, if the error concerns a part of the line.
+    /// The byte column, starting at 1, if the error applies to part of the line.
     pub column: Option<u64>,
-    /// What is wrong.
+    /// The cause of the error.
     pub what: Flaw,
 }
 
@@ -114,30 +114,30 @@ impl fmt::Display for ReadError {
     }
 }
 
-/// What is wrong with a line.
+/// The cause of a [`ReadError`].
 #[derive(Debug, thiserror::Error)]
 pub enum Flaw {
     /// The file cannot be read.
     #[error("cannot be read: {0}")]
     Io(io::Error),
-    /// Not JSON, or without the fields of a line.
+    /// The line has invalid syntax, or missing or invalid fields.
     #[error("is not a valid history line: {0}")]
     Malformed(String),
-    /// Not a line of the given foreign format.
+    /// The line is invalid in the given third-party format.
     #[error("is not a line of {format}: {why}")]
     Foreign {
         /// The format.
         format: Format,
-        /// What is wrong with the line.
+        /// The parse error.
         why: NotALine,
     },
-    /// It breaks a rule of histories.
+    /// The line violates a well-formedness rule.
     #[error("{0}")]
     Breach(#[from] Breach),
-    /// It is no op of this workload.
+    /// The line is not a valid op or result for this workload.
     #[error("cannot be understood: {0}")]
     Unreadable(#[from] Unreadable),
-    /// Not returned any more: lines of the nemesis may have any type.
+    /// No longer returned, because nemesis lines may now have any type.
     #[error("belongs to the nemesis, whose lines must have the type `info`")]
     NotInfo,
 }
@@ -175,7 +175,7 @@ impl<R: BufRead, O: Operation> Reader<R, O> {
         }
     }
 
-    /// Interprets ambiguous lines in this way instead of the format's usual one.
+    /// Overrides the format's default interpretation of ambiguous lines.
     #[must_use]
     pub fn by(self, reading: Reading) -> Reader<R, O> {
         Reader { records: self.records.by(reading), ..self }
@@ -188,66 +188,67 @@ impl<R: BufRead, O: Operation> Reader<R, O> {
         self
     }
 
-    /// Uses all cores, by reading many lines before they are asked for. Not for a history that is still being recorded.
+    /// Parses JSON lines ahead on all cores. Don't use this on a history that is still being recorded.
     #[must_use]
     pub fn ahead(self) -> Reader<R, O> {
         self.ahead_on(thread::available_parallelism().map_or(1, NonZero::get))
     }
 
-    /// Like [`ahead`](Reader::ahead), with so many threads.
+    /// Like [`ahead`](Reader::ahead), with an explicit thread count.
     #[must_use]
     pub fn ahead_on(mut self, threads: usize) -> Reader<R, O> {
         self.records.read_ahead(threads);
         self
     }
 
-    /// Leaves all steps of transactions to the general parser.
+    /// Disables the fast path for transaction steps.
     #[cfg(test)]
     pub(crate) fn without_step_parser(mut self) -> Reader<R, O> {
         self.records.parser = None;
         self
     }
 
-    /// Returns the lines with their own times, which may go back, to sort them. Every line needs one.
+    /// Allows timestamps to decrease and preserves them, so that the caller can sort the lines. Every line
+    /// must have a timestamp.
     #[must_use]
     pub fn in_any_order(self) -> Reader<R, O> {
         Reader { any_order: true, ..self }
     }
 
-    /// Reads on after a list of elements, balances or records with a null in it, which no correct system returns. That read is
-    /// passed on as failed, so the caller must look at [`Reader::impossible_answer`].
+    /// Continues after a read whose elements, balances or records include a null, which no correct system
+    /// returns. The read is yielded as failed, so the caller must check [`Reader::impossible_answer`].
     #[must_use]
     pub fn with_impossible_answers(self) -> Reader<R, O> {
         Reader { takes_impossible_answers: true, ..self }
     }
 
-    /// The first such read so far.
+    /// The first read with an impossible result, if any.
     pub fn impossible_answer(&self) -> Option<&Attempt<Plain, Answered>> {
         self.impossible_answer.as_ref()
     }
 
-    /// Keeps the fields that only some ops read, for [`Reader::take_extras`].
+    /// Preserves workload-specific fields for [`Reader::take_extras`].
     #[must_use]
     pub fn for_copying(self) -> Reader<R, O> {
         Reader { extras: Some(Extras::default()), ..self }
     }
 
-    /// What a [copy](crate::Writer::copy) of the last line needs beside that line.
+    /// Takes the extra fields that are needed to [copy](crate::Writer::copy) the last line.
     pub fn take_extras(&mut self) -> Extras {
         self.extras.as_mut().map(std::mem::take).unwrap_or_default()
     }
 
-    /// The fields that change what was asked and that ops did not know, each with the index of the first such op.
+    /// The modifiers that ops did not support, each with the index of the first op that used it.
     pub fn unread_modifiers(&self) -> impl Iterator<Item = (&str, u64)> {
         self.unread_modifiers.iter().map(|(name, index)| (name.as_str(), *index))
     }
 
-    /// The unit that the times so far suggest, if [none](Reader::in_unit) was named.
+    /// The time unit inferred so far, unless a unit was [specified](Reader::in_unit).
     pub fn guessed_unit(&self) -> Option<TimeUnit> {
         self.times.guessed()
     }
 
-    /// Another unit than the [guessed](Reader::guessed_unit) one that fits the duration of the ops so far, too.
+    /// An alternative to the [inferred](Reader::guessed_unit) unit that also fits the op durations so far.
     pub fn other_unit(&self) -> Option<TimeUnit> {
         self.times.other_unit()
     }
@@ -257,17 +258,18 @@ impl<R: BufRead, O: Operation> Reader<R, O> {
         self.times.has_any
     }
 
-    /// Whether some lines of clients so far had a time, and others had none. Those got the time of the line before.
+    /// True if the history has timestamps but some client lines lack them. Those lines inherit the previous
+    /// timestamp.
     pub fn lacks_some_times(&self) -> bool {
         self.times.has_any && self.times.has_untimed_lines
     }
 
-    /// Whether the [`Reading`] has decided the meaning of any line so far.
+    /// True if the meaning of any line so far depended on the [`Reading`].
     pub fn has_ambiguous_lines(&self) -> bool {
         self.has_ambiguous_lines
     }
 
-    /// Sentences about guesses that a verdict depends on.
+    /// Notes for the user about assumptions that affect the verdict.
     pub fn remarks(&self) -> Vec<String> {
         let mut remarks = self.cas_errors.remarks();
         if self.has_skipped_ambiguous_lines {
@@ -289,7 +291,8 @@ impl<R: BufRead, O: Operation> Reader<R, O> {
         self.lock_labels.possible_name()
     }
 
-    /// Why the times so far do not say how much time has passed, if so. The order of the lines is known all the same.
+    /// Explains why the timestamps cannot be used to measure elapsed time, or returns `None` if they can.
+    /// Line order is unaffected.
     pub fn doubtful_times(&self) -> Option<&'static str> {
         self.times.doubt()
     }
@@ -299,8 +302,8 @@ impl<R: BufRead, O: Operation> Reader<R, O> {
         self.records.torn
     }
 
-    /// Whether the last line was used although it has no line end. In some formats only the line end shows
-    /// that a line is complete.
+    /// True if the last line was accepted without a trailing newline, in a format where that could hide
+    /// truncation.
     pub fn unended(&self) -> bool {
         self.records.unended
     }
@@ -310,13 +313,13 @@ impl<R: BufRead, O: Operation> Reader<R, O> {
         self.unknown.iter().map(String::as_str)
     }
 
-    /// Whether some ops so far have a key and others have none. Those without one all concern the same
-    /// register.
+    /// Returns `Some` if ops with and without keys have both been seen. All keyless ops are treated as
+    /// accessing the same register.
     pub fn mixed_keys(&self) -> Option<MixedKeys> {
         Some(MixedKeys { with: self.keyed?, without: self.keyless? })
     }
 
-    /// Reads the rest and pairs each op with its end.
+    /// Reads the remaining lines and pairs invocations with completions.
     pub fn read_all(mut self) -> Result<History<O, O::Ret>, ReadError> {
         let mut pairing = Pairing::default();
         for line in &mut self {
@@ -325,8 +328,8 @@ impl<R: BufRead, O: Operation> Reader<R, O> {
         Ok(self.finish(pairing))
     }
 
-    /// The history of the lines that were read. It has what only later lines have shown: that the last one is
-    /// incomplete, and the modifiers that stand only on the end of an op.
+    /// Builds the history from the paired lines. Also records a truncated last line, and applies modifiers
+    /// that appeared only on an op's completion.
     pub fn finish(&mut self, lines: Pairing<O, O::Ret>) -> History<O, O::Ret> {
         let mut history = History { torn: self.torn(), ..lines.finish() };
         for (index, op) in self.revised.drain(..) {
@@ -338,13 +341,13 @@ impl<R: BufRead, O: Operation> Reader<R, O> {
         history
     }
 
-    /// An error on the last line.
+    /// Creates an error at the current position.
     fn error(&self, what: Flaw) -> ReadError {
         ReadError { line: self.records.line, column: self.records.column, what }
     }
 
     fn read_line(&mut self) -> Result<Option<Line<O, O::Ret>>, Flaw> {
-        // A line is large, so it stays in its place.
+        // Borrow the line because it is expensive to move.
         match &mut self.records.next(self.rules.next())? {
             Some(raw) => self.interpret(raw).map(Some),
             None => Ok(None),
@@ -367,7 +370,7 @@ impl<R: BufRead, O: Operation> Reader<R, O> {
         if !self.any_order {
             self.rules.check_time(raw.time)?;
         }
-        // Most models refuse a time that decreases, so they must refuse the copy, too.
+        // Most models reject a decreasing timestamp. Preserve it so that they also reject the copy.
         if let Some(extras) = &mut self.extras
             && has_exact_time
             && given != Some(raw.time)
@@ -391,7 +394,7 @@ impl<R: BufRead, O: Operation> Reader<R, O> {
         Ok(line)
     }
 
-    /// Whether the line claims that its time is not earlier than that of the line before.
+    /// True if the line's timestamp is exact, and so is expected not to decrease.
     fn has_exact_time(&self, raw: &RawLine) -> bool {
         let has = |modifier: &str| raw.extras.modifiers.iter().any(|name| name == modifier);
         let was_whole =
@@ -399,7 +402,8 @@ impl<R: BufRead, O: Operation> Reader<R, O> {
         was_whole && (self.records.has_exact_times() || has(TIME_DECREASES))
     }
 
-    /// The time of a line in nanoseconds. A copy has times in that unit, and modifiers that say what was guessed.
+    /// Returns the line's time in nanoseconds. Converted histories always use nanoseconds, so they carry
+    /// modifiers that record missing timestamps and guessed units. This reads and sets those modifiers.
     fn time_of(&mut self, raw: &mut RawLine) -> Result<Option<u64>, String> {
         let mut follows_untimed = self.times.has_untimed_lines && !self.times.has_any;
         for modifier in raw.extras.modifiers.extract_if(.., |name| ABOUT_TIME.contains(&name.as_str())) {
@@ -427,7 +431,7 @@ impl<R: BufRead, O: Operation> Reader<R, O> {
         Ok(given)
     }
 
-    /// What comes first for each line of a client.
+    /// Normalizes a client line and checks its fields, before it is decoded as an invocation or completion.
     fn prepare(&mut self, raw: &mut RawLine) -> Result<(), Flaw> {
         self.nil_reads.restore::<O>(raw);
         self.has_ambiguous_lines |= raw.is_ambiguous;
@@ -450,7 +454,7 @@ impl<R: BufRead, O: Operation> Reader<R, O> {
         self.check_fields(raw)
     }
 
-    /// Refuses an unknown field that resembles one that the line lacks.
+    /// Rejects an unknown field that looks like a misspelling of a missing field.
     fn check_fields(&mut self, raw: &RawLine) -> Result<(), Flaw> {
         if raw.unknown.is_empty() {
             return Ok(());
@@ -473,7 +477,7 @@ impl<R: BufRead, O: Operation> Reader<R, O> {
         Ok(())
     }
 
-    /// `at` is the time of the line, if it has one.
+    /// Handles an invocation. `at` is its timestamp, if the file has one.
     fn begin(
         &mut self,
         process: Process,
@@ -499,7 +503,7 @@ impl<R: BufRead, O: Operation> Reader<R, O> {
             }
         }
         let key = raw.key.as_ref().map(|key| self.keys.named(key.as_str()));
-        // Only the reader of a copy knows which ops need a key.
+        // When copying, the workload is unknown, so we can't tell which ops need a key.
         if !op.is_about_all_keys() && self.extras.is_none() {
             let first = if key.is_some() { &mut self.keyed } else { &mut self.keyless };
             first.get_or_insert(self.records.line);
@@ -509,7 +513,8 @@ impl<R: BufRead, O: Operation> Reader<R, O> {
         Ok(Observation { index, time, process, node, key, kind: Kind::Invoke(op) })
     }
 
-    /// Reads the modifiers that only the end of an op has. The op was passed on without them: see [`Reader::finish`].
+    /// Handles modifiers that appear only on a completion. The invocation has already been yielded, so
+    /// [`Reader::finish`] updates the op later.
     fn add_late_modifiers(&mut self, process: Process, raw: &mut RawLine) -> Result<(), Breach> {
         for modifier in raw.extras.modifiers.drain(..) {
             let index = self.rules.check_end(process)?.index;
@@ -522,7 +527,7 @@ impl<R: BufRead, O: Operation> Reader<R, O> {
             } else if modifiers::KNOWN.contains(&modifier.as_str()) {
                 self.unread_modifiers.entry(modifier).or_insert(index);
             } else {
-                // On this line, it most likely describes the answer.
+                // An unknown flag on a completion most likely describes the result.
                 self.unknown.insert(modifier);
             }
         }
@@ -568,8 +573,8 @@ impl<R: BufRead, O: Operation> Reader<R, O> {
 }
 
 impl<O> Open<Begun<O>> {
-    /// The line must have the same `f`, key and node as the one that invoked the op. It may lack the key, and
-    /// either line may lack the node.
+    /// Checks that a completion has the same `f`, key and node as its invocation. The completion may omit the
+    /// key, and either line may omit the node.
     fn check_matches(&self, raw: &RawLine) -> Result<(), Breach> {
         let begun = &self.data;
         let differs = |field, expected, found| Breach::OtherOp { field, expected, found, since: self.index };

@@ -1,7 +1,7 @@
 //! Extracts the fields of each line from a file in any format.
 //!
-//! In some formats each line of the file is a line of the history. Others are a sequence of maps, bare or in
-//! one array, which may span several lines or share one.
+//! Some formats have one record per line. Others are a sequence of maps, optionally wrapped in an array, in
+//! which a map may span several lines or share a line with other maps.
 
 use std::io::BufRead;
 
@@ -30,14 +30,14 @@ pub(crate) struct Records<R> {
     from: Source<R>,
     format: Format,
     reading: Option<Reading>,
-    /// The quick parser for steps, if the ops are transactions.
+    /// The fast-path step parser, if the ops are transactions.
     pub(crate) parser: Option<StepParser>,
     /// The number of the last line read, from 1.
     pub(crate) line: u64,
-    /// The position on it, if the error concerns a part of the line.
+    /// The column to report if an error applies to part of the line.
     pub(crate) column: Option<u64>,
     pub(crate) torn: Option<Torn>,
-    /// The last line has no line end, in a format where only that shows that a line is complete.
+    /// True if the last line has no newline, in a format where that could hide truncation.
     pub(crate) unended: bool,
 }
 
@@ -77,12 +77,12 @@ impl<R: BufRead> Records<R> {
         }
     }
 
-    /// Interprets ambiguous lines in this way.
+    /// Overrides the interpretation of ambiguous lines.
     pub(crate) fn by(self, reading: Reading) -> Records<R> {
         Records { reading: Some(reading), ..self }
     }
 
-    /// Lets so many other threads parse the next lines.
+    /// Enables read-ahead on `threads` worker threads. Only JSON lines support it.
     pub(crate) fn read_ahead(&mut self, threads: usize) {
         if let Source::Lines { ahead, .. } = &mut self.from
             && self.format == Format::JsonLines
@@ -100,12 +100,12 @@ impl<R: BufRead> Records<R> {
         self.reading.unwrap_or(usual)
     }
 
-    /// Whether a whole number as a time must not be less than the one before. Jepsen's threads write concurrently.
+    /// True if integer timestamps must never decrease. Jepsen's can, because its threads write concurrently.
     pub(crate) fn has_exact_times(&self) -> bool {
         self.format == Format::JsonLines
     }
 
-    /// Whether a failed compare-and-set may be an answer.
+    /// True if a failed compare-and-set may be interpreted as a value mismatch.
     pub(crate) fn reads_refusals(&self) -> bool {
         matches!(self.format, Format::JepsenEdn | Format::JepsenLog) && self.reading() == Reading::Literal
     }
@@ -141,13 +141,13 @@ impl<R: BufRead> Records<R> {
         found
     }
 
-    /// Reads lines until one belongs to the history.
+    /// Reads the next record, skipping blank and unrelated lines.
     fn next_line(&mut self, next: u64) -> Result<Option<RawLine>, Flaw> {
         let first = self.line == 0;
         loop {
             let Source::Lines { from, bytes, ahead, .. } = &mut self.from else { return Ok(None) };
             self.line += 1;
-            // The first line shows whether each object has a line of its own.
+            // Don't read ahead until the first line has shown that there is one object per line.
             if !first && let Some(line) = ahead.next(from, self.parser.as_ref()) {
                 match line {
                     Ok(None) => continue,
@@ -213,7 +213,7 @@ impl<R: BufRead> Records<R> {
         }
     }
 
-    /// Continues object by object, beginning with the line that was just read.
+    /// Switches from line-based parsing to streaming JSON objects, starting with the current line.
     fn continue_as_objects(&mut self) {
         if let Source::Lines { from, bytes, .. } = std::mem::replace(&mut self.from, Source::Ended) {
             self.from = Source::Json(DatumStream::after(bytes, self.line, from));
@@ -273,13 +273,13 @@ impl<R: BufRead> Records<R> {
     }
 }
 
-/// Whether the first line is not a complete object.
+/// True if this first line opens an array or a multi-line object.
 fn spans_lines(line: &[u8]) -> bool {
     let line = line.trim_ascii();
     line.starts_with(b"[") || line == b"{"
 }
 
-/// Whether a last line without a line end is certainly complete, so that its error is not caused by a cut.
+/// True if an unterminated last line is syntactically complete, so truncation cannot explain its error.
 fn is_complete(format: Format, line: &[u8]) -> bool {
     let text = String::from_utf8_lossy(line);
     let is_closed = text.trim_end().ends_with('}');
@@ -290,13 +290,13 @@ fn is_complete(format: Format, line: &[u8]) -> bool {
     }
 }
 
-/// The fields of a line, or what is wrong with it, and in which column.
+/// Parses a JSON line. An error includes the column.
 pub(crate) fn decode_json(
     line: &[u8],
     parser: Option<&mut StepParser>,
 ) -> Result<JsonLine, (Option<u64>, Flaw)> {
-    // Without its newline, so that serde reports the column on this line. A comma remains where lines were
-    // copied out of an array.
+    // Strip the newline so that serde reports a column on this line. Also strip a trailing comma, which is
+    // left when lines are copied out of an array.
     let line = line.trim_ascii_end();
     let line = line.strip_suffix(b",").unwrap_or(line);
     if let Some(line) = flat_json::read(line, parser) {

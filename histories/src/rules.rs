@@ -1,24 +1,23 @@
-//! The rules that make a sequence of lines a history.
+//! The well-formedness rules of a history.
 //!
-//! The writer enforces them, and the reader checks them again:
-//! - indexes are dense from 0 (or from 1), and time never goes back;
-//! - a process has at most one op open, and only an open op can end;
-//! - the line that ends an op has the same `f`, key and node as the line that invoked it, which may
-//!   leave out the node;
-//! - after an `info` its process is never used again: the op may still take effect, and a later op of the
-//!   same process would wrongly be ordered after it.
+//! Both the writer and the reader enforce them:
+//! - Indexes are consecutive from 0 or 1, and timestamps never decrease.
+//! - A process has at most one open op, and only an open op can complete.
+//! - A completion has the same `f`, key and node as its invocation. The invocation may omit the node.
+//! - A process is never reused after an `info`. Its op may still take effect, so a later op of the same
+//!   process would be incorrectly ordered after it.
 
 use std::collections::BTreeMap;
 
 use crate::names::Process;
 
-/// The rule that a line breaks.
+/// A violation of the well-formedness rules.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum Breach {
     /// Lines are missing, repeated or out of order.
     #[error("has index {found} instead of {expected}: lines are missing or out of order")]
     IndexGap {
-        /// The index that must follow.
+        /// The expected index.
         expected: u64,
         /// The index of this line.
         found: u64,
@@ -34,14 +33,14 @@ pub enum Breach {
         /// The time of this line.
         found: u64,
     },
-    /// By their times, two ops follow each other in another order than their lines.
+    /// The timestamps of two ops contradict the order of their lines.
     #[error(
         "ends an op that, by its time, finished before the op at index {other} began, but it appears after \
          that op: if you concatenated the files of several clients, pass them separately with --together; \
          if their clocks differ, omit `time`"
     )]
     OutOfOrder {
-        /// The line that invokes the other op.
+        /// The invocation index of the other op.
         other: u64,
     },
     /// A process invokes an op while another one is open.
@@ -52,7 +51,7 @@ pub enum Breach {
         /// The index of the line that invoked the open op.
         since: u64,
     },
-    /// A process ends an op and has none open.
+    /// A completion has no matching invocation.
     #[error("ends an op of process {process}, which has no open op")]
     NothingOpen {
         /// The process.
@@ -68,7 +67,7 @@ pub enum Breach {
         /// The index of its `info`.
         since: u64,
     },
-    /// A process ends another op than its open one.
+    /// A completion does not match the process's open op.
     #[error("has {field} {found}, but the op that it ends (index {since}) has {expected}")]
     OtherOp {
         /// The field that differs: `f`, `key` or `node`.
@@ -82,7 +81,7 @@ pub enum Breach {
     },
 }
 
-/// The state of a history: all that is needed to check the next line.
+/// The state needed to validate the next line.
 #[derive(Clone, Debug)]
 pub(crate) struct Rules<T> {
     next: u64,
@@ -96,7 +95,7 @@ pub(crate) struct Rules<T> {
 pub(crate) struct Open<T> {
     /// The index of the line that invoked it.
     pub(crate) index: u64,
-    /// What the reader or the writer needs when it ends.
+    /// Data that the reader or writer needs when the op completes.
     pub(crate) data: T,
 }
 
@@ -105,7 +104,7 @@ impl<T> Rules<T> {
         Rules { next: 0, time: 0, open: BTreeMap::new(), retired: BTreeMap::new() }
     }
 
-    /// The index that must follow.
+    /// The expected index of the next line.
     pub(crate) fn next(&self) -> u64 {
         self.next
     }
@@ -139,13 +138,13 @@ impl<T> Rules<T> {
         }
     }
 
-    /// The open op of this process.
+    /// Checks that the process has an op to complete, and returns that op.
     pub(crate) fn check_end(&self, process: Process) -> Result<&Open<T>, Breach> {
         self.check_not_retired(process)?;
         self.open.get(&process).ok_or(Breach::NothingOpen { process })
     }
 
-    /// What is kept of the open op of this process.
+    /// The data stored for the process's open op.
     pub(crate) fn open_mut(&mut self, process: Process) -> Option<&mut T> {
         self.open.get_mut(&process).map(|open| &mut open.data)
     }
@@ -157,18 +156,18 @@ impl<T> Rules<T> {
         }
     }
 
-    /// A line was added, of any type.
+    /// Advances past a line of any type.
     pub(crate) fn added(&mut self, index: u64, time: u64) {
         self.next = index + 1;
         self.time = time;
     }
 
-    /// The line with this index invokes an op.
+    /// Records an invocation.
     pub(crate) fn began(&mut self, index: u64, process: Process, data: T) {
         self.open.insert(process, Open { index, data });
     }
 
-    /// The line with this index ends the open op of this process; with `info`, it retires the process, too.
+    /// Records a completion. An `info` also retires the process.
     pub(crate) fn ended(&mut self, index: u64, process: Process, info: bool) {
         self.open.remove(&process);
         if info {

@@ -1,11 +1,11 @@
-//! The times in a file, for all formats: their unit, and whether the lines are in their order.
+//! Infers the unit of a file's timestamps, and checks them against the line order.
 //!
-//! The order of the lines says which ops overlap. Times may show that this order is wrong: several clients each wrote a
-//! file, and the files were joined one after the other. Some checks also need to know how much time has passed.
+//! Line order determines which ops are concurrent. Timestamps can reveal that this order is wrong, for
+//! example when files from several clients were concatenated. Some checks also need elapsed time.
 //!
-//! Unless the user names the [unit](TimeUnit), times are nanoseconds if all are whole numbers, and seconds if any has a
-//! fraction. Some programs write `5000.0` for 5000, and others `6` for 6.0. How long the ops took shows whether another
-//! unit is plausible, too.
+//! Unless the user specifies the [unit](TimeUnit), timestamps are nanoseconds if all are integers, and
+//! seconds if any has a fractional part. This depends on the value, not the syntax, because programs may
+//! write `5000.0` for 5000 or `6` for 6.0. Op durations indicate whether a different unit is also plausible.
 
 use std::ops::Range;
 
@@ -18,12 +18,12 @@ pub enum TimeUnit {
     Microseconds,
     /// A thousandth of a second.
     Milliseconds,
-    /// Since some moment, mostly 1970.
+    /// Seconds, usually since the Unix epoch.
     Seconds,
 }
 
 impl TimeUnit {
-    /// Its length in nanoseconds.
+    /// The number of nanoseconds in this unit.
     pub fn nanoseconds(self) -> u32 {
         match self {
             TimeUnit::Nanoseconds => 1,
@@ -34,62 +34,62 @@ impl TimeUnit {
     }
 }
 
-/// A time as a file has it.
+/// A raw timestamp, before unit conversion.
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub(crate) enum Written {
     Whole(u64),
     Float(f64),
 }
 
-/// Ops shorter than this suggest that the unit is wrong, in nanoseconds. No server answers sooner.
+/// The shortest plausible op duration in nanoseconds. Shorter ops suggest that the unit is wrong.
 const SHORTEST: u64 = 5_000;
 
-/// Ops shorter than this are rare enough that their times may be microseconds instead of nanoseconds.
+/// Ops rarely take fewer nanoseconds than this, so shorter durations may really be in microseconds.
 const QUICK: u64 = 50_000;
 
 /// The years 2001 to 2096, in nanoseconds since 1970.
 const THIS_CENTURY: Range<u64> = 1_000_000_000_000_000_000..4_000_000_000_000_000_000;
 
-/// Ops are counted by whether they were shorter than each of these. The last two are too short if the times are
-/// milliseconds or microseconds, and were read as seconds.
+/// The thresholds for counting short ops. The last two are the shortest plausible duration when milliseconds
+/// or microseconds have been misread as seconds.
 const LIMITS: [u64; 4] = [SHORTEST, QUICK, SHORTEST * 1_000, SHORTEST * 1_000_000];
 
-/// What the times of a file have shown so far.
+/// Statistics about the timestamps read so far.
 #[derive(Debug, Default)]
 #[expect(clippy::struct_excessive_bools, reason = "they are independent findings")]
 pub(crate) struct Times {
-    /// The unit that the user has named.
+    /// The unit that the user specified.
     pub(crate) unit: Option<TimeUnit>,
     /// Whether any line had a time.
     pub(crate) has_any: bool,
-    /// Whether any line of a client had none.
+    /// Whether any client line lacked a timestamp.
     pub(crate) has_untimed_lines: bool,
     /// The greatest time so far.
     last: u64,
     has_fractions: bool,
-    /// Whether there was a whole number, except 0, before any with a fraction.
+    /// Whether a nonzero integer timestamp appeared before any fractional timestamp.
     has_whole: bool,
-    /// Of the ops that have ended, the one that began last: its time, and the index of its first line.
+    /// The latest invocation among the ops that have succeeded.
     latest: Option<Begin>,
-    /// How many ops have ended, how many of them were shorter than each of the [`LIMITS`], and how many had no times.
+    /// Counts of successful ops: in total, shorter than each of the [`LIMITS`], and without timestamps.
     ended: u64,
     shorter: [u64; LIMITS.len()],
     timeless: u64,
 }
 
-/// When an op began, and the index of that line.
+/// The time and index of an invocation.
 pub(crate) type Begin = (u64, u64);
 
-/// What is remembered of an open op.
+/// The timing state of an open op.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Began {
     at: Option<Begin>,
-    /// The value of [`Times::latest`] at its beginning.
+    /// The value of [`Times::latest`] when the op was invoked.
     after: Option<Begin>,
 }
 
 impl Times {
-    /// A time in nanoseconds.
+    /// Converts a timestamp to nanoseconds, inferring the unit if necessary.
     pub(crate) fn in_nanoseconds(&mut self, written: Written) -> Result<u64, String> {
         let (is_whole, is_zero) = match written {
             Written::Whole(time) => (true, time == 0),
@@ -133,7 +133,7 @@ impl Times {
         })
     }
 
-    /// The time that a converted line had before, in a unit that was only guessed.
+    /// Recovers the original timestamp of a converted line whose unit was guessed to be seconds.
     pub(crate) fn before_conversion(&mut self, written: Written) -> Written {
         self.has_fractions = true;
         match written {
@@ -143,7 +143,7 @@ impl Times {
         }
     }
 
-    /// The unit that the numbers suggest, if the user has named none.
+    /// The inferred unit, unless the user specified a unit.
     pub(crate) fn guessed(&self) -> Option<TimeUnit> {
         match self.unit {
             None if self.has_fractions => Some(TimeUnit::Seconds),
@@ -159,7 +159,7 @@ impl Times {
         match self.guessed()? {
             TimeUnit::Nanoseconds => are_quick.then_some(TimeUnit::Microseconds),
             _ if THIS_CENTURY.contains(&self.last) => None,
-            // Ops that are too short in any unit say nothing about it.
+            // Durations that are implausibly short in every unit don't help to choose between units.
             _ if too_short => Some(TimeUnit::Milliseconds),
             _ if too_short_in_milliseconds => None,
             _ if too_short_in_microseconds => Some(TimeUnit::Milliseconds),
@@ -179,13 +179,13 @@ impl Times {
         self.shorter.map(|count| count > (self.ended - self.timeless) / 2)
     }
 
-    /// An op begins.
+    /// Captures the timing state for a new invocation.
     pub(crate) fn began(&self, at: Option<u64>, index: u64) -> Began {
         Began { at: at.map(|at| (at, index)), after: self.latest }
     }
 
-    /// An op was answered. Returns the index of an op that had ended before this one began, by the order of the lines,
-    /// and that began after this one had ended, by their times.
+    /// Records a successful op. Returns the index of another op if their order is contradictory: the other op
+    /// precedes this one in line order, but follows it according to the timestamps.
     pub(crate) fn answered(&mut self, began: Began, at: Option<u64>) -> Option<u64> {
         self.ended += 1;
         let (Some(begin), Some(at)) = (began.at, at) else {
@@ -199,7 +199,7 @@ impl Times {
         began.after.filter(|(later, _)| at < *later).map(|(_, index)| index)
     }
 
-    /// Why they do not say how much time has passed, if so.
+    /// Explains why the timestamps cannot measure elapsed time, or returns `None` if they can.
     pub(crate) fn doubt(&self) -> Option<&'static str> {
         let [too_short, ..] = self.mostly_shorter();
         if self.timeless > 0 {

@@ -1,37 +1,37 @@
-//! Transactions from files that do not say when each one began.
+//! Transaction histories without invocation times.
 //!
-//! Elle also reads histories of completions alone, and PolySI, Plume and IsoVista have [a line for each
-//! step](crate::formats::step_lines). Such a file shows the order within each process, but not that a transaction ended
-//! before one of another process began.
+//! Elle accepts histories with only completions, and PolySI, Plume and IsoVista use [one line per
+//! step](crate::formats::step_lines). These files give the order within each process, but no real-time order
+//! between processes.
 //!
-//! No sequence of lines says only that: if two processes have two ops each, some op of one ends before an op of the other
-//! begins. So these files become a [`History`] directly. All its transactions begin before the first one ends, and the
-//! order of its attempts is the order within each process.
+//! A sequence of invocations and completions cannot express that. If two processes have two ops each, some op
+//! of one process must complete before an op of the other begins. We therefore build the [`History`]
+//! directly. Every transaction is invoked before any completes, and the order of the attempts preserves the
+//! order within each process.
 
 use crate::attempt::History;
 use crate::names::Moment;
 use crate::ops::txn::{Txn, TxnRead};
 use crate::reader::Flaw;
 
-/// A kind of file with transactions, but without their order in real time.
+/// The layout of a transaction history that has no real-time order.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub enum Untimed {
-    /// Lines that end transactions, and none that invoke them: see
-    /// [`Reader::read_completions`](crate::Reader::read_completions).
+    /// Completions without invocations: see [`Reader::read_completions`](crate::Reader::read_completions).
     Completions,
     /// Lines like `w(key,value,session,txn)`: see [`Opening::read_steps`](crate::Opening::read_steps).
     Steps,
 }
 
-/// The checker stores indexes in 32 bits, and the ends need room behind the invocations.
-const MOST_LINES: u64 = 1_000_000_000;
+/// The checker stores indexes in 32 bits, and this limit leaves room for the synthetic completions.
+const MAX_LINES: u64 = 1_000_000_000;
 
-/// Lets all transactions overlap. Each ends at the index of its invocation plus a power of ten, so that its place in the
-/// file can be read from both indexes.
+/// Makes all transactions concurrent. Each completes at its invocation index plus a power of ten, so either
+/// index identifies it in the file. For example, with 500 lines, index 42 completes at 1042.
 pub(crate) fn overlap(history: &mut History<Txn, TxnRead>) -> Result<(), Flaw> {
-    if history.lines > MOST_LINES {
-        return Err(Flaw::Malformed(format!("without invocations, indexes must be below {MOST_LINES}")));
+    if history.lines > MAX_LINES {
+        return Err(Flaw::Malformed(format!("without invocations, indexes must be below {MAX_LINES}")));
     }
     let mut offset = 10;
     while offset < history.lines {

@@ -1,10 +1,10 @@
-//! Histories without the types of their ops, for code that would otherwise be compiled once for each type.
+//! Type-erased histories, which avoid monomorphizing code for every op type.
 
 use std::fmt;
 
 use crate::{Answered, Asked, Attempt, History, Operation, Unreadable};
 
-/// An op in the terms of the history, whatever its types.
+/// A type-erased view of an attempt.
 trait AnyAttempt {
     fn ask(&self) -> Asked;
     fn answer(&self) -> Answered;
@@ -35,9 +35,9 @@ impl<O: Operation> AnyAttempt for Attempt<O, O::Ret> {
     }
 }
 
-/// An op of an [untyped history](History::untyped). It can be shown, but not read from a file.
+/// An op in an [untyped history](History::untyped). It can be displayed but not parsed from a file.
 ///
-/// It only refers to the original, since the answers of a long run may fill much memory.
+/// It borrows the original op because the results of a long run can be too large to copy.
 #[derive(Clone, Copy)]
 pub struct Untyped<'a>(&'a dyn AnyAttempt);
 
@@ -84,7 +84,7 @@ fn unreadable(asked: &Asked) -> Unreadable {
 }
 
 impl<O: Operation> History<O, O::Ret> {
-    /// The same history without the type of its ops, for reports and pages.
+    /// Returns a type-erased view of this history, for text and HTML reports.
     pub fn untyped(&self) -> History<Untyped<'_>, ()> {
         let attempts = self.attempts.iter().map(|attempt| Attempt {
             process: attempt.process,

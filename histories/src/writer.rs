@@ -1,11 +1,11 @@
 //! Writes a history during the run.
 //!
-//! Each line is written and flushed before the caller goes on. So whatever happens to the harness, every
-//! request that was sent has its line: a write that was sent but not recorded would look like a value from
-//! nowhere. At worst the last line is incomplete, which readers tolerate.
+//! Each line is flushed before the call returns, so every request that was sent is recorded even if the
+//! harness crashes. Otherwise, reading an unrecorded write would look like an anomaly. At worst the last line
+//! is truncated, which readers tolerate.
 //!
-//! The writer numbers the lines and refuses those that break a rule ([`Breach`]). It does not sync: a history
-//! must survive a crash of the harness, not of the machine.
+//! The writer assigns indexes and rejects lines that violate a rule ([`Breach`]). It does not fsync, because
+//! a history only needs to survive a harness crash, not a machine crash.
 
 use std::borrow::Cow;
 use std::io;
@@ -22,16 +22,16 @@ use crate::rules::{Breach, Rules};
 #[derive(Debug)]
 pub struct Writer<W, O> {
     out: W,
-    /// None for JSON.
+    /// The EDN encoder, or `None` when writing JSON.
     edn: Option<jepsen_edn::Encoder>,
     rules: Rules<Open<O>>,
     /// The error of the first write that failed.
     failed: Option<String>,
-    /// What the line that is being copied has beside its op.
+    /// The extra fields of the line being copied.
     extras: Extras,
 }
 
-/// What the line that ends an op repeats.
+/// The fields of an invocation that its completion repeats.
 #[derive(Clone, Debug)]
 struct Open<O> {
     op: O,
@@ -39,10 +39,10 @@ struct Open<O> {
     key: Option<Key>,
 }
 
-/// Why a line was not added.
+/// An error while appending a line.
 #[derive(Debug, thiserror::Error)]
 pub enum WriteError {
-    /// It breaks a rule: a bug of the caller. Nothing was written.
+    /// The line violates a rule, which is a bug in the caller. Nothing was written.
     #[error("invalid line: it {0}")]
     Breach(#[from] Breach),
     /// Writing failed. A part of the line may have been written, so the writer accepts no more lines.
@@ -54,13 +54,12 @@ pub enum WriteError {
 }
 
 impl<W: io::Write, O: Operation> Writer<W, O> {
-    /// Starts an empty history. `out` is flushed after each line, so it needs no buffer, or one for whole
-    /// lines.
+    /// Starts an empty history in JSON. Each line is written whole and flushed, so `out` needs no buffering.
     pub fn new(out: W) -> Writer<W, O> {
         Writer { out, edn: None, rules: Rules::new(), failed: None, extras: Extras::default() }
     }
 
-    /// The same, in Jepsen's EDN: one map per line.
+    /// Starts an empty history in Jepsen's EDN format, with one map per line.
     pub fn edn(out: W) -> Writer<W, O> {
         Writer { edn: Some(jepsen_edn::Encoder::default()), ..Writer::new(out) }
     }
@@ -83,7 +82,8 @@ impl<W: io::Write, O: Operation> Writer<W, O> {
         self.complete(time, process, outcome).map(drop)
     }
 
-    /// The same, with the fields that the [reader](crate::Reader::for_copying) has kept apart.
+    /// Like [`Writer::line`], but also writes the extra fields that the [reader](crate::Reader::for_copying)
+    /// preserved.
     pub fn copy(&mut self, line: Line<O, O::Ret>, extras: Extras) -> Result<(), WriteError> {
         self.extras = extras;
         let written = self.line(line);
@@ -184,7 +184,7 @@ impl<W: io::Write, O: Operation> Writer<W, O> {
         }
     }
 
-    /// Writes the whole line at once, so that it is incomplete only if the system interrupts the write.
+    /// Writes the line from a single buffer, so that only an interrupted write can truncate it.
     fn append(&mut self, raw: &RawLine) -> Result<(), WriteError> {
         if let Some(why) = &self.failed {
             return Err(WriteError::Ended(why.clone()));

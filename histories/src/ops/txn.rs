@@ -1,9 +1,9 @@
 //! Transactions, as in Elle's histories.
 //!
-//! A transaction is a list of micro-ops on keys, carried out all or none. Its answer repeats them, with what
-//! was read:
+//! A transaction is a list of micro-ops that execute atomically. Its completion repeats them with the read
+//! values filled in:
 //!
-//! | micro-op | asked | answered |
+//! | micro-op | invocation | completion |
 //! |---|---|---|
 //! | append to a list | `["append",9,1]` | the same |
 //! | write a register | `["w",9,1]` | the same |
@@ -12,8 +12,8 @@
 //!
 //! As JSON: `"f":"txn","value":[["append",9,1],["r",9,null]]`.
 //!
-//! What other tools write is read, too: steps named `read` and `write`, a read without its `null`, steps under an `f` of
-//! `read` or `write`, and [values that are not numbers](crate::value_number).
+//! The parser also accepts variants from other tools: steps named `read` and `write`, a read without its
+//! `null`, steps under an `f` of `read` or `write`, and [non-numeric values](crate::value_number).
 
 use serde_json::{Value, json};
 
@@ -27,7 +27,7 @@ use crate::ops::{Answered, Asked, Operation, Unreadable};
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Txn(pub Vec<MicroOp>);
 
-/// A step of a transaction. A number may stand for a text: see [`show_value`](crate::show_value).
+/// A step of a transaction. Its value may be an interned string: see [`show_value`](crate::show_value).
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub enum MicroOp {
     /// Appends this element to the list.
@@ -38,22 +38,22 @@ pub enum MicroOp {
     Read(Key),
 }
 
-/// The answer: one value for each [`MicroOp::Read`], in order.
+/// The result of a transaction: one value per [`MicroOp::Read`], in order.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct TxnRead(pub Vec<Seen>);
 
-/// What was read of a key.
+/// The value that a read observed.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub enum Seen {
     /// The key was absent.
     Nothing,
     /// The value of a register.
     Value(i64),
-    /// A list, from its start.
+    /// The elements of a list, in order.
     List(Vec<i64>),
 }
 
-/// Converts between transactions and the ops of a reader, which are the same type.
+/// Identity conversions that let a generic reader treat its op type `O` as `Txn`.
 #[derive(Debug)]
 pub struct AsTxn<O: Operation> {
     pub(crate) op: fn(Txn) -> O,
@@ -102,7 +102,7 @@ impl Operation for Txn {
 }
 
 impl Txn {
-    /// What was read, from the steps and the result of the `ok` line.
+    /// Validates the steps and result of an `ok` line against this transaction, and returns its reads.
     pub(crate) fn answered_by(
         &self,
         steps: Result<Steps, Unreadable>,
@@ -131,7 +131,7 @@ impl Txn {
         Ok(reads)
     }
 
-    /// Checks the steps of a `fail` or `info` line. They may stop early.
+    /// Checks that the steps of a `fail` or `info` line are a prefix of this transaction.
     pub(crate) fn check_repeated(&self, repeated: &Txn) -> Result<(), Unreadable> {
         if self.0.starts_with(&repeated.0) {
             return Ok(());
@@ -139,7 +139,7 @@ impl Txn {
         Err(bad("value", "the steps of its invocation", &repeated.ask().value))
     }
 
-    /// Checks the reads that an invocation has filled in against those of the answer.
+    /// Checks that any read values filled in on the invocation match the completion.
     pub(crate) fn check_announced(&self, announced: &TxnRead, reads: &TxnRead) -> Result<(), Unreadable> {
         let is_blank = |seen: &Seen| *seen == Seen::Nothing || *seen == Seen::List(Vec::new());
         if announced.0.iter().zip(&reads.0).all(|(announced, seen)| is_blank(announced) || announced == seen)
@@ -150,7 +150,7 @@ impl Txn {
         Err(bad("value", expected, &self.answer(reads).value))
     }
 
-    /// Replaces each key by the copy that the history shares.
+    /// Replaces each key with its interned copy.
     pub(crate) fn share_keys(&mut self, keys: &mut Keys) {
         for MicroOp::Append(key, _) | MicroOp::Write(key, _) | MicroOp::Read(key) in &mut self.0 {
             *key = keys.named(key.as_str());
@@ -158,16 +158,16 @@ impl Txn {
     }
 }
 
-/// The value of a line.
+/// The parsed `value` of a transaction line.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Steps {
     pub(crate) txn: Txn,
-    /// The value of each read. It may be empty instead if the line is not `ok`, and no read has a value.
+    /// One value per read. May be empty if the line is not `ok` and no read has a value.
     pub(crate) reads: TxnRead,
 }
 
 impl Steps {
-    /// The steps of an op with this name.
+    /// Parses the steps of an invocation. Fails if the op is not a transaction.
     pub(crate) fn asked(f: &str, value: &Value) -> Result<Steps, Unreadable> {
         if !is_txn(f, value) {
             return Err(Unreadable::UnknownF { f: f.to_owned(), known: "txn" });
@@ -213,27 +213,27 @@ pub(crate) fn is_txn(f: &str, value: &Value) -> bool {
     f == "txn" || matches!(f, "read" | "write") && has_steps(value)
 }
 
-/// Whether this is a list of at least one step, by their names.
+/// True if `value` is a non-empty list whose items all start with a micro-op name.
 fn has_steps(value: &Value) -> bool {
     let is_step = |step: &Value| matches!(step[0].as_str(), Some("append" | "w" | "write" | "r" | "read"));
     value.as_array().is_some_and(|all| !all.is_empty() && all.iter().all(is_step))
 }
 
-/// The `f` of a line without one, as Elle's histories have them: their values are lists of micro-ops.
+/// Infers a missing `f` as `txn` if the value looks like micro-ops. Elle's histories may omit `f`.
 pub(crate) fn implied(value: Option<&Value>) -> Option<String> {
     let value = value?;
     let is_list = value.as_array().is_some_and(|all| all.iter().all(|step| step[0].is_string()));
     (is_list || tuple_key(value).is_some()).then(|| "txn".to_owned())
 }
 
-/// The key of one of Jepsen's independent tuples around steps: `[key, steps]`.
+/// Returns the key if `value` is a Jepsen independent-key tuple, `[key, steps]`.
 pub(crate) fn tuple_key(value: &Value) -> Option<Key> {
     let [key, steps] = value.as_array()?.as_slice() else { return None };
     let is_empty = steps.as_array().is_some_and(Vec::is_empty);
     if is_empty || has_steps(steps) { key_of(key) } else { None }
 }
 
-/// A step, and for a read its value.
+/// Parses a step. For a read, also returns the observed value.
 fn step(whole: &Value) -> Option<(MicroOp, Option<Seen>)> {
     let (name, key, value) = match whole.as_array()?.as_slice() {
         [name, key] => (name, key, &Value::Null),
@@ -266,7 +266,7 @@ fn seen(value: &Value) -> Option<Seen> {
         Value::Array(all) => {
             let mut elements = Vec::with_capacity(all.len());
             for element in all {
-                // Null cannot be appended, so a checker finds that it comes from nowhere.
+                // Null cannot be appended, so the checker will report it as a garbage read.
                 elements.push(if element.is_null() { values::null_number() } else { value_number(element)? });
             }
             Some(Seen::List(elements))

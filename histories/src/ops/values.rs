@@ -1,9 +1,9 @@
-//! The values of transactions as numbers of 64 bits.
+//! Encodes transaction values as 64-bit integers.
 //!
-//! Checkers only compare values. So a whole number stands for itself, and any other value gets a number from a
-//! reserved range. A whole number within that range is treated like a text, so no two values share a number.
+//! Checkers only compare values. An integer therefore encodes as itself, and any other value is interned and
+//! gets an ID from a reserved range. Integers inside that range are interned too, to avoid collisions.
 //!
-//! Clients often write 3 and read "3", since many systems store texts. So a text of digits equals its number.
+//! Many systems store strings, so clients often write 3 and read back "3". The two get the same encoding.
 
 use std::ops::Range;
 
@@ -12,13 +12,13 @@ use serde_json::Value;
 use crate::interner::Interner;
 use crate::printable::printable;
 
-/// The values that do not stand for themselves, as JSON.
+/// Interned values, as JSON strings.
 static OTHERS: Interner = Interner::new();
 
-/// Their numbers. All have 19 digits.
+/// The ID range of interned values. Every ID has 19 digits.
 const RESERVED: Range<i64> = -0x5A7A_0000_0000_0000..-0x5A79_0000_0000_0000;
 
-/// The number that stands for this value in a [`MicroOp`](crate::MicroOp) or a [`Seen`](crate::Seen). None for null,
+/// Encodes a value for a [`MicroOp`](crate::MicroOp) or [`Seen`](crate::Seen). Returns `None` for null,
 /// arrays and objects.
 pub fn value_number(value: &Value) -> Option<i64> {
     let digits = match value {
@@ -33,17 +33,18 @@ pub fn value_number(value: &Value) -> Option<i64> {
     }
 }
 
-/// The number that stands for null in a [write](crate::MicroOp::Write), which deletes its key, or in a list that was read.
+/// The encoding of null. It appears in a [write](crate::MicroOp::Write) that deletes its key, or as an
+/// element of a list that was read.
 pub fn null_number() -> i64 {
     RESERVED.end - 1
 }
 
-/// The value that a number in a transaction stands for, for people: `7` or `"a-1"`. Control characters are escaped.
+/// Formats an encoded value for display, such as `7` or `"a-1"`. Control characters are escaped.
 pub fn show_value(number: i64) -> String {
     printable(&to_json(number).to_string()).into_owned()
 }
 
-/// The value that a number stands for.
+/// Decodes a value to JSON.
 pub(crate) fn to_json(number: i64) -> Value {
     if !RESERVED.contains(&number) {
         return number.into();
@@ -55,7 +56,7 @@ pub(crate) fn to_json(number: i64) -> Value {
     text.and_then(|text| serde_json::from_str(&text).ok()).unwrap_or_else(|| number.into())
 }
 
-/// The number that is written exactly like this text.
+/// Parses `text` if it is an integer in canonical form.
 fn whole_number(text: &str) -> Option<Value> {
     let number = serde_json::Number::from_i128(text.parse().ok()?)?;
     (number.to_string() == text).then_some(Value::Number(number))

@@ -1,4 +1,4 @@
-//! Histories of transactions that have only the lines which end them, as in Elle's examples.
+//! Reads transaction histories that contain only completions, such as Elle's examples.
 
 use std::io::BufRead;
 
@@ -12,14 +12,14 @@ use crate::rules::Breach;
 use crate::untimed;
 
 impl<R: BufRead> Reader<R, Txn> {
-    /// Reads a whole history that has [no invocations](crate::Untimed::Completions). All its transactions overlap, and
-    /// each begins at the index of its line. Times are not used.
+    /// Reads a whole history that has [no invocations](crate::Untimed::Completions). All transactions are
+    /// treated as concurrent, and each is invoked at its line's index. Timestamps are ignored.
     pub fn read_completions(&mut self) -> Result<History<Txn, TxnRead>, ReadError> {
         let (mut pairing, mut first, mut lacks_processes) = (Pairing::default(), None, false);
         while let Some(raw) = self.records.next(self.rules.next()).map_err(|what| self.error(what))? {
             if let Actor::Client(process) = raw.process {
                 let (line, process) = *first.get_or_insert((self.records.line, process));
-                // The file has invocations after all, so its first op lacks one.
+                // The file does contain invocations, so report its first completion as unmatched.
                 if raw.kind == Type::Invoke {
                     return Err(ReadError {
                         line,
@@ -32,7 +32,7 @@ impl<R: BufRead> Reader<R, Txn> {
             self.add_completion(raw, &mut pairing).map_err(|what| self.error(what))?;
         }
         let mut history = History { torn: self.torn(), ..pairing.finish() };
-        // Nothing says that transactions without a process were run one after the other.
+        // Without process IDs there is no session order, so give each transaction its own process.
         if lacks_processes {
             for attempt in &mut history.attempts {
                 attempt.process = Process(attempt.invoked.index);
@@ -42,7 +42,7 @@ impl<R: BufRead> Reader<R, Txn> {
         Ok(history)
     }
 
-    /// Reads the line as an invocation, and then as its end.
+    /// Adds the line twice: as an invocation and as its completion.
     fn add_completion(&mut self, mut raw: RawLine, pairing: &mut Pairing<Txn, TxnRead>) -> Result<(), Flaw> {
         let index = raw.index;
         // The invocations may have been filtered out, which leaves gaps.

@@ -1,7 +1,7 @@
-//! Makes ops and answers of the fields of lines, and refuses what would be dropped on the way.
+//! Decodes ops and results, rejecting lines whose information would be silently lost.
 //!
-//! An op is what its invocation says, and its answer what the `ok` line says. Recorders may put more on either line. If
-//! that contradicts the other line, it is unknown which of the two is true.
+//! The op comes from the invocation and the result from the `ok` line. Recorders may repeat data on both
+//! lines. A conflict between them is an error, because we can't tell which line is right.
 
 use std::mem::take;
 
@@ -13,19 +13,19 @@ use crate::ops::plain::Plain;
 use crate::ops::txn::{self, Steps, TxnRead};
 use crate::ops::{Answered, Asked, Operation, Unreadable};
 
-/// What the line that invokes an op has said.
+/// The decoded contents of an invocation line.
 #[derive(Clone, Debug)]
 pub(super) struct Invocation<O> {
     op: O,
     /// The argument as it was written; null for a transaction.
     value: Value,
-    /// The values in the reads of a transaction. Some recorders fill in the answers.
+    /// Transaction read results that the recorder already filled in on the invocation.
     announced: TxnRead,
     has_result: bool,
 }
 
 impl<O: Operation> Invocation<O> {
-    /// The op that a line invokes, and what is kept until it ends.
+    /// Decodes an invocation. Returns the op and the state needed to check its completion.
     pub(super) fn read(raw: &mut RawLine, keys: &mut Keys) -> Result<(O, Invocation<O>), Unreadable> {
         let (op, value, announced) = if let Some(as_txn) = O::TXN {
             let Steps { txn, reads } = if let Some(steps) = raw.steps.take() {
@@ -51,13 +51,13 @@ impl<O: Operation> Invocation<O> {
         self.value.as_str().filter(|_| self.op.ask().value.is_null())
     }
 
-    /// Applies a modifier. Returns the changed op, if it knows that modifier.
+    /// Applies a modifier and returns the new op, or `None` if the op does not support it.
     pub(super) fn modify(&mut self, name: &str) -> Option<O> {
         self.op = self.op.modified(name)?;
         Some(self.op.clone())
     }
 
-    /// The op and its answer, if that is a read with a null where the system should have returned a value.
+    /// Returns the op and its result if it is a read that contains a null where a value is required.
     pub(super) fn impossible_answer(&self, raw: &RawLine) -> Option<(Plain, Answered)> {
         let has_null = contains_null(raw.result.as_ref().unwrap_or(&raw.value));
         let answered = has_null.then(|| Answered { value: raw.value.clone(), result: raw.result.clone() })?;
@@ -66,7 +66,7 @@ impl<O: Operation> Invocation<O> {
         is_impossible.then(|| (Plain(self.op.ask()), answered))
     }
 
-    /// The answer on an `ok` line.
+    /// Decodes the result of an `ok` line.
     pub(super) fn read_answer(&self, raw: &mut RawLine) -> Result<O::Ret, Unreadable> {
         if self.has_result && raw.result.is_none() {
             return Err(bad(
@@ -89,7 +89,7 @@ impl<O: Operation> Invocation<O> {
         Ok((as_txn.ret)(reads))
     }
 
-    /// Checks a `fail` or `info` line, of which only the type and the error are kept.
+    /// Checks a `fail` or `info` line for contradictions, since only its type and error are kept.
     pub(super) fn check_unanswered(&self, raw: &mut RawLine) -> Result<(), Unreadable> {
         if raw.kind == Type::Fail && raw.result == Some(Value::Bool(true)) {
             return Err(bad(
@@ -111,7 +111,7 @@ impl<O: Operation> Invocation<O> {
     }
 }
 
-/// Moves the key of one of Jepsen's independent tuples around a transaction into its field.
+/// Splits a Jepsen independent-key tuple, `[key, steps]`, into the line's `key` and `value`.
 pub(super) fn split_tuple(raw: &mut RawLine) {
     if raw.key.is_none()
         && let Some(key) = txn::tuple_key(&raw.value)
