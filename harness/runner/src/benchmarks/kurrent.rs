@@ -1,7 +1,7 @@
 //! A benchmark of `event-store`, compared with Redis streams on the same machine.
 //!
-//! Both sync before they answer. They are loaded in turns, and the result is the median of the ratios of
-//! neighbouring turns, because the speed of a shared machine changes from minute to minute.
+//! Both systems fsync before responding. The speed of a shared machine varies from minute to minute, so they
+//! take turns under load, and we report the median ratio of adjacent turns.
 
 use std::fmt;
 use std::net::SocketAddr;
@@ -48,7 +48,7 @@ pub struct Bench {
     pub turn: Duration,
     /// The number of turns for a row.
     pub rounds: usize,
-    /// The folder for the nodes' data.
+    /// The directory for the nodes' data.
     pub out: PathBuf,
 }
 
@@ -70,11 +70,11 @@ pub struct Row {
     pub event_store: f64,
     /// The result of Redis, if it was measured.
     pub redis: Option<f64>,
-    /// The median of the ratios of neighbouring turns.
+    /// The median ratio of event store to Redis throughput in adjacent turns.
     pub ratio: Option<f64>,
 }
 
-/// Appends of `events` events each, `open` of them at a time.
+/// A load of `open` concurrent appends with `events` events each.
 #[derive(Clone, Copy, Debug)]
 struct Load {
     events: u64,
@@ -118,7 +118,7 @@ async fn start(bench: &Bench, system: &str, nodes: u16) -> Result<(Cluster, Sock
         "event-store" => Plan { workload: workload::Name::Events, ..plan },
         _ => plan,
     };
-    // Redis syncs before each answer only with the settings of runs.
+    // Apply the default settings for test runs, which make Redis fsync before each response.
     let system = plan.check()?;
     let cluster = super::start(&plan.settled(&*system)).await?;
     let leader = cluster.probes().current_leader().await.map(|seen| seen.leader);
@@ -128,7 +128,7 @@ async fn start(bench: &Bench, system: &str, nodes: u16) -> Result<(Cluster, Sock
     Ok((cluster, address))
 }
 
-/// Runs the benchmark. `tell` gets a line before each row.
+/// Runs the benchmark, reporting progress to `tell` before each row.
 pub fn bench<'a>(
     bench: &'a Bench,
     tell: impl Fn(&str) + Send + Sync + 'a,
@@ -197,8 +197,8 @@ fn request(load: Load, first: u64, data: &Bytes) -> BatchAppendReq {
     }
 }
 
-/// Appends events over one call for the length of a turn, and returns how many were acknowledged per second.
-/// `first` is the id of the next event.
+/// Appends over a single streaming call for one turn, and returns the acknowledged events per second. `first`
+/// is the ID of the next event.
 async fn append(address: SocketAddr, load: Load, turn: Duration, first: &mut u64) -> Result<f64, String> {
     let data = Bytes::from(vec![b'1'; DATA]);
     let (requests, sent) = mpsc::channel(load.open);
@@ -226,7 +226,7 @@ async fn append(address: SocketAddr, load: Load, turn: Duration, first: &mut u64
     Ok(events / began.elapsed().as_secs_f64())
 }
 
-/// The same load for Redis streams: one connection for each open append.
+/// Runs the load against Redis streams, with one connection per concurrent append. Returns events per second.
 async fn add(address: SocketAddr, load: Load, turn: Duration) -> std::io::Result<f64> {
     let data = Bytes::from(vec![b'1'; DATA]);
     let began = Instant::now();

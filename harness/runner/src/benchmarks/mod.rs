@@ -1,6 +1,6 @@
-//! Benchmarks of real servers: ours beside the original, measured in turns within one run.
+//! Benchmarks that compare our servers with third-party servers, measuring them in alternating turns.
 //!
-//! Each speaks one protocol as fast as it can, so it uses the connections of that client directly. Nothing here is
+//! To minimize client overhead, each benchmark uses its protocol's connections directly. No history is
 //! recorded or checked.
 
 pub mod etcd;
@@ -15,8 +15,8 @@ use crate::error::Error;
 use crate::folder::Folder;
 use crate::settings::plan::Plan;
 
-/// Gets the lines that tell how far a benchmark is. Benchmarks take any function of this kind, so they are compiled where
-/// they are used, and not in the build for a first run.
+/// A progress callback. The benchmark entry points are generic over it, so they are compiled only where they
+/// are used and don't slow down the build for a user's first run.
 type Tell<'a> = &'a (dyn Fn(&str) + Send + Sync);
 
 /// Starts the cluster of a plan.
@@ -26,7 +26,8 @@ async fn start(plan: &Plan) -> Result<Cluster, Error> {
     Cluster::start(system, plan, &folder).await
 }
 
-/// Which system has the first turn alternates, so that none always pays for what the other leaves behind.
+/// Returns the order of the systems in a round. It alternates so that leftover background work does not
+/// always penalize the same system.
 fn order(round: usize, systems: usize) -> Vec<usize> {
     let forth = 0..systems;
     if round.is_multiple_of(2) { forth.collect() } else { forth.rev().collect() }

@@ -7,10 +7,10 @@ use std::time::Duration;
 /// CPU time and memory of several processes together.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Usage {
-    /// In user and kernel mode, of all threads.
+    /// User and kernel CPU time of all threads.
     pub(crate) cpu: Duration,
-    /// Anonymous resident memory in bytes: heaps and stacks. Pages of files are not included, since the kernel
-    /// may drop and reload them.
+    /// Anonymous resident memory (heaps and stacks) in bytes. File-backed pages are excluded because the
+    /// kernel may evict and reload them.
     pub(crate) memory: u64,
 }
 
@@ -18,8 +18,7 @@ pub(crate) struct Usage {
 const TICK: Duration = Duration::from_millis(10);
 
 impl Usage {
-    /// The usage so far. An error if one of the processes has ended: without its share, the sum would be too
-    /// low.
+    /// Sums the current usage of the processes. Fails if any has exited, because the total would be too low.
     pub(crate) fn of(pids: &[u32]) -> io::Result<Usage> {
         let mut sum = Usage::default();
         for pid in pids {
@@ -34,11 +33,12 @@ fn read<T>(pid: u32, file: &str, figure: impl Fn(&str) -> Option<T>) -> io::Resu
     let path = format!("/proc/{pid}/{file}");
     let error = |source: io::Error| io::Error::new(source.kind(), format!("{path}: {source}"));
     let text = fs::read_to_string(&path).map_err(error)?;
-    // A process that has ended and was not waited for still has the file, with fewer fields.
+    // A zombie process still has the file, but with fewer fields.
     figure(&text).ok_or_else(|| error(io::ErrorKind::UnexpectedEof.into()))
 }
 
-/// Fields 14 and 15, counted from the end of the program's name, which may contain anything.
+/// Sums `utime` and `stime` (fields 14 and 15). Parsing starts after the program name, which may contain
+/// spaces and parentheses.
 fn cpu(stat: &str) -> Option<Duration> {
     let mut fields = stat.rsplit_once(')')?.1.split_whitespace().skip(11);
     let user: u32 = fields.next()?.parse().ok()?;
@@ -70,7 +70,7 @@ mod tests {
     }
 
     #[test]
-    fn ended_process_is_an_error() {
+    fn exited_process_is_an_error() {
         let this = std::process::id();
         assert!(Usage::of(&[this]).unwrap().memory > 10_000);
         let error = Usage::of(&[this, u32::MAX]).unwrap_err();

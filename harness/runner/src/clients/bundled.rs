@@ -1,4 +1,4 @@
-//! How the servers in this program are started: `raft-node`, `cache-server` and `event-store`.
+//! Builds command lines for the bundled servers: `raft-node`, `cache-server` and `event-store`.
 
 use std::ffi::OsString;
 
@@ -11,7 +11,7 @@ use crate::settings::plan::{Disk, Plan};
 /// A flag and its value.
 pub(crate) type Flag = (String, OsString);
 
-/// The faults that the servers in this program support.
+/// The faults that the bundled servers support.
 pub(crate) const FAULTS: [Kind; 10] = [
     Kind::Partition,
     Kind::Kill,
@@ -25,8 +25,8 @@ pub(crate) const FAULTS: [Kind; 10] = [
     Kind::Membership,
 ];
 
-/// The faults that a node carries out on itself, as told by files in a folder.
-const NEED_FOLDER: [Kind; 4] = [Kind::Clock, Kind::SlowDisk, Kind::FullDisk, Kind::FailedSync];
+/// The faults that a node injects into itself, controlled by files in its fault directory.
+const SELF_INJECTED_FAULTS: [Kind; 4] = [Kind::Clock, Kind::SlowDisk, Kind::FullDisk, Kind::FailedSync];
 
 /// The flags that describe the cluster to a node.
 pub(crate) fn of_cluster(node: NodeId, map: &ClusterMap, plan: &Plan) -> Vec<Flag> {
@@ -47,14 +47,14 @@ pub(crate) fn of_cluster(node: NodeId, map: &ClusterMap, plan: &Plan) -> Vec<Fla
     flags
 }
 
-/// The flag for the folder of faults, if the plan has faults that need it.
+/// Returns the `--fault-dir` flag if any planned fault needs it.
 pub(crate) fn fault_dir(endpoints: &Endpoints, plan: &Plan) -> Option<Flag> {
-    let needs = plan.faults().as_slice().iter().any(|kind| NEED_FOLDER.contains(kind));
+    let needs = plan.faults().as_slice().iter().any(|kind| SELF_INJECTED_FAULTS.contains(kind));
     needs.then(|| ("fault-dir".into(), endpoints.faults().into()))
 }
 
-/// Starts a server with these flags and those of the plan. Without another build, it is this very program under
-/// another name: one installed file is enough, and harness and server are of the same build.
+/// Builds a server's launch command from `flags` and the plan. By default, it re-executes this binary under
+/// the server's name, so only one file needs to be installed and the versions always match.
 pub(crate) fn launch(server: &str, mut flags: Vec<Flag>, node: NodeId, plan: &Plan) -> Launch {
     if plan.disk == Disk::Lossy {
         flags.push(("disk".into(), plan.disk.as_str().into()));

@@ -1,7 +1,7 @@
 //! The benchmark's connection to a node: unary gRPC calls directly on HTTP/2.
 //!
-//! The clients share the machine with the systems that they measure. A general gRPC client, with its queue
-//! and its tasks for each call, would take much of the CPU time that the nodes need.
+//! The clients run on the same machine as the servers. A general-purpose gRPC client, with its request queue
+//! and per-call tasks, would take too much CPU time away from the nodes.
 
 use std::error::Error;
 use std::net::SocketAddr;
@@ -15,9 +15,9 @@ use tokio::net::TcpStream;
 use tonic::metadata::GRPC_CONTENT_TYPE;
 use tonic::{Code, Status};
 
-/// A gRPC message follows a flag for compression and its length.
+/// The size of a gRPC message header: a compression flag and a 4-byte length.
 const PREFIX: usize = 5;
-/// How many bytes the node may send before they are read.
+/// The HTTP/2 connection flow-control window, in bytes.
 const WINDOW: u32 = 4 << 20;
 
 /// A connection for calls of one method. Clones share it.
@@ -36,12 +36,12 @@ impl Connection {
         let mut settings = Builder::new();
         settings.initial_connection_window_size(WINDOW);
         let (sender, connection) = settings.handshake(socket).await.map_err(broken)?;
-        // An error of the connection is also that of its calls.
+        // The task's result can be ignored, because connection errors also fail the calls.
         tokio::spawn(connection);
         Ok(Connection { sender, method })
     }
 
-    /// Sends a request once, and reads the response to its end.
+    /// Sends a request without retrying, and drains the response.
     pub(super) async fn call(&mut self, request: &impl Message) -> Result<(), Status> {
         let mut head = Request::new(());
         *head.method_mut() = Method::POST;
@@ -59,7 +59,7 @@ impl Connection {
             body.flow_control().release_capacity(length).map_err(broken)?;
             received += length;
         }
-        // An error without a message has its status in the headers.
+        // A trailers-only error response carries its status in the headers.
         let trailers = body.trailers().await.map_err(broken)?;
         check(&trailers.unwrap_or(head.headers), received)
     }
@@ -74,7 +74,7 @@ fn framed(message: &impl Message) -> Bytes {
     bytes.into()
 }
 
-/// A call has succeeded if its status says so and it returned a message.
+/// Checks that the response has an OK status and contains a message.
 fn check(headers: &HeaderMap, received: usize) -> Result<(), Status> {
     match Status::from_header_map(headers) {
         Some(status) if status.code() != Code::Ok => Err(status),

@@ -1,12 +1,11 @@
-//! How long a cluster serves no client after its leader was killed.
+//! Measures how long a cluster is unavailable after its leader is killed.
 //!
-//! The leader is killed with SIGKILL, and a client writes through all other nodes at once, again as soon as one
-//! refuses. The outage is the time from the signal to the first acknowledgement. Then the killed node is
-//! started again, and the next kill waits until all nodes serve.
+//! After sending SIGKILL to the leader, a client writes to all other nodes concurrently and retries on
+//! errors. The outage is the time from the signal to the first acknowledgement. The killed node is then
+//! restarted, and the next round waits until all nodes are healthy.
 //!
-//! All systems have their default settings. The election timeout decides how soon a dead leader is noticed, and
-//! a longer one is a choice that has a price. Which system is first alternates, and nodes are connected without
-//! proxies.
+//! Each system keeps its default settings, because slower failure detection is the real cost of choosing a
+//! longer election timeout. The systems alternate in going first, and nodes connect without proxies.
 
 use std::fmt;
 use std::net::SocketAddr;
@@ -32,11 +31,11 @@ use crate::error::Error;
 use crate::report::figures::median;
 use crate::settings::plan::Plan;
 
-/// How long the client waits for an answer before it asks the same node again.
+/// The time to wait for a response before retrying on the same node.
 const ANSWER: Duration = Duration::from_secs(1);
-/// The pause after a refusal.
+/// The delay before retrying a failed write.
 const AGAIN: Duration = Duration::from_millis(2);
-/// The longest outage. After that, the benchmark fails.
+/// The benchmark fails if an outage or the following recovery takes longer than this.
 const LONGEST: Duration = Duration::from_secs(30);
 /// The pause between a recovery and the next kill.
 const PEACE: Duration = Duration::from_millis(500);
@@ -46,18 +45,18 @@ const PEACE: Duration = Duration::from_millis(500);
 pub struct Failover {
     /// The systems.
     pub systems: Vec<Contender>,
-    /// The number of nodes of each.
+    /// The number of nodes per system.
     pub nodes: u16,
-    /// How many leaders of each are killed.
+    /// The number of leader kills per system.
     pub kills: usize,
-    /// The folder for the nodes' data.
+    /// The directory for the nodes' data.
     pub out: PathBuf,
 }
 
 /// The outages of all systems.
 #[derive(Clone, Debug, Serialize)]
 pub struct Outages {
-    /// In the order of [`Failover::systems`].
+    /// One entry per system, in the order of [`Failover::systems`].
     pub systems: Vec<Outage>,
 }
 
@@ -68,13 +67,13 @@ pub struct Outage {
     pub system: Contender,
     /// Each outage in milliseconds, in the order of the kills.
     pub millis: Vec<f64>,
-    /// Their median.
+    /// The median outage.
     pub median_ms: f64,
-    /// The longest.
+    /// The longest outage.
     pub max_ms: f64,
 }
 
-/// Runs the benchmark. `tell` gets a line after each kill.
+/// Runs the benchmark, reporting progress to `tell` after each kill.
 pub fn failover<'a>(
     asked: &'a Failover,
     tell: impl Fn(&str) + Send + Sync + 'a,
@@ -121,7 +120,7 @@ async fn once(cluster: &mut Cluster, system: &str) -> Result<Duration, Error> {
         .filter(|(node, _)| *node != leader)
         .map(|(_, address)| address)
         .collect();
-    // A client in use has open connections, so these are opened before the kill.
+    // Connect before the kill, as a real client would already be connected.
     let clients: Vec<Channel> = others.into_iter().map(etcd::channel).collect();
     for client in &clients {
         let _ = timeout(ANSWER, PUT.call(client, put())).await;

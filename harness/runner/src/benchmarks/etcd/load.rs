@@ -1,4 +1,4 @@
-//! The clients of the benchmark: closed loops on a thread of their own.
+//! The load generator: closed-loop clients that share a dedicated thread.
 
 use std::fmt;
 use std::net::SocketAddr;
@@ -50,31 +50,30 @@ pub(super) struct Load {
     pub(super) clients: usize,
     pub(super) keys: u64,
     pub(super) value: usize,
-    /// The time before the window.
+    /// The warm-up time before the measurement window.
     pub(super) warm: Duration,
     /// The length of the window that is measured.
     pub(super) length: Duration,
-    /// How long to wait for answers after the window.
+    /// The time to wait for outstanding responses after the window.
     pub(super) drain: Duration,
 }
 
-/// The result of a load.
+/// The measurements from one turn.
 ///
-/// A request that overlaps an edge of the window counts at most once in each figure: for throughput if it was
-/// answered in the window, for latency if it began in it. So the last requests, which are slow if a system
-/// stalls, are part of the tail latency. A request that began before the window and outlasts it counts for
-/// latency too: it was open all the time.
+/// A request counts toward throughput if it completed in the window, and toward latency if it started in the
+/// window. A stall at the end of the window therefore still shows in the tail latency. A request that spans
+/// the entire window also counts toward latency.
 #[derive(Debug, Default)]
 pub(super) struct Done {
-    /// Requests that were answered in the window.
+    /// The number of requests that succeeded in the window.
     pub(super) ops: u32,
-    /// Requests that touched the window and failed, or were not answered in time.
+    /// The number of requests that overlapped the window and failed or timed out.
     pub(super) errors: u32,
     /// The message of the first error.
     pub(super) first_error: Option<String>,
     /// The length of the window.
     pub(super) seconds: f64,
-    /// The latencies of all requests that began in the window.
+    /// The latencies of successful requests that started in the window or spanned it.
     pub(super) latencies: Latencies,
 }
 
@@ -113,8 +112,8 @@ const COUNTING: u8 = 1;
 const OVER: u8 = 2;
 
 impl Load {
-    /// Runs the load on a thread of its own, with a runtime of one thread, which is the fastest client. `mark`
-    /// is called at the beginning and at the end of the window.
+    /// Runs the load on a dedicated single-threaded runtime, which has the lowest overhead. Calls `mark` at
+    /// the start and end of the window.
     pub(super) async fn run<M: Send + 'static>(self, mark: impl Fn() -> M + Send + 'static) -> (Done, M, M) {
         let work = move || {
             let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
@@ -142,7 +141,7 @@ impl Load {
                     kind: self.kind,
                     keys: self.keys,
                     value: vec![b'x'; self.value].into(),
-                    // Each client goes through all keys, from another start.
+                    // Each client cycles through all keys from a different offset.
                     next: number as u64 * 7919,
                 };
                 tokio::spawn(client.work(Arc::clone(&stage)))
@@ -166,7 +165,7 @@ impl Load {
     }
 }
 
-/// The number of connections, as in practice: some dozens of clients share one.
+/// Chooses the number of connections. As in real deployments, many clients share each connection.
 fn connections(clients: usize) -> usize {
     match clients {
         0..=1 => 1,
@@ -194,7 +193,7 @@ impl Client {
             }
             let answer = self.ask().await;
             if answer.is_err() {
-                // Calls on a broken connection fail without waiting, and the turn must be able to end.
+                // Calls on a broken connection fail immediately. Yield so that the turn's timer can fire.
                 tokio::task::yield_now().await;
             }
             done.count(begun, stage.load(Ordering::Relaxed), began.elapsed(), answer);
@@ -244,7 +243,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn throughput_counts_answers_and_latency_counts_beginnings() {
+    fn throughput_counts_completions_and_latency_counts_starts() {
         let slow = Duration::from_secs(3);
         let counted = |begun, ended| {
             let mut done = Done::default();

@@ -1,17 +1,17 @@
 //! Benchmarks of systems with etcd's API: throughput, latency, CPU time and memory.
 //!
-//! The speed of a shared machine changes from minute to minute, so a figure needs a peer. Both systems run side
-//! by side, the same clients load them in turns, and the result is the median of the *ratios* of neighbouring
-//! turns. Which system is first alternates (A B, B A, …), so that no system always pays for what the other
-//! leaves behind. CPU time is reported beside throughput, because it depends less on the load of the machine.
+//! The speed of a shared machine varies from minute to minute, so results need a baseline. Both systems run
+//! side by side and take *turns* under the same load. We report the median *ratio* of adjacent turns. The
+//! order alternates (A B, B A, …) so that leftover background work does not always penalize the same system.
+//! CPU time is also reported, because it is less sensitive to machine load than throughput.
 //!
-//! Clients are closed loops: each sends its next request when it has the answer to the last. They talk to the
-//! leader, over a few shared connections. All systems have the same timers. Nodes are connected without
-//! proxies, and results are not checked: that is the job of a run.
+//! Clients are closed-loop: each waits for a response before sending its next request. They talk to the
+//! leader over a few shared connections. All systems use the same timers, nodes connect without proxies, and
+//! responses are not checked for correctness.
 //!
-//! A turn has figures only if it measured what it should. If leadership changed, a request failed or none was
-//! answered, it has none: a system that refuses everything would be the fastest. Such a turn is repeated a few
-//! times, and the reason for each repetition is reported. If a node ends, the benchmark fails.
+//! A turn is discarded if leadership changed, a request failed or no request completed. Otherwise, a system
+//! that rejected everything would look fastest. Discarded turns are reported and retried a few times. The
+//! benchmark fails if a node exits.
 
 mod connection;
 mod failover;
@@ -49,7 +49,7 @@ use crate::settings::plan::Plan;
 pub struct Bench {
     /// A system, and the one to compare it with, if any.
     pub systems: Vec<Contender>,
-    /// The number of nodes of each.
+    /// The number of nodes per system.
     pub nodes: u16,
     /// The numbers of clients; one row for each.
     pub clients: Vec<usize>,
@@ -61,32 +61,32 @@ pub struct Bench {
     pub rounds: usize,
     /// The number of keys.
     pub keys: u64,
-    /// How long to wait for the last answers of a turn.
+    /// The time to wait for outstanding responses at the end of a turn.
     pub patience: Duration,
-    /// The folder for the nodes' data.
+    /// The directory for the nodes' data.
     pub out: PathBuf,
 }
 
 /// A system in a benchmark.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 pub struct Contender {
-    /// Its name.
+    /// The name of the system.
     pub system: String,
-    /// Another build than the one that runs use.
+    /// A server binary to use instead of the default.
     pub bin: Option<PathBuf>,
-    /// Its settings, beside the common timers.
+    /// Server settings, applied on top of the common timers.
     pub settings: BTreeMap<String, String>,
 }
 
 /// The size of values in bytes, as in other benchmarks of such stores.
 const VALUE: usize = 256;
-/// The time before the window of a turn, in which connections and caches warm up.
+/// The warm-up time for connections and caches before each turn is measured.
 const WARM: Duration = Duration::from_millis(300);
-/// How often a turn is tried.
+/// The maximum number of attempts per turn.
 const ATTEMPTS: usize = 3;
 /// How long an election may take.
 const ELECTION: Duration = Duration::from_secs(20);
-/// The interval of checks for a leader.
+/// The polling interval while waiting for a leader.
 const POLL: Duration = Duration::from_millis(100);
 
 /// The default timers of etcd, for all systems. Runs use shorter ones, so that elections fit between faults.
@@ -96,7 +96,7 @@ const TIMERS: [(&str, &str); 2] = [("heartbeat-interval", "100"), ("election-tim
 type Planned = (Arc<dyn System>, Plan);
 
 impl Bench {
-    /// The settings of each system. Refuses what cannot be measured before anything is started.
+    /// Builds and validates a plan for each system, so that bad settings fail before anything starts.
     fn plans(&self) -> Result<Vec<Planned>, Error> {
         let plan = |contender: &Contender| {
             let timers = TIMERS.map(|(key, value)| (key.to_owned(), value.to_owned()));
@@ -118,7 +118,7 @@ impl Bench {
     }
 }
 
-/// Runs the benchmark. `tell` gets a line before each row.
+/// Runs the benchmark, reporting progress to `tell` before each row.
 pub fn bench<'a>(
     bench: &'a Bench,
     tell: impl Fn(&str) + Send + Sync + 'a,
@@ -185,7 +185,7 @@ impl Subject {
         Ok(subject)
     }
 
-    /// Repeats a turn until it counts, a few times at most. `note` gets the reason of each repetition.
+    /// Attempts a turn up to `ATTEMPTS` times. Calls `note` with the reason for each discarded attempt.
     async fn counted_turn(
         &mut self,
         kind: Kind,
@@ -202,7 +202,8 @@ impl Subject {
         Ok(None)
     }
 
-    /// One turn: a load on the leader, and the resources that all nodes used; or why it does not count.
+    /// Loads the leader for one turn and measures the resource usage of all nodes. The inner error is the
+    /// reason for discarding the turn.
     async fn turn(
         &mut self,
         kind: Kind,
@@ -254,7 +255,7 @@ fn all_alive(cluster: &mut Cluster, system: &str) -> Result<(), Error> {
     }
 }
 
-/// Why a turn does not count, if it does not.
+/// Returns the reason to discard a turn, or `None` if the turn is valid.
 fn why_discarded(before: TermLeader, after: TermLeader, done: &Done) -> Option<String> {
     if before != after {
         return Some(format!("leadership changed from {before} to {after}"));
@@ -286,13 +287,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn who_comes_first_alternates() {
+    fn system_order_alternates() {
         let orders: Vec<Vec<usize>> = (0..3).map(|round| order(round, 2)).collect();
         assert_eq!(orders, [[0, 1], [1, 0], [0, 1]]);
     }
 
     #[test]
-    fn turn_counts_with_one_leader_answers_and_no_errors() {
+    fn valid_turn_needs_stable_leader_and_successful_requests() {
         let lead = |term, node| TermLeader { term, leader: NodeId(node) };
         let done = |ops, errors| Done {
             ops,

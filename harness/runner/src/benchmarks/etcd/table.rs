@@ -8,15 +8,15 @@ use serde::Serialize;
 use super::{Contender, Kind};
 use crate::report::figures::{count, median};
 
-/// One turn of one system.
+/// The measurements from one turn of one system.
 #[derive(Clone, Copy, PartialEq, Debug, Serialize)]
 pub struct Sample {
-    /// Requests that were answered in the window.
+    /// The throughput during the measurement window.
     pub ops_per_second: f64,
     /// The median latency of requests that began in the window.
     #[serde(rename = "p50_us", serialize_with = "micros")]
     pub p50: Duration,
-    /// The 99th percentile of it.
+    /// The 99th percentile latency.
     #[serde(rename = "p99_us", serialize_with = "micros")]
     pub p99: Duration,
     /// CPU time of all nodes per request.
@@ -31,7 +31,7 @@ fn micros<S: serde::Serializer>(duration: &Duration, to: S) -> Result<S::Ok, S::
     to.serialize_f64(duration.as_secs_f64() * 1e6)
 }
 
-/// A turn that did not count.
+/// A turn that was excluded from the results.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 pub struct DiscardedTurn {
     /// The system.
@@ -49,19 +49,19 @@ pub struct Row {
     pub kind: Kind,
     /// The number of clients.
     pub clients: usize,
-    /// The median of each figure for each system; none if no turn counted.
+    /// The median of each metric per system, or `None` if all its turns were discarded.
     pub medians: Vec<Option<Sample>>,
-    /// The first system compared with the second: medians of the ratios of neighbouring turns.
+    /// The first system relative to the second, as median ratios of adjacent turns.
     pub ratio: Option<Ratio>,
-    /// Every turn of each system; none for one that never counted.
+    /// The samples by system and round. `None` means that every attempt was discarded.
     pub turns: Vec<Vec<Option<Sample>>>,
-    /// Every attempt that did not count.
+    /// All discarded attempts.
     #[serde(rename = "spoilt")]
     pub discarded: Vec<DiscardedTurn>,
 }
 
-/// The first system divided by the second. None where nothing could be compared, for example if the CPU time
-/// was too short to measure.
+/// The first system's metrics divided by the second's. A ratio is `None` if there were no comparable samples,
+/// for example because the CPU time was too short to measure.
 #[derive(Clone, Copy, PartialEq, Debug, Serialize)]
 pub struct Ratio {
     /// Throughput: more is better.
@@ -75,7 +75,7 @@ pub struct Ratio {
 }
 
 impl Row {
-    /// The results of these turns: `turns[system][round]`.
+    /// Summarizes the samples, which are indexed as `turns[system][round]`.
     pub(super) fn new(
         kind: Kind,
         clients: usize,
@@ -91,7 +91,7 @@ impl Row {
     }
 }
 
-/// Only rounds in which both turns count.
+/// Computes median ratios over the rounds in which both systems have a sample.
 fn ratio(one: &[Option<Sample>], other: &[Option<Sample>]) -> Ratio {
     let rounds = one.iter().zip(other).filter_map(|(one, other)| Some(((*one)?, (*other)?)));
     let rounds: Vec<(Sample, Sample)> = rounds.collect();
@@ -137,13 +137,13 @@ pub struct Table {
 }
 
 impl Table {
-    /// Whether every system has figures in every row.
+    /// True if every system has a result in every row.
     pub fn is_complete(&self) -> bool {
         self.rows.iter().all(|row| row.medians.iter().all(Option::is_some))
     }
 }
 
-/// One line for each system and row, then the ratio, then the reasons why turns did not count.
+/// Prints each row as one line per system, followed by the ratios and any discarded turns.
 impl fmt::Display for Table {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(

@@ -1,7 +1,8 @@
-//! What watches cost: the delay of events, the memory of idle watches, and the speed of puts beside them.
+//! Benchmarks watches: event latency, memory per idle watch, and the effect of idle watches on put
+//! throughput.
 //!
-//! Watchers and writers talk to the leader. Writers keep their rate whether or not they are answered, and each value is the
-//! time at which its put was due. So a delay includes the commit.
+//! Watchers and writers talk to the leader. Writers are open-loop, so they keep their rate regardless of
+//! responses. Each value identifies when its put was scheduled, so event latency includes the commit.
 
 use std::fmt;
 use std::time::Duration;
@@ -30,11 +31,11 @@ use crate::report::figures::median;
 /// Watches share streams, and streams share connections.
 const PER_STREAM: u32 = 100;
 const PER_CONNECTION: usize = 10;
-/// The idle watches and the clients when the speed of puts is compared.
+/// The numbers of idle watches and clients in the put throughput comparison.
 const IDLE: u32 = 1000;
 const CLIENTS: usize = 64;
 
-/// Watches, their keys, and the changes per second of all keys together.
+/// The number of watches and keys, and the total write rate across all keys.
 #[derive(Clone, Copy, Debug, Serialize)]
 struct Scenario {
     watches: u32,
@@ -56,13 +57,13 @@ struct Delivery {
     p99_ms: f64,
 }
 
-/// The figures of one system.
+/// The watch benchmark results for one system.
 #[derive(Clone, Debug, Serialize)]
 pub struct WatchFigures {
     system: String,
     bytes_per_idle_watch: u64,
     deliveries: Vec<Delivery>,
-    /// Puts per second with idle watches, relative to those without.
+    /// Put throughput with idle watches, divided by throughput without them.
     puts_beside_idle_watches: Option<f64>,
 }
 
@@ -142,7 +143,7 @@ fn key(number: u32) -> Bytes {
     format!("watched/{number:06}").into()
 }
 
-/// Creates so many watches of so many keys.
+/// Creates `watches` watches, spread evenly over `keys` keys.
 async fn open(
     address: std::net::SocketAddr,
     watches: u32,

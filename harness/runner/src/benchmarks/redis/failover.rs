@@ -1,11 +1,10 @@
-//! How long keys cannot be written after a node was killed.
+//! Measures how long keys are unavailable for writes after a node is killed.
 //!
-//! Each of a few keys has a client that writes it again and again, and asks the next node when one refuses or
-//! is silent. The outage of a key is the time from SIGKILL to the first acknowledgement of a write that was
-//! sent after the node had ended. Keys that other nodes serve have one too, because a write waits for all
-//! replicas, until the killed one is removed.
+//! Each key has a client that writes it in a loop and moves to the next node on an error or timeout. A key's
+//! outage runs from SIGKILL to the first acknowledgement of a write sent after the node exited. Keys on other
+//! primaries are affected too, because writes wait for all replicas until the dead node is removed.
 //!
-//! The next kill waits until every key has a copy on each node again.
+//! The next kill waits until every key is fully replicated again.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -33,17 +32,17 @@ use crate::settings::plan::Plan;
 
 /// The number of nodes.
 const NODES: u16 = 3;
-/// The number of keys that are written. They lie in as many shards, or almost.
+/// The number of keys to write. Nearly all fall in different shards.
 const KEYS: u32 = 24;
 /// The pause after an acknowledged write.
 const PAUSE: Duration = Duration::from_millis(5);
-/// The pause after a refusal.
+/// The delay before retrying a failed write.
 const AGAIN: Duration = Duration::from_millis(2);
-/// How long a client waits for an answer before it asks the next node.
+/// The time to wait for a response before trying the next node.
 const ANSWER: Duration = Duration::from_secs(1);
-/// The longest outage, and the longest time until all copies are back. After that, the benchmark fails.
+/// The benchmark fails if an outage or re-replication takes longer than this.
 const LONGEST: Duration = Duration::from_secs(30);
-/// The interval of checks.
+/// The polling interval while waiting for recovery.
 const POLL: Duration = Duration::from_millis(20);
 /// The pause between a recovery and the next kill.
 const PEACE: Duration = Duration::from_millis(500);
@@ -53,7 +52,7 @@ const PEACE: Duration = Duration::from_millis(500);
 pub struct Failover {
     /// How many nodes are killed, one after the other.
     pub kills: usize,
-    /// The folder for the nodes' data.
+    /// The directory for the nodes' data.
     pub out: PathBuf,
 }
 
@@ -68,20 +67,20 @@ pub struct Outages {
     pub others: Outage,
 }
 
-/// The outages of some keys.
+/// Outage statistics for a group of keys.
 #[derive(Clone, PartialEq, Debug, Serialize)]
 pub struct Outage {
     /// Each outage in milliseconds, in the order of the kills.
     pub millis: Vec<f64>,
-    /// Their median; none without an outage.
+    /// The median outage, or `None` if there are no samples.
     pub median_ms: Option<f64>,
-    /// Nine of ten were not longer.
+    /// The 90th percentile.
     pub p90_ms: Option<f64>,
-    /// The longest.
+    /// The longest outage.
     pub max_ms: Option<f64>,
 }
 
-/// Runs the benchmark. `tell` gets a line after each kill.
+/// Runs the benchmark, reporting progress to `tell` after each kill.
 pub fn failover<'a>(
     asked: &'a Failover,
     tell: impl Fn(&str) + Send + Sync + 'a,
@@ -141,7 +140,7 @@ async fn await_copies(subject: &mut Subject) -> Result<(), Error> {
     }
 }
 
-/// The outage of a key, and the address that served the key before.
+/// The address that served a key before the kill, and the key's outage.
 type KeyOutage = (SocketAddr, Duration);
 
 /// Kills a node, waits until all keys are served, and starts the node again.
@@ -166,7 +165,7 @@ async fn once(cluster: &mut Cluster, node: NodeId, watched: &Watched) -> Result<
     Ok(again.iter().map(|(key, at)| (before[key], *at - began)).collect())
 }
 
-/// What the clients have seen.
+/// Write acknowledgements, shared between the clients and the benchmark.
 #[derive(Default)]
 struct Watched(Mutex<Seen>);
 
@@ -174,7 +173,8 @@ struct Watched(Mutex<Seen>);
 struct Seen {
     /// The address that acknowledged the last write to each key.
     served_by: BTreeMap<u32, SocketAddr>,
-    /// When the node had ended, and when the first later write to each key was acknowledged.
+    /// The time at which the node exited, and the time of each key's first acknowledged write sent after
+    /// that.
     again: Option<(Instant, BTreeMap<u32, Instant>)>,
 }
 
@@ -194,7 +194,7 @@ impl Watched {
     }
 }
 
-/// Writes one key.
+/// A client that writes one key in a loop.
 struct Client {
     number: u32,
     nodes: Vec<SocketAddr>,
@@ -228,7 +228,8 @@ impl Client {
         }
     }
 
-    /// Sends the command over a connection that is open already, if there is one. It stays open after an answer.
+    /// Sends a command, reusing an open connection if possible. The connection is kept only if a response
+    /// arrives.
     async fn ask(&mut self, address: SocketAddr, words: &[Bytes]) -> io::Result<Answer> {
         let mut connection = match self.open.remove(&address) {
             Some(connection) => connection,
@@ -284,7 +285,7 @@ mod tests {
     }
 
     #[test]
-    fn write_sent_before_the_end_of_the_node_does_not_count() {
+    fn write_sent_before_node_exit_is_ignored() {
         let (watched, address) = (Watched::default(), SocketAddr::from(([127, 0, 0, 1], 1)));
         let earlier = Instant::now();
         watched.lock().again = Some((earlier + Duration::from_nanos(1), BTreeMap::new()));

@@ -1,6 +1,7 @@
-//! How soon a client learns that a value which it keeps is outdated.
+//! Measures the latency of client-side cache invalidations.
 //!
-//! One client reads a key, and another one changes it, again and again, with a key of another node each time.
+//! One client reads a key with tracking enabled, and another overwrites it. The benchmark repeats this,
+//! cycling through one key per node.
 
 use std::fmt;
 use std::path::PathBuf;
@@ -28,29 +29,29 @@ const LONGEST: Duration = Duration::from_secs(10);
 pub struct Invalidations {
     /// How many changes are made.
     pub changes: usize,
-    /// The folder for the nodes' data.
+    /// The directory for the nodes' data.
     pub out: PathBuf,
 }
 
-/// How long it took, from the moment when a change was sent.
+/// Latencies, measured from when each write was sent.
 #[derive(Clone, PartialEq, Debug, Serialize)]
 pub struct Delays {
     /// The number of changes.
     pub changes: usize,
-    /// Until the invalidation arrived.
+    /// The time until the reader received the invalidation.
     pub invalidation: Delay,
-    /// Until the change was answered.
+    /// The time until the writer received its response.
     pub reply: Delay,
 }
 
-/// Some delays in milliseconds.
+/// Latency statistics in milliseconds.
 #[derive(Clone, Copy, PartialEq, Debug, Serialize)]
 pub struct Delay {
     /// The median.
     pub median_ms: f64,
-    /// 99 of 100 were not longer.
+    /// The 99th percentile.
     pub p99_ms: f64,
-    /// The longest.
+    /// The maximum.
     pub max_ms: f64,
 }
 
@@ -74,7 +75,7 @@ pub fn invalidations<'a>(
                     Connection::open(address).await?.with_tracking().await?,
                     Connection::open(address).await?,
                 );
-                // The first key that this node serves.
+                // Find a key that this node serves.
                 for number in 0.. {
                     let words: [Bytes; 3] = ["SET".into(), key(number).into(), "1".into()];
                     if let Answer::Reply(_) = writer.call(&words).await? {

@@ -11,12 +11,12 @@ use workload::redis::{Answer, Reply, moved};
 
 use crate::clients::redis::{Connection, resp};
 
-/// The numbers of the keys that each address serves.
+/// Maps each address to the IDs of the keys that it serves.
 pub(super) type Routes = BTreeMap<SocketAddr, Vec<u32>>;
 
-/// How many keys are written before the answers are read.
+/// The number of writes per pipelined batch.
 const PART: usize = 500;
-/// How often a key may be redirected while the nodes change places.
+/// The limit on redirections per key, which may repeat while shards are moving.
 const REDIRECTIONS: usize = 20;
 
 /// A key of 16 bytes.

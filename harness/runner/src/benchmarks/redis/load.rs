@@ -1,7 +1,7 @@
-//! The load of one turn: many connections, each of which sends its next commands when the last are answered.
+//! The load generator: closed-loop connections that each send a batch of commands and wait for the replies.
 //!
-//! The server must be the limit, not this code. So all requests are encoded before the turn, and replies are
-//! compared with what they must look like, in a buffer that is used again. They all have a known length.
+//! The server must be the bottleneck, so all requests are encoded before the turn. Replies have known
+//! lengths, so they are matched against expected prefixes in a reused buffer instead of being parsed.
 
 use std::cell::RefCell;
 use std::net::SocketAddr;
@@ -27,12 +27,12 @@ use crate::execution::latency::Latencies;
 
 /// The time before the measurement, in which connections and caches warm up.
 const WARM: Duration = Duration::from_millis(100);
-/// How long a server may be silent.
+/// The time to wait for outstanding replies after the turn.
 const SILENCE: Duration = Duration::from_secs(10);
-/// How long to wait for the rest of an error text.
+/// The time to wait for the rest of an error message.
 const REST: Duration = Duration::from_secs(1);
-/// One thread is enough to load a server that uses one core, if that thread has a core of its own.
-const MOST_THREADS: usize = 4;
+/// The limit on client threads. One thread on a dedicated core can already saturate a single-core server.
+const MAX_THREADS: usize = 4;
 
 /// The command that is measured.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
@@ -61,7 +61,7 @@ impl Command {
     }
 }
 
-/// What a reply must look like.
+/// The expected prefix and total length of a reply.
 #[derive(Clone, Copy, Debug)]
 struct Expected {
     start: &'static [u8],
@@ -72,26 +72,26 @@ struct Expected {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Load {
     pub(super) command: Command,
-    /// How many commands a client sends at a time.
+    /// The number of commands per pipelined batch.
     pub(super) pipeline: usize,
     pub(super) clients: usize,
-    /// Whether a client then waits until a replica has them, with `WAIT 1 0`.
+    /// Whether each batch ends with `WAIT 1 0`, which waits for a replica to acknowledge it.
     pub(super) wait: bool,
     pub(super) turn: Duration,
     /// The cores that the clients use.
     pub(super) cores: Cores,
 }
 
-/// The requests to one node, encoded, and the replies to each.
+/// The pre-encoded batches for one node, and the replies expected for each batch.
 struct Requests {
     address: SocketAddr,
-    /// The commands that are sent at a time.
+    /// The pipelined batches of commands.
     batches: Vec<Bytes>,
     replies: Vec<Expected>,
 }
 
-/// A prime number larger than any number of keys: steps of this length meet all of them. Neighbouring keys
-/// should not follow each other, because they could be neighbours in the server's memory too.
+/// The stride through the keys. A prime larger than the key count visits every key. It also avoids sequential
+/// access, which could benefit from memory locality in the server.
 const STEP: usize = 1_000_000_007;
 
 impl Requests {
@@ -116,16 +116,16 @@ impl Requests {
     }
 }
 
-/// What all clients share.
+/// State shared by all clients.
 #[derive(Default)]
 struct Shared {
     answered: AtomicU64,
-    /// Whether latencies count.
+    /// True once the warm-up is over and latencies are recorded.
     measuring: AtomicBool,
     stopped: AtomicBool,
 }
 
-/// What has happened until a moment of a turn.
+/// A snapshot of the counters during a turn.
 struct Moment {
     at: Instant,
     answered: u64,
@@ -141,11 +141,11 @@ impl Moment {
 }
 
 impl Load {
-    /// Loads the nodes at these addresses for one turn. Blocks until its end. An error reply ends it at once.
+    /// Loads the nodes for one turn, blocking until it ends. An error reply aborts the turn immediately.
     pub(super) fn run(&self, routes: &Routes, pids: &[u32]) -> io::Result<Sample> {
         let nodes = routes.iter().filter(|(_, keys)| !keys.is_empty());
         let nodes: Vec<Requests> = nodes.map(|(address, keys)| Requests::new(self, *address, keys)).collect();
-        let (shared, threads) = (Shared::default(), self.cores.count().min(MOST_THREADS).min(self.clients));
+        let (shared, threads) = (Shared::default(), self.cores.count().min(MAX_THREADS).min(self.clients));
         let (failures, failure) = mpsc::channel();
         thread::scope(|scope| {
             let load = |thread: usize| {
@@ -208,7 +208,7 @@ impl Load {
             Ok(())
         };
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-        // The runtime would pause a task that always has something to do, and this one is alone.
+        // Disable Tokio's cooperative yielding, since this is the runtime's only task.
         runtime.block_on(tokio::task::unconstrained(all)).map(|()| latencies.into_inner())
     }
 
@@ -269,7 +269,7 @@ impl Connection {
         Ok(Connection { stream, read: vec![0; requests.replies.iter().map(|reply| reply.length).sum()] })
     }
 
-    /// Receives these replies. Any other one is an error, with its text.
+    /// Reads the expected replies. An unexpected reply causes an error that quotes it.
     async fn receive(&mut self, replies: &[Expected]) -> io::Result<()> {
         let (mut end, mut at) = (0, 0);
         for reply in replies {
@@ -314,12 +314,12 @@ mod tests {
     const TURN: Duration = Duration::from_millis(50);
     const NO_ANSWER: &str = "no command completed during a turn";
 
-    /// Times that double. A stall of a process can be longer than the first ones.
-    fn longer_and_longer() -> impl Iterator<Item = Duration> {
+    /// Exponentially growing durations, for retrying when the test process stalls.
+    fn doubling_durations() -> impl Iterator<Item = Duration> {
         (0..8).map(|doublings| TURN * (1 << doublings))
     }
 
-    /// The result of a load on a server that answers every part that it reads with this text, after a delay.
+    /// Runs a load against a mock server that responds to each read with `answer`, after `delay`.
     fn load(pipeline: usize, answer: &'static str, turn: Duration, delay: Duration) -> io::Result<Sample> {
         let runtime = tokio::runtime::Runtime::new().unwrap();
         let listener = runtime.block_on(TcpListener::bind("127.0.0.1:0")).unwrap();
@@ -344,7 +344,7 @@ mod tests {
     #[test]
     fn expected_replies_are_counted() {
         for (pipeline, answer) in [(1, "+OK\r\n"), (3, "+OK\r\n+OK\r\n+OK\r\n")] {
-            let mut results = longer_and_longer().map(|turn| load(pipeline, answer, turn, Duration::ZERO));
+            let mut results = doubling_durations().map(|turn| load(pipeline, answer, turn, Duration::ZERO));
             let is_empty = |result: &io::Result<Sample>| {
                 result.as_ref().is_err_and(|error| error.to_string() == NO_ANSWER)
             };
@@ -354,7 +354,7 @@ mod tests {
     }
 
     #[test]
-    fn other_reply_ends_the_load_with_its_text() {
+    fn unexpected_reply_aborts_the_load() {
         for answer in ["-ERR no space\r\n", "+OK\r\n-ERR no space\r\n", "+OK\r\n+OK\r\n-ERR no space\r\n"] {
             let error = load(3, answer, Duration::from_mins(2), Duration::ZERO).unwrap_err();
             assert_eq!(error.to_string(), "a command returned `-ERR no space`");
@@ -362,9 +362,9 @@ mod tests {
     }
 
     #[test]
-    fn turn_without_an_answer_is_an_error() {
+    fn turn_without_a_response_is_an_error() {
         let slow = |late| load(1, "+OK\r\n", TURN, WARM + 2 * TURN + late).err();
-        let error = longer_and_longer().find_map(slow).expect("answers after the turn are counted");
+        let error = doubling_durations().find_map(slow).expect("answers after the turn are counted");
         assert_eq!(error.to_string(), NO_ANSWER);
     }
 

@@ -1,4 +1,4 @@
-//! How much memory a key takes: resident memory before and after many small keys are written.
+//! Measures memory per key by comparing resident memory before and after writing many small keys.
 
 use std::fmt;
 use std::path::PathBuf;
@@ -13,7 +13,7 @@ use crate::error::Error;
 
 /// The size of a value in bytes.
 const VALUE: usize = 8;
-/// The time in which servers free what they needed only while keys were written.
+/// The delay before measuring, which lets the server free temporary buffers.
 const REST: Duration = Duration::from_secs(1);
 
 /// The settings of the benchmark.
@@ -21,7 +21,7 @@ const REST: Duration = Duration::from_secs(1);
 pub struct Memory {
     /// The number of keys.
     pub keys: u32,
-    /// The folder for the output of the nodes.
+    /// The directory for the nodes' output.
     pub out: PathBuf,
 }
 
@@ -41,13 +41,13 @@ pub struct Resident {
     pub system: &'static str,
     /// Anonymous resident memory of the empty server.
     pub before_bytes: u64,
-    /// The same when it holds all keys.
+    /// Anonymous resident memory after all keys were written.
     pub after_bytes: u64,
-    /// The difference for each key.
+    /// The increase divided by the number of keys.
     pub bytes_per_key: f64,
 }
 
-/// Runs the benchmark. `tell` gets a line before each system.
+/// Runs the benchmark, reporting progress to `tell` before each system.
 pub fn memory<'a>(
     asked: &'a Memory,
     tell: impl Fn(&str) + Send + Sync + 'a,

@@ -1,8 +1,8 @@
 //! Benchmarks of `cache-server`, compared with Redis on the same machine.
 //!
-//! The speed of a shared machine changes from minute to minute. So both are loaded in turns, and the result is
-//! the median of the *ratios* of neighbouring turns. The servers share one core, of which only the one under
-//! load uses anything, and the clients use the others.
+//! The speed of a shared machine varies from minute to minute, so the systems take turns under load, and we
+//! report the median *ratio* of adjacent turns. The servers share one core, since only one system is busy at
+//! a time. The clients use the remaining cores.
 
 mod failover;
 mod invalidations;
@@ -39,7 +39,7 @@ pub struct Bench {
     pub with_redis: bool,
     /// The number of connections.
     pub clients: usize,
-    /// How many commands a client sends at a time; one row each.
+    /// The pipeline depths to measure.
     pub pipelines: Vec<usize>,
     /// The number of keys.
     pub keys: u32,
@@ -47,11 +47,11 @@ pub struct Bench {
     pub turn: Duration,
     /// The number of turns of each system for a row.
     pub rounds: usize,
-    /// The folder for the output of the nodes.
+    /// The directory for the nodes' output.
     pub out: PathBuf,
 }
 
-/// Runs the benchmark. `tell` gets a line before each row.
+/// Runs the benchmark, reporting progress to `tell` before each row.
 pub fn bench<'a>(
     bench: &'a Bench,
     tell: impl Fn(&str) + Send + Sync + 'a,
@@ -127,7 +127,7 @@ fn compare<'a>(
     })
 }
 
-/// The core of the servers, and those of the clients.
+/// Splits the available cores into one for the servers and the rest for the clients.
 fn cores() -> Result<(Cores, Cores), Error> {
     let split = Cores::allowed().and_then(Cores::split);
     let split = split.map_err(|source| Error::Machine { what: "the cores of this process", source })?;

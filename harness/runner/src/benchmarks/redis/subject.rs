@@ -19,9 +19,9 @@ use crate::settings::plan::Plan;
 
 /// How long a replica of Redis may take to connect, and a cluster of `cache-server` to place its shards.
 const CONNECTED: Duration = Duration::from_secs(30);
-/// The interval of checks for both.
+/// The polling interval while waiting for replicas or shards.
 const POLL: Duration = Duration::from_millis(50);
-/// How often a turn is tried.
+/// The maximum number of attempts per turn.
 const ATTEMPTS: usize = 3;
 
 /// A system that is measured.
@@ -48,7 +48,7 @@ impl System {
         }
     }
 
-    /// One process. Redis writes no file either.
+    /// Builds a single-node plan. Redis persistence is disabled to match `cache-server`.
     pub(super) fn plan(self, out: PathBuf, cores: Option<Cores>) -> Plan {
         let (system, settings): (_, &[(&str, &str)]) = match self {
             System::Cache | System::Sharded => ("cache", &[]),
@@ -65,7 +65,7 @@ impl System {
 pub(super) struct Subject {
     system: System,
     cluster: Cluster,
-    /// A replica of Redis: it is a server of its own, without Sentinels.
+    /// The Redis replica, which runs as a separate server without Sentinel.
     replica: Option<Cluster>,
     routes: Routes,
 }
@@ -75,14 +75,14 @@ impl Subject {
         Ok(Subject { system, cluster: start(plan).await?, replica: None, routes: Routes::new() })
     }
 
-    /// Redis with one replica.
+    /// Starts Redis with one replica, and waits for the replica to connect.
     pub(super) async fn start_redis_pair(plan: &Plan) -> Result<Subject, Error> {
         let with = |name: &str, value: String| {
             let mut plan = plan.clone();
             plan.settings.insert(name.to_owned(), value);
             plan
         };
-        // The default delay waits for more replicas before the first copy is sent.
+        // By default, Redis delays the initial sync to wait for more replicas.
         let mut subject =
             Subject::start(System::Redis, &with("repl-diskless-sync-delay", "0".to_owned())).await?;
         let primary = subject.address();
@@ -142,8 +142,8 @@ impl Subject {
         Ok(())
     }
 
-    /// Loads the servers for one turn. It is repeated if keys have moved to another node meanwhile, since clients
-    /// do not follow them; `tell` gets a line then.
+    /// Loads the servers for one turn. The clients don't follow redirections, so if keys move, this refreshes
+    /// the routes, reports the move to `tell` and retries.
     pub(super) async fn turn(&mut self, load: Load, tell: Tell<'_>) -> Result<Sample, Error> {
         let load = Load { wait: self.replica.is_some(), ..load };
         let mut left = ATTEMPTS;
@@ -168,7 +168,7 @@ impl Subject {
         }
     }
 
-    /// An error if a node has ended by itself.
+    /// Returns an error if a node exited unexpectedly.
     pub(super) fn all_alive(&mut self) -> Result<(), Error> {
         let clusters = std::iter::once(&mut self.cluster).chain(&mut self.replica);
         match clusters.flat_map(Cluster::unexpected_exits).next() {
@@ -177,7 +177,7 @@ impl Subject {
         }
     }
 
-    /// Why the benchmark cannot go on: a node has ended, or else this error.
+    /// Converts an I/O error to a benchmark error. If a node has crashed, reports the crash instead.
     fn failed(&mut self, error: &io::Error) -> Error {
         let other = Error::Fill { system: self.system.name().to_owned(), what: error.to_string() };
         self.all_alive().err().unwrap_or(other)

@@ -11,14 +11,14 @@ use crate::report::figures::median;
 /// The size of a value in bytes.
 pub(super) const VALUE: usize = 64;
 
-/// The figures of one turn, or medians or ratios of several.
+/// The metrics of one turn, or the medians or ratios of several turns.
 #[derive(Clone, Copy, PartialEq, Debug, Serialize)]
 pub struct Sample {
-    /// Commands that were answered per second.
+    /// Completed commands per second.
     pub commands_per_second: f64,
-    /// The median time until a client had all replies to the commands that it sent at a time.
+    /// The median latency of a pipelined batch.
     pub p50_us: f64,
-    /// The 99th percentile of that time.
+    /// The 99th percentile latency of a pipelined batch.
     pub p99_us: f64,
     /// CPU time of all processes of the system for each command.
     pub cpu_per_command_us: f64,
@@ -27,7 +27,7 @@ pub struct Sample {
 }
 
 impl Sample {
-    /// Computes each figure on its own.
+    /// Builds a sample by calling `compute` with the accessor of each metric.
     fn each(compute: impl Fn(fn(&Sample) -> f64) -> f64) -> Sample {
         Sample {
             commands_per_second: compute(|sample| sample.commands_per_second),
@@ -49,12 +49,12 @@ impl Sample {
     }
 }
 
-/// The turns of one system in a row.
+/// One system's results within a table row.
 #[derive(Clone, PartialEq, Debug, Serialize)]
 pub struct Measured {
     /// The system.
     pub system: &'static str,
-    /// The median of each figure.
+    /// The median of each metric.
     pub medians: Sample,
     /// Every turn.
     pub turns: Vec<Sample>,
@@ -65,11 +65,11 @@ pub struct Measured {
 pub struct Row {
     /// The command.
     pub command: Command,
-    /// How many commands a client sends at a time.
+    /// The number of commands per pipelined batch.
     pub pipeline: usize,
     /// The results of `cache-server`, and then those of the systems that it is compared with.
     pub systems: Vec<Measured>,
-    /// Each figure of the first system divided by that of the second in the turn beside it: the medians.
+    /// The first system relative to the second, as median ratios of adjacent turns.
     pub ratio: Option<Sample>,
 }
 
@@ -148,7 +148,7 @@ impl fmt::Display for Table {
     }
 }
 
-/// `SET`, `GET, 16 at a time`.
+/// Formats a row label, such as `SET` or `GET, 16 at a time`.
 pub(super) fn load(command: Command, pipeline: usize) -> String {
     let command = match command {
         Command::Set => "SET",

@@ -1,16 +1,16 @@
-//! Clients that are programs of the user, in any language. `docs/testing/client-programs.md` describes what they read
-//! and write.
+//! Runs user-supplied client programs, written in any language. See `docs/testing/client-programs.md` for the
+//! protocol.
 //!
-//! Each client is a process of its own. It reads an op as a line of JSON from its standard input, in the terms
-//! of a history, and writes the outcome as a line to its standard output. If it ends or takes too long, the op
-//! is `info`, and the next client process starts a new program.
+//! Each client is a separate process. It reads ops from stdin and writes outcomes to stdout, as JSON lines
+//! with the same fields as a history. If it exits or times out, the op is recorded as `info` and the next op
+//! starts a new process.
 //!
-//! The time for an op begins when the program has read it, so a slow start takes no time from it. A program that reads at
-//! once and connects afterwards gets as much more time as such a start has really taken. It must not get the whole limit
-//! for a start: one op that hangs would then silence its client for the length of a fault.
+//! The first op's timeout starts when the program reads it, so startup time does not count. Some programs
+//! connect only after reading that op, so it also gets extra time based on the fastest first response so far.
+//! Always granting the full start timeout would let one hung op block a client for an entire fault.
 //!
-//! The outcomes go into the history and are checked there. An invalid line is a bug of the program, not of the
-//! database, so it ends the run with an error.
+//! Outcomes are recorded in the history and checked as usual. Malformed output is a bug in the program, not
+//! in the database, so it aborts the run with an error.
 
 use std::fs::File;
 use std::os::fd::OwnedFd;
@@ -45,14 +45,14 @@ use crate::logs::quotes::LastWords;
 use crate::settings::plan::Reads;
 use crate::settings::secrets::Secrets;
 
-/// How many bytes of the standard error of clients are kept. What is older is dropped.
+/// The size in bytes above which the clients' stderr log is truncated.
 const MOST_OUTPUT: u64 = 64 << 20;
-/// The longest answer, in bytes.
+/// The maximum response size in bytes.
 const LONGEST: u64 = 64 << 20;
-/// How often a program that starts is checked for having read its first op.
+/// The polling interval while waiting for a new program to read its first op.
 const START_POLL: Duration = Duration::from_millis(10);
 
-/// Returns how to start the client program for a node.
+/// Builds the launch command of the client program for a node.
 pub(crate) type LaunchClient = Box<dyn Fn(NodeId, &Endpoints) -> Launch + Send + Sync>;
 
 /// The protocol of client programs.
@@ -60,7 +60,7 @@ pub struct Command {
     launch: LaunchClient,
     program: Arc<Program>,
     primary: NodeId,
-    /// Whether the system file defines the ops. Then its program knows no others.
+    /// True if the system file defines custom ops. The program then supports only those ops.
     has_own_ops: bool,
 }
 
@@ -71,8 +71,8 @@ struct Program {
     secrets: Arc<Secrets>,
     /// How long a program may take to start and to connect.
     start_timeout: Duration,
-    /// The shortest time in which a program has answered its first op, after reading it. None until any has answered; if
-    /// none ever does, faults are not the reason.
+    /// The shortest time that any process took to respond after reading its first op. If this stays `None`,
+    /// the program itself is broken and faults are not to blame.
     fastest_first_answer: Mutex<Option<Duration>>,
 }
 
@@ -86,14 +86,14 @@ impl Program {
         *fastest = Some(fastest.map_or(took, |fastest| fastest.min(took)));
     }
 
-    /// How much longer than other ops the first one of a program may take.
+    /// The extra time allowed for a program's first op.
     fn time_to_connect(&self) -> Duration {
         self.fastest_first_answer().map_or(self.start_timeout, |fastest| self.start_timeout.min(2 * fastest))
     }
 }
 
 impl Command {
-    /// Clients that run this program. `primary` is the node that is assumed to lead.
+    /// Creates the protocol for a client program. `primary` is the node that is assumed to be the leader.
     pub(crate) fn new(
         launch: LaunchClient,
         programs: Programs,
@@ -155,7 +155,7 @@ struct Running {
     is_stopped: bool,
 }
 
-/// An outcome, in the terms of a history.
+/// A response line from the program, using the field names of a history.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Line {
@@ -166,12 +166,12 @@ struct Line {
     #[serde(default, deserialize_with = "present")]
     result: Option<Value>,
     error: Option<Value>,
-    /// Whether an op has failed because of the data.
+    /// True if the op failed because of the stored data, as opposed to a fault.
     #[serde(default)]
     refused: bool,
-    /// What a check in the program has found.
+    /// The verdict of the program's own check, if any.
     verdict: Option<Ruling>,
-    /// The [details](history::DETAILS) of an answer.
+    /// The [details](history::DETAILS) of the result.
     offset: Option<Value>,
     redelivered: Option<Value>,
     confirmed: Option<Value>,
@@ -182,7 +182,7 @@ struct Line {
     _key: Option<IgnoredAny>,
 }
 
-/// `null` is a value, and not the lack of one.
+/// Deserializes `null` as `Some(Value::Null)`, to distinguish it from a missing field.
 fn present<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Value>, D::Error> {
     Value::deserialize(deserializer).map(Some)
 }
@@ -200,10 +200,10 @@ impl protocol::Client for Client {
         self.carry_out(pending).boxed()
     }
 
-    /// The program might extend a lease meanwhile.
+    /// Pauses the process, which could otherwise renew a lease in the background.
     fn stand_still(&mut self) {
         if let Some(Running { process: Some(process), is_stopped, .. }) = &mut self.running {
-            // If it cannot be stopped, it has ended, as the next op will show.
+            // Pausing fails if the process has exited, which the next op will detect.
             *is_stopped = process.pause().is_ok();
         }
     }
@@ -222,7 +222,7 @@ impl Client {
         if std::mem::take(&mut running.is_stopped)
             && let Some(process) = &mut running.process
         {
-            // An error means that it has ended, as the op will show.
+            // Resuming fails if the process has exited, which the op will detect.
             drop(block_in_place(|| process.resume()));
         }
         if let Some(line) = running.unasked() {
@@ -232,7 +232,7 @@ impl Client {
             )));
         }
 
-        // Send the op, and wait for its answer.
+        // Send the op and wait for the response.
         let mut limit = pending.timeout();
         let exchanged = if running.answered {
             timeout(limit, running.exchange(&sent)).await.ok()
@@ -245,7 +245,7 @@ impl Client {
                 running.answered = true;
                 self.running = Some(running);
                 let answer = String::from_utf8_lossy(&answer);
-                return take_in(pending, &sent, &answer, asked.value.is_null(), secrets);
+                return record_outcome(pending, &sent, &answer, asked.value.is_null(), secrets);
             }
             Some(Ok(answer)) if answer.len() as u64 == LONGEST => {
                 return Err(ClientError::Program(format!(
@@ -255,7 +255,7 @@ impl Client {
                 )));
             }
             Some(_) => running.last_words(&self.launch, Arc::clone(secrets)).await,
-            // A busy machine may be the reason, even if no program has answered so far.
+            // A timeout is not fatal even if no program has responded yet, because the machine may be busy.
             None => {
                 let hint = match self.program.fastest_first_answer() {
                     Some(_) => "",
@@ -293,7 +293,7 @@ fn pipes(input: ChildStdin, output: ChildStdout) -> std::io::Result<(Sender, Rec
     Ok((Sender::from_owned_fd(OwnedFd::from(input))?, Receiver::from_owned_fd(OwnedFd::from(output))?))
 }
 
-/// An op as the program reads it.
+/// Encodes an op as a JSON request for the program.
 fn line(key: Option<&Key>, Asked { f, value }: &Asked) -> String {
     match key {
         Some(key) => json!({ "f": f, "key": key, "value": value }).to_string(),
@@ -302,7 +302,7 @@ fn line(key: Option<&Key>, Asked { f, value }: &Asked) -> String {
 }
 
 /// Records the outcome that the program printed.
-fn take_in(
+fn record_outcome(
     pending: &mut dyn PendingOp,
     sent: &str,
     answer: &str,
@@ -356,13 +356,14 @@ fn take_in(
 }
 
 impl Running {
-    /// Sends an op and reads the answer: a whole line, unless the program has ended.
+    /// Sends an op and reads the response line. The line is incomplete if the program exits or exceeds the
+    /// size limit.
     async fn exchange(&mut self, line: &str) -> std::io::Result<Vec<u8>> {
         self.send(line).await?;
         self.receive().await
     }
 
-    /// The same for the first op, whose `limit` begins when the program has read it. None if it takes too long.
+    /// Like `exchange`, but `limit` starts only once the program has read the op. Returns `None` on timeout.
     async fn first_exchange(
         &mut self,
         line: &str,
@@ -374,7 +375,7 @@ impl Running {
             self.send(line).await?;
             while rustix::io::ioctl_fionread(&self.input)? > 0 {
                 tokio::select! {
-                    // The program has answered, or has ended.
+                    // The program responded or exited.
                     output = self.output.fill_buf() => return output.map(drop),
                     () = sleep(START_POLL) => {}
                 }
@@ -403,7 +404,7 @@ impl Running {
         Ok(answer)
     }
 
-    /// Output that came without an op: it would be taken for the answer to the next one.
+    /// Returns any unsolicited output, which would otherwise be mistaken for the next op's response.
     fn unasked(&mut self) -> Option<String> {
         let mut said = self.output.buffer().to_vec();
         if said.is_empty() {
@@ -415,10 +416,11 @@ impl Running {
         text.lines().next().map(str::to_owned)
     }
 
-    /// How a program ended that has closed its output, with a fatal line of its standard error, or the last one.
+    /// Describes the exit of a program that closed its stdout. Quotes a fatal error from its stderr, or else
+    /// the last line.
     async fn last_words(mut self, launch: &Launch, secrets: Arc<Secrets>) -> String {
         let mut process = self.process.take().expect("it is taken at the end");
-        // It has closed its output, so it has ended or will soon.
+        // The program closed its stdout, so it has exited or is about to.
         let stop = move || process.stop(PATIENCE);
         let ending = tokio::task::spawn_blocking(stop).await.expect("stopping a program does not panic");
         let how = ending.map_or_else(|error| error.to_string(), |ending| describe(ending.status));
@@ -433,7 +435,7 @@ impl Running {
 }
 
 impl Drop for Running {
-    /// Killing a process blocks until it has ended, which a thread of the runtime must not do.
+    /// Kills the process on the blocking pool, because waiting for its exit would stall an async worker.
     fn drop(&mut self) {
         let process = self.process.take();
         if let Ok(runtime) = tokio::runtime::Handle::try_current() {
@@ -442,10 +444,10 @@ impl Drop for Running {
     }
 }
 
-/// Empties the file if it has grown too large. Programs append to it, so they go on at its start.
+/// Truncates the log if it is too large. Programs write in append mode, so they continue at the new end.
 fn limit_output(path: &Path) {
     if std::fs::metadata(path).is_ok_and(|file| file.len() > MOST_OUTPUT) {
-        // Without this, the disk is full sooner; the run itself does not need it.
+        // Ignore errors, since truncation only saves disk space.
         drop(File::options().write(true).open(path).and_then(|file| file.set_len(0)));
     }
 }

@@ -1,4 +1,4 @@
-//! Outcomes of ops with client programs; here, shell scripts.
+//! Tests the outcomes of ops, using shell scripts as client programs.
 
 use checker::register::{Op, Ret};
 use checker::set;
@@ -11,7 +11,7 @@ use crate::testing::{DEADLINE, let_ops_time_out, stop_clock};
 
 const START: Duration = Duration::from_secs(10);
 
-/// Clients that run this script in a folder of their own.
+/// A fixture that runs a script as the client program in a temporary directory.
 struct Clients {
     folder: tempfile::TempDir,
     protocol: Command,
@@ -45,7 +45,8 @@ impl Clients {
         self.protocol.client(NodeId(1), &endpoints, Reads::default())
     }
 
-    /// Waits for a state of the process whose id the script wrote to the file `pid`. It has none when it is gone.
+    /// Waits until the process in the `pid` file has the expected `/proc` state. `None` means that it no
+    /// longer exists.
     fn await_state(&self, is_expected: impl Fn(Option<char>) -> bool) {
         let pid = std::fs::read_to_string(self.folder.path().join("pid")).unwrap();
         let began = std::time::Instant::now();
@@ -64,15 +65,15 @@ async fn ask(client: &mut dyn protocol::Client, op: Op) -> Result<Outcome<Ret>, 
     open_op::ask(client, &Registers::cas_register(), Some(&Key::new("k1")), &op).await
 }
 
-/// Answers each line with the next argument. Then reads one more, prints it to standard error, and exits with
-/// 7.
+/// Builds a script that responds with each of `answers` in turn. It then echoes one more request to stderr
+/// and exits with status 7.
 fn script(answers: &[&str]) -> String {
     let steps = answers.iter().map(|answer| format!("read line; echo '{answer}'; "));
     steps.chain(["read line; echo \"$line\" >&2; exit 7".to_owned()]).collect()
 }
 
 #[tokio::test]
-async fn answers_have_the_terms_of_a_history() {
+async fn responses_map_to_history_outcomes() {
     let _clock = stop_clock();
     let clients = Clients::of(&script(&[
         r#"{"type": "ok", "value": 3}"#,
@@ -88,7 +89,7 @@ async fn answers_have_the_terms_of_a_history() {
         (Op::Cas { from: 1, to: 2 }, Outcome::Ok(Ret::Swapped(false))),
         (Op::Write(5), Outcome::Fail("refused".to_owned())),
         (Op::Write(6), Outcome::Info(r#"{"code":5}"#.to_owned())),
-        // The script ended after it had read the op, which may have happened.
+        // The script exited after reading the op, so the op may have taken effect.
         (Op::Write(7), {
             let said = r#"client program: it exited (exit 7); last line of its output: {"f":"write","key":"k1","value":7}"#;
             Outcome::Info(said.to_owned())
@@ -99,7 +100,7 @@ async fn answers_have_the_terms_of_a_history() {
 }
 
 #[tokio::test]
-async fn program_without_any_answer_ends_the_run() {
+async fn exit_before_any_response_aborts_the_run() {
     let _clock = stop_clock();
     let clients = Clients::of("echo 'no such driver' >&2; exit 1");
     let error = ask(&mut *clients.client(), Op::Read).await.unwrap_err();
@@ -108,7 +109,7 @@ async fn program_without_any_answer_ends_the_run() {
 }
 
 #[tokio::test]
-async fn invalid_line_is_an_error_of_the_program() {
+async fn invalid_line_is_a_program_error() {
     let _clock = stop_clock();
     for (answer, said) in [
         ("hello", "with `hello`: expected a JSON line such as {\"type\":\"ok\"}"),
@@ -125,7 +126,7 @@ async fn invalid_line_is_an_error_of_the_program() {
     }
 }
 
-/// The program has only passed on what the system said.
+/// An impossible result is blamed on the system, because the program only relayed it.
 #[tokio::test]
 async fn impossible_answer_is_a_violation() {
     let _clock = stop_clock();
@@ -176,7 +177,7 @@ async fn first_op_of_a_later_program_times_out_like_any_other() {
 }
 
 #[tokio::test]
-async fn slow_start_takes_no_time_from_the_op() {
+async fn startup_does_not_count_toward_op_timeout() {
     let _clock = stop_clock();
     let script = r#"echo $$ > pid; until test -e go; do sleep 0.01; done; read line; echo '{"type": "ok"}'"#;
     let clients = Clients::of(script);
@@ -201,7 +202,7 @@ async fn violation_that_the_program_reports_is_an_invalid_response() {
     assert!(matches!(&error, ClientError::InvalidResponse(what) if what.0.ends_with("overdrawn")), "{error}");
 }
 
-/// An incomplete line is no answer.
+/// A truncated line does not count as a response.
 #[tokio::test]
 async fn op_is_info_if_the_program_ends_within_a_line() {
     let _clock = stop_clock();
@@ -214,7 +215,7 @@ async fn op_is_info_if_the_program_ends_within_a_line() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn program_that_stands_still_is_stopped_until_its_next_op() {
+async fn paused_program_resumes_for_its_next_op() {
     let clients = Clients::of(r#"echo $$ > pid; while read line; do echo '{"type": "ok"}'; done"#);
     let Command { launch, program, .. } = &clients.protocol;
     let launch = launch(NodeId(1), &Endpoints::at(([127, 0, 0, 1], 7001).into()));
@@ -223,7 +224,7 @@ async fn program_that_stands_still_is_stopped_until_its_next_op() {
     assert_eq!(ask(&mut client, Op::Write(1)).await, Ok(Outcome::Ok(Ret::Written)));
     protocol::Client::stand_still(&mut client);
     clients.await_state(|state| state == Some('T'));
-    // The clock of a runtime with several threads cannot be stopped. So the op gets the long timeout of a first one.
+    // A multi-threaded runtime's clock cannot be paused, so use the longer timeout of a first op.
     client.running.as_mut().unwrap().answered = false;
     assert_eq!(ask(&mut client, Op::Write(2)).await, Ok(Outcome::Ok(Ret::Written)));
 }

@@ -1,15 +1,14 @@
-//! A client for changes of membership, through etcd's API.
+//! A client for etcd's membership API.
 //!
-//! A request to change members can be refused, and then be repeated; or its outcome is unknown, and then the
-//! list of members tells it. So each change is a loop that first reads the list, and sends the request only if
-//! the change is not there yet. Repeating is safe, because each request names its member by an id that is never
-//! used again, or by an address that only one member can have.
+//! A membership request may be rejected or have an unknown outcome. Each change therefore runs in a loop that
+//! reads the member list and sends the request unless the list already shows the change. Retrying is safe
+//! because a request identifies its member by an ID that is never reused, or by a unique address.
 //!
-//! Each attempt asks another node. Any member may be down, or cut off with old data; each member forwards the
-//! request to the leader.
+//! Requests rotate through the nodes, since any member may be down, or partitioned with stale data. Members
+//! forward changes to the leader.
 //!
-//! Before the list of members, the client sends a linearizable read to the same member: etcd 3.4 answers with
-//! the list that this member has applied so far, which may still contain a removed member.
+//! Before listing members, the client sends a linearizable read to the same node. etcd 3.4 returns the
+//! locally applied member list, which could otherwise still include a removed member.
 
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
@@ -24,22 +23,22 @@ use wire::etcdserverpb::{
 use super::channel;
 use crate::clients::grpc::{MEMBER_ADD, MEMBER_LIST, MEMBER_PROMOTE, MEMBER_REMOVE, RANGE};
 
-/// How long one request may take. etcd itself takes seven seconds to refuse a change without a quorum.
+/// The timeout per request. Without a quorum, etcd itself takes seven seconds to reject a change.
 const ANSWER: Duration = Duration::from_secs(2);
 /// The pause between attempts.
 const PAUSE: Duration = Duration::from_millis(50);
 
 /// The outcome of a change.
 pub(crate) enum Changed {
-    /// It took effect, for this member.
+    /// The change took effect for this member.
     Done(Member),
-    /// It did not take effect; with the last error.
+    /// The change had not taken effect by the deadline. Holds the last error.
     Refused(String),
-    /// The list of members could not be read, so the outcome is unknown; with the last error.
+    /// The member list could not be read, so the outcome is unknown. Holds the last error.
     Unknown(String),
 }
 
-/// Asks the nodes of a cluster in turn.
+/// Sends membership requests to a cluster's nodes in round-robin order.
 pub(crate) struct MembershipClient {
     nodes: Vec<Channel>,
     turn: usize,
@@ -54,13 +53,13 @@ impl MembershipClient {
         MembershipClient { nodes, turn: 0, last: "no node responded".to_owned() }
     }
 
-    /// The current members, if a node answers.
+    /// Returns the current members, or `None` if no node responds.
     pub(crate) async fn members(&mut self) -> Option<Vec<Member>> {
         for _ in 0..self.nodes.len() {
             let list = async |node: Channel| {
                 let read = RangeRequest { key: "health".into(), ..RangeRequest::default() };
                 match RANGE.call(&node, read).await {
-                    // An event store has no keys. It is `event-store`, whose list of members is always current.
+                    // `event-store` has no key-value API, but its member list is always current.
                     Err(status) if status.code() == Code::Unimplemented => {}
                     read => drop(read?),
                 }
@@ -73,7 +72,8 @@ impl MembershipClient {
         None
     }
 
-    /// The member with this peer URL, if there is one. The outer option is none if no node answers.
+    /// Finds the member with this peer URL. Returns `Some(None)` if there is none, and `None` if no node
+    /// responds.
     pub(crate) async fn at(&mut self, url: &str) -> Option<Option<Member>> {
         Some(self.members().await?.into_iter().find(|member| is_at(member, url)))
     }
@@ -99,8 +99,8 @@ impl MembershipClient {
         self.change(wanted, add, deadline).await
     }
 
-    /// Promotes this learner to a voter, as soon as it has caught up. `watch` is called before each attempt;
-    /// its error ends them.
+    /// Promotes a learner to a voter once it has caught up. Calls `watch` before each attempt, and stops if
+    /// it returns an error.
     pub(crate) async fn promote(
         &mut self,
         id: u64,
@@ -134,7 +134,8 @@ impl MembershipClient {
         self.outcome(wanted).await
     }
 
-    /// Reads the list of members, however long that takes, and sends the request if the change is not in it.
+    /// Reads the member list, and sends the request unless the list shows the change. Ignores the overall
+    /// deadline.
     async fn attempt<T>(
         &mut self,
         wanted: impl Fn(&[Member]) -> Option<Member>,
@@ -159,7 +160,7 @@ impl MembershipClient {
         }
     }
 
-    /// Asks the next node in turn, and keeps its error.
+    /// Sends a request to the next node, and remembers the error if it fails.
     async fn ask<T>(&mut self, request: impl AsyncFn(Channel) -> Result<T, Status>) -> Option<T> {
         let node = self.nodes.get(self.turn)?.clone();
         self.turn = (self.turn + 1) % self.nodes.len();
@@ -172,7 +173,7 @@ impl MembershipClient {
     }
 }
 
-/// A member id in etcd's notation.
+/// Formats a member ID in hexadecimal, as etcd does.
 pub(crate) fn number(id: u64) -> String {
     format!("{id:x}")
 }

@@ -1,18 +1,18 @@
 //! Replaces members: removes one from a running cluster, and adds a new one in its place.
 //!
-//! A node of a run is a slot: a name, ports and proxies. Its member can be removed, and a new one takes the
-//! slot, at the same address, with an empty data folder and a new member id. So clients, links and roles know
-//! all slots from the start, and a schedule that replaced a member can be repeated.
+//! Each node in a run is a *slot* with a fixed name, ports and proxies. A replacement member reuses the
+//! slot's address, with an empty data directory and a new member ID. Clients, links and roles therefore know
+//! all slots from the start, and schedules with replacements can be replayed.
 //!
-//! *Removing* can fail for good reasons: there is no quorum, another change is in progress, or the others need
-//! this member. Then the node stays as it is. But a request that was refused or lost may still take effect
-//! later. So the slot is marked as doubtful: before a member is added there, the list of members is read again,
-//! and a node that ends because it learned of its removal does not count as failed.
+//! *Removal* can legitimately fail if there is no quorum, another change is in progress, or the cluster needs
+//! the member. The node is then left alone. A rejected or lost request may still take effect later, so the
+//! slot is marked as doubtful. For such a slot, the member list is read again before adding a member, and a
+//! node that exits on learning of its removal does not count as crashed.
 //!
-//! *Joining* follows the steps of an operator: the member is added as a learner, so that the quorum does not
-//! depend on a member without data; its process starts; and it is promoted when the leader says that it has
-//! caught up. A new member may end while it joins, because it asks nodes that have not learned of it yet. Then
-//! it is started again. If it is not promoted in time, the run continues, and the verdict has that as a doubt.
+//! *Joining* follows the usual operator procedure. The member is added as a learner, so that the quorum never
+//! depends on an empty node. It is then started, and promoted once it has caught up. A joining member may
+//! exit if it contacts nodes that don't know about it yet, in which case it is restarted. If it is not
+//! promoted in time, the run continues and the verdict reports the problem.
 
 use std::io;
 use std::time::{Duration, Instant};
@@ -23,15 +23,15 @@ use super::members::{Changed, MembershipClient, number};
 use crate::cluster::Cluster;
 use crate::cluster::membership::{Membership, Removed, since};
 
-/// How long to try to remove a member. etcd refuses to remove one in the first five seconds after all members
-/// were connected.
+/// The timeout for removing a member. etcd rejects removals until all members have been connected for five
+/// seconds.
 const REMOVE: Duration = Duration::from_secs(8);
 /// How long a new member may take until it can vote.
 const JOIN: Duration = Duration::from_secs(30);
-/// The pause before a member that ended while it joined is started again.
+/// The minimum interval between restarts of a member that exits while joining.
 const PAUSE: Duration = Duration::from_millis(500);
 
-/// Replaces members as told above.
+/// Replaces members through etcd's membership API.
 pub(crate) struct Members;
 
 impl Membership for Members {
