@@ -1,4 +1,4 @@
-//! Health and metrics over HTTP: `/health` in the format of etcd, `/metrics` in that of Prometheus.
+//! The HTTP admin port: `/health` in etcd's format, and `/metrics` in the Prometheus format.
 
 use std::io;
 use std::net::TcpListener;
@@ -21,7 +21,7 @@ use crate::security::handshakes;
 use crate::shared::{Shared, Status};
 use crate::tls::{Protocols, Tls};
 
-/// What a server adds to the health and metrics of its node.
+/// Server-specific health and metrics, which are reported together with the node's own.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct More {
     /// Why the server is unhealthy, if it is.
@@ -44,7 +44,7 @@ pub struct Figure {
 /// Returns the server's health and metrics.
 pub(crate) type MoreFn = Arc<dyn Fn() -> More + Send + Sync>;
 
-/// Serves until the node stops.
+/// Serves `/health` and `/metrics` until the node stops.
 pub(crate) fn listen(
     accept: Accept,
     shared: Arc<Shared>,
@@ -63,7 +63,7 @@ async fn serve(accept: Accept, shared: Arc<Shared>, owner: MoreFn, stop: Cancell
     serve_router(accept, router, stop).await;
 }
 
-/// Takes over the listener for health and metrics.
+/// Wraps the admin listener with its connection limit and optional TLS.
 pub(crate) fn accept(bound: TcpListener, tls: Option<&Tls>) -> io::Result<Accept> {
     let descriptors = raise_descriptor_limit();
     let share = Share::of_admin(descriptors, handshakes(tls, descriptors));
@@ -98,7 +98,7 @@ async fn serve_router(accept: Accept, router: Router, stop: CancellationToken) {
     }
 }
 
-/// Lets the server's extension answer first.
+/// Middleware that lets the server's extension handle a `GET` request before the built-in routes.
 async fn extended(State(shared): State<Arc<Shared>>, request: Request, next: Next) -> Response {
     let uri = request.uri().clone();
     if let Some(extension) = shared.extension().filter(|_| request.method() == Method::GET)
@@ -123,7 +123,8 @@ fn unhealthy_reason(status: &Status) -> Option<String> {
     }
 }
 
-/// Whether the node is healthy, and the text that says so. `of_server` is why its server is unhealthy.
+/// Returns whether the node is healthy, and the JSON body of `/health`. `of_server` is the server's own
+/// health error, if any.
 pub(crate) fn health_of(shared: &Shared, of_server: Option<String>) -> (bool, String) {
     match unhealthy_reason(&shared.status()).or(of_server) {
         None => (true, serde_json::json!({ "health": "true" }).to_string()),

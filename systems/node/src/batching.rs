@@ -1,20 +1,21 @@
-//! Makes fewer and larger batches of a leader's writes.
+//! Groups a leader's writes into fewer, larger batches.
 //!
-//! Each batch costs a write, a sync and several wake-ups on every node, which together take far more CPU time than
-//! a small write. If each write left at once, a busy leader would send many small batches. So while earlier
-//! entries wait for their quorum, new writes wait for them, and then leave together. That adds little latency,
-//! because a disk syncs one group at a time and the writes would have waited there. Without load, nothing waits.
+//! Each batch costs a write, a sync and several wake-ups on every node, which together take far more CPU time
+//! than a small write. If every write were proposed immediately, a busy leader would send many small batches.
+//! So new writes are held while earlier entries are uncommitted, and are then proposed together. This adds
+//! little latency, because the disk syncs one group at a time, and the writes would have waited there anyway.
+//! An idle leader never delays a write.
 //!
-//! For the replica, a write that waits here has not arrived yet, and a message that is dropped here was lost.
-//! So neither affects safety.
+//! Batching does not affect safety. To the replica, a held write has not arrived yet, and a message that is
+//! dropped here was lost by the network.
 
 use std::time::Duration;
 
 use raft::{Envelope, Message, Mono};
 
-/// How long a write waits at most. On a slow network, several batches are therefore in flight.
+/// The maximum time that a write is held. This lets several batches be in flight on a slow network.
 const MAX_WAIT: Duration = Duration::from_millis(2);
-/// A batch of this many writes does not wait: a larger one would save little.
+/// A batch of this many writes is proposed immediately, because a larger batch would save little.
 const FULL: usize = 64;
 
 /// Writes that have not been passed to the replica yet, in the order of their arrival.
@@ -33,12 +34,13 @@ impl<W> Batch<W> {
         self.deadline.get_or_insert(now.after(MAX_WAIT));
     }
 
-    /// When the writes must leave. `None` if there are none.
+    /// Returns the time by which the writes must be proposed, or `None` if the batch is empty.
     pub(crate) fn deadline(&self) -> Option<Mono> {
         self.deadline
     }
 
-    /// Takes all writes, unless they should wait. `is_replicating`: this node leads, and has uncommitted entries.
+    /// Takes all writes if they are due, and otherwise none. `is_replicating` is true if this node is the
+    /// leader and has uncommitted entries.
     pub(crate) fn take_due(&mut self, is_replicating: bool, now: Mono) -> Vec<W> {
         let may_wait = self.writes.len() < FULL && self.deadline.is_some_and(|deadline| now < deadline);
         if is_replicating && may_wait {
@@ -49,8 +51,8 @@ impl<W> Batch<W> {
     }
 }
 
-/// Whether a message only announces the commit index, and a later one of the same turn does that, too. The
-/// follower would answer both.
+/// Returns true if `envelope` is an empty append that a `later` append to the same follower makes redundant.
+/// Both announce the commit index, and the follower would respond to both.
 pub(crate) fn is_superseded(envelope: &Envelope, later: &[Envelope]) -> bool {
     let Message::Append { suffix: notice, .. } = &envelope.message else { return false };
     let replaces = |next: &Envelope| {

@@ -1,12 +1,12 @@
-//! The place where servers read the time.
+//! The time source for servers.
 //!
 //! The monotonic clock is `CLOCK_BOOTTIME`, which also counts the time while the machine is suspended. With
 //! `CLOCK_MONOTONIC`, which [`std::time::Instant`] reads, a leader that resumes would consider its lease
 //! valid and answer reads from its own state, although another leader may have been elected meanwhile.
 //!
-//! A testbed can make the clocks of a node wrong ([`machine::clock`]). So everything that users or other nodes
-//! rely on is measured with a [`Clock`]: elections, leases, expiry, the times of events. Not so the timeouts of
-//! single requests, which only limit how long a caller waits.
+//! The harness can inject faults into a node's clocks ([`machine::clock`]). So any time that users or other
+//! nodes rely on comes from a [`Clock`]: elections, leases, expiry and event timestamps. Request timeouts are
+//! exempt, because they only limit how long a caller waits.
 
 use std::io;
 use std::path::Path;
@@ -19,30 +19,30 @@ use raft::{Mono, Now, Wall};
 
 use crate::steady::Steady;
 
-/// How often a wait looks at a clock that may change its speed.
-const LOOK: Duration = Duration::from_millis(10);
+/// How often a sleep polls a clock whose rate may change.
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
-/// The clocks of a node. Clones are the same clocks.
+/// The monotonic and wall clocks of a node. Clones share the same clocks.
 #[derive(Clone, Debug, Default)]
 pub struct Clock {
-    /// None if they are those of the machine.
+    /// The clocks that the harness controls, or `None` to use the system clocks.
     wrong: Option<Arc<NodeClocks>>,
     /// Set if short jumps of the wall clock are ignored.
     steady: Option<Arc<Mutex<Steady>>>,
 }
 
 impl Clock {
-    /// The clocks of the machine, or those that a testbed controls through this folder. A process opens it once, since
-    /// it also counts there how often it used its clocks.
+    /// Opens the system clocks, or the clocks that the harness controls through `fault_dir`. Call this once
+    /// per process, because the process also keeps its clock usage counts in that directory.
     ///
     /// # Errors
-    /// The folder cannot be used.
+    /// The directory cannot be used.
     pub fn open(fault_dir: Option<&Path>) -> io::Result<Clock> {
         let wrong = fault_dir.map(NodeClocks::open).transpose()?;
         Ok(Clock { wrong: wrong.map(Arc::new), steady: None })
     }
 
-    /// The same clocks, except that jumps of the wall clock only count if they last.
+    /// Returns a clock that ignores jumps of the wall clock unless they persist.
     #[must_use]
     pub(crate) fn without_jumps(self) -> Clock {
         let steady = Steady::new(self.now());
@@ -62,21 +62,20 @@ impl Clock {
         }
     }
 
-    /// Tells the testbed how many times of the wall clock were used, for what users see, and how many timers have
-    /// expired.
+    /// Reports to the harness how many user-visible timestamps were taken, and how many timers expired.
     pub fn used(&self, stamps: u64, timers: u64) {
         if stamps + timers > 0 {
             self.wrong(|clocks| clocks.count(stamps, timers));
         }
     }
 
-    /// How long to wait in truth, if the monotonic clock is to advance by this much. A clock can change its speed
-    /// meanwhile, so a long wait must look again.
+    /// Returns the real time that the monotonic clock takes to advance by `wait`. The clock's rate can
+    /// change, so callers must check again during a long wait.
     pub fn true_wait(&self, wait: Duration) -> Duration {
         self.wrong(|clocks| clocks.true_wait(wait)).unwrap_or(wait)
     }
 
-    /// Waits for a moment of the monotonic clock.
+    /// Sleeps until the monotonic clock reaches `moment`.
     pub(crate) async fn sleep_until(&self, moment: Mono) {
         if self.wrong.is_none() {
             return tokio::time::sleep_until(instant(moment)).await;
@@ -86,25 +85,24 @@ impl Clock {
             if rest.is_zero() {
                 return;
             }
-            tokio::time::sleep(self.true_wait(rest).min(LOOK)).await;
+            tokio::time::sleep(self.true_wait(rest).min(POLL_INTERVAL)).await;
         }
     }
 
-    /// The result for clocks that a testbed controls.
+    /// Calls `ask` on the clocks that the harness controls. Returns `None` if the system clocks are in use.
     fn wrong<T>(&self, ask: impl FnOnce(&NodeClocks) -> io::Result<T>) -> Option<T> {
-        // A node that continued with the right time would only seem to pass its test.
+        // Panic on errors: falling back to the correct time would let a test pass without its fault.
         self.wrong.as_ref().map(|clocks| ask(clocks).expect("the files of the testbed can be used"))
     }
 }
 
-/// Converts a moment of the monotonic clock to the runtime's clock. That one stands still while the machine
-/// is suspended, so the result holds until the next suspension; after it, a timer may fire late, by at most
-/// the time it had left.
+/// Converts a monotonic time to a Tokio instant. Tokio's clock stops while the machine is suspended, so after
+/// a suspension a timer may fire late, by at most the time that it had left.
 fn instant(moment: Mono) -> tokio::time::Instant {
     tokio::time::Instant::now() + Duration::from_nanos(moment.0.saturating_sub(mono()))
 }
 
-/// The clocks of the machine.
+/// Reads the system clocks, without injected faults.
 fn truth() -> Both<u64> {
     let wall = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     Both { mono: mono(), wall: nanoseconds(wall) }
@@ -125,7 +123,7 @@ mod tests {
 
     use super::*;
 
-    /// In a time namespace the two clocks can differ as after a suspension of a day.
+    /// Uses a time namespace to offset `CLOCK_BOOTTIME`, as if the machine had been suspended for a day.
     #[test]
     fn clock_counts_time_while_suspended() {
         const DAY: u64 = 86_400;
@@ -165,14 +163,14 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let clock = Clock::open(Some(folder.path())).unwrap();
         let files = machine::clock::ClockFiles::open(folder.path()).unwrap();
-        // The clock can only be ahead by a part of the time since the start of the machine.
+        // Drift can put the clock ahead by only a fraction of the machine's uptime.
         let (begin, long) = (clock.now().mono, Duration::from_nanos(mono() / 4));
         files.set_wrong(&files.wrong().unwrap().drift(mono(), -50)).unwrap();
         let wait = clock.sleep_until(begin.after(long));
         tokio::pin!(wait);
         let early = tokio::time::timeout(Duration::from_millis(50), &mut wait).await;
         assert!(early.is_err(), "its time has not come");
-        // As if it had run too fast since the start.
+        // Act as if the clock had run fast since boot.
         files.set_wrong(&files.wrong().unwrap().drift(0, 50)).unwrap();
         wait.await;
         assert!(clock.now().mono >= begin.after(long));

@@ -12,42 +12,42 @@ use wire::peer::About;
 /// How a node runs, and where its peers are.
 #[derive(Clone, Debug)]
 pub struct Config {
-    /// The replica's part: its identity, the first members, timeouts, and the log.
+    /// The replica's settings: its identity, the initial members, timeouts and log options.
     pub replica: replica::Config,
-    /// The folder of its log.
+    /// The directory that holds the log.
     pub folder: PathBuf,
-    /// What a kill of the process does to unsynced writes.
+    /// Whether unsynced writes survive when the process is killed.
     pub disk: DiskKind,
     /// Added to the duration of every sync; zero except in measurements.
     pub sync_delay: Duration,
-    /// The folder through which a testbed makes the clocks and the disk of this node fail; none in production.
+    /// The directory through which the harness injects clock and disk faults. `None` in production.
     pub fault_dir: Option<PathBuf>,
-    /// Whether jumps of the wall clock count only if they last for a minute. Entries of the log then get better times, but
-    /// a correction of the clock takes effect later.
+    /// Whether to ignore jumps of the wall clock until they have lasted a minute. This gives log entries more
+    /// reliable timestamps, but delays real clock corrections.
     pub ignores_jumps: bool,
-    /// Addresses of other members, used until the log names them.
+    /// Addresses of other members, used until the log provides them.
     pub peers: BTreeMap<NodeId, String>,
     /// Maps a member's address to the one to dial instead, such as that of a proxy.
     pub detours: BTreeMap<String, Uri>,
-    /// What this node publishes about itself.
+    /// The description that this node publishes in the membership.
     pub about: About,
-    /// How many calls and messages of peers may wait for the replica.
+    /// The capacity of the replica's queue of client calls and peer messages.
     pub queue: usize,
-    /// How long to wait before a peer that does not answer is dialled again.
+    /// The backoff for reconnecting to an unreachable peer.
     pub retry: Retry,
 }
 
-/// What becomes of unsynced writes when the process is killed.
+/// Determines whether unsynced writes survive when the process is killed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum DiskKind {
-    /// The kernel keeps them.
+    /// Unsynced writes survive in the kernel's page cache.
     #[default]
     Real,
-    /// They are lost, so that a missing sync shows: for tests.
+    /// Unsynced writes are lost, so that tests can detect a missing sync.
     Lossy,
 }
 
-/// A wait that doubles after each failure, and starts again after a success.
+/// An exponential backoff that doubles after each failure and resets after a success.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Retry {
     /// The wait after the first failure.
@@ -57,7 +57,7 @@ pub struct Retry {
 }
 
 impl Config {
-    /// The default queue and timeouts.
+    /// Creates a configuration with the default queue size and backoff.
     pub fn new(
         replica: replica::Config,
         folder: impl Into<PathBuf>,
@@ -83,7 +83,7 @@ impl Config {
     }
 }
 
-/// The address to dial instead of this one, if one is set.
+/// Returns the address to dial instead of `url`, if there is an override.
 pub(crate) fn detour(detours: &BTreeMap<String, Uri>, url: &str) -> Option<Uri> {
     detours.get(url).or_else(|| detours.get(url.trim_end_matches('/'))).cloned()
 }
@@ -91,8 +91,8 @@ pub(crate) fn detour(detours: &BTreeMap<String, Uri>, url: &str) -> Option<Uri> 
 /// The listeners of a node. The caller binds them, and reports a port that is in use.
 #[derive(Debug)]
 pub struct Listeners {
-    /// For peers.
+    /// The listener for peer connections.
     pub peers: TcpListener,
-    /// For operators: health and metrics over HTTP.
+    /// The listener for health checks and metrics over HTTP.
     pub admin: Option<TcpListener>,
 }

@@ -20,18 +20,18 @@ use crate::shutdown::End;
 use crate::signals::{Signal, Signals};
 use crate::timers::Timers;
 
-/// How many requests one turn takes from the queue. More would not save any syncs or messages, and would
-/// delay heartbeats.
+/// The maximum number of requests per loop iteration. A higher limit would save no syncs or messages, and
+/// would delay heartbeats.
 const TURN: usize = 1024;
 
-/// What a disk reports.
+/// The result of a completed disk operation.
 pub(crate) type Report = (Ticket, io::Result<()>);
 
 /// A replica and everything that it is connected to.
 pub(crate) struct EventLoop<M: StateMachine> {
     pub(crate) replica: Replica<M, Box<dyn Disk + Send>>,
     pub(crate) queue: mpsc::Receiver<Request<M>>,
-    /// Not bounded itself: there is one report for each operation that the log has under way, a handful.
+    /// Disk completions. The channel needs no bound, because the log has only a few operations in flight.
     pub(crate) reports: mpsc::UnboundedReceiver<Report>,
     pub(crate) timers: Timers,
     pub(crate) clock: Clock,
@@ -42,14 +42,14 @@ pub(crate) struct EventLoop<M: StateMachine> {
     pub(crate) reclaiming: Vec<Reclaimed>,
     /// Writes that wait for the next batch.
     pub(crate) writes: Batch<(CallId, Call<M::Query>)>,
-    /// The memberships that the links follow: by the whole log, and by its executed part.
+    /// The latest and the applied membership, as of the last update of the links.
     pub(crate) followed: Option<(Arc<Membership>, Arc<Membership>)>,
     pub(crate) levels: Levels,
-    /// Called when more is applied than at the last call.
+    /// The applied index at the last callback, and the callback to run when that index advances.
     pub(crate) applied: (Option<Index>, Applied<M>),
 }
 
-/// A callback that is shown the state machine.
+/// A callback that inspects the state machine.
 pub(crate) type Applied<M> = Box<dyn FnMut(&M) + Send>;
 
 /// The callers that wait for the outcome of a call.
@@ -72,13 +72,13 @@ impl<R> Callers<R> {
 
     fn answer(&mut self, id: CallId, outcome: Outcome<R>) {
         if let Some(caller) = self.waiting.remove(&id) {
-            // A caller that has gone away does not need its answer.
+            // Ignore the error if the caller has stopped waiting.
             let _ = caller.send(outcome);
         }
     }
 }
 
-/// The input of one turn.
+/// The input of one loop iteration.
 struct Turn<M: StateMachine> {
     requests: Vec<Request<M>>,
     reports: Vec<Report>,
@@ -90,7 +90,7 @@ struct Turn<M: StateMachine> {
 enum Stop {
     /// The node was asked to stop.
     Asked,
-    /// The disk's thread has ended; reports that are still due will not come.
+    /// The disk thread has exited, so pending operations will never complete.
     NoDisk,
 }
 
@@ -204,7 +204,7 @@ impl<M: Machine> EventLoop<M> {
         }
     }
 
-    /// Refuses the commands that a member cannot execute, and returns what is left of the event.
+    /// Rejects commands that some member's version cannot execute. Returns the rest of the event, if any.
     fn admit(
         &mut self,
         mut event: Event<M::Query>,
@@ -233,7 +233,8 @@ impl<M: Machine> EventLoop<M> {
         Some(event)
     }
 
-    /// Carries out effects. Returns the reason if the node must halt.
+    /// Executes the effects: sends messages, arms timers and replies to callers. Returns the reason if the
+    /// node must halt.
     fn hand_out(&mut self, now: Now, effects: &mut Effects<M::Reply>) -> Option<Halt> {
         self.follow_members();
         for (at, envelope) in effects.send.iter().enumerate() {
@@ -286,7 +287,7 @@ impl<M: Machine> EventLoop<M> {
         let status = self.replica.status();
         let before = self.shared.publish(status, halted);
         if status.role == Role::Leader {
-            // Each new entry has the time of the leader's wall clock.
+            // Each new entry is stamped with the leader's wall clock, which counts as a use of that clock.
             self.clock.used(status.last.index.0.saturating_sub(before.last.index.0), 0);
         }
         if (before.term, before.role, before.leader) != (status.term, status.role, status.leader) {

@@ -1,4 +1,4 @@
-//! What a server adds to the ports of its node once it runs: answers to other nodes, and pages beside `/metrics`.
+//! Lets a running server handle its own peer requests, and serve HTTP pages next to `/metrics`.
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
@@ -8,11 +8,11 @@ use tonic::Status;
 /// The part of a server that other nodes and monitors reach through its node: see
 /// [`Handle::extend`](crate::Handle::extend).
 pub trait Extension: Send + Sync {
-    /// Answers a question that the same server on another node has [asked](crate::Handle::ask_peer). An unknown
-    /// topic must get the code `Unimplemented`, as it does from releases that answer no questions.
+    /// Handles a request that another node sent with [`ask_peer`](crate::Handle::ask_peer). An unknown topic
+    /// must return `Unimplemented`, as releases without this service do.
     fn answer<'a>(&'a self, topic: &'a str, question: Bytes) -> BoxFuture<'a, Result<Bytes, Status>>;
 
-    /// The response to a `GET` at the address for metrics: its status, content type and body. `None` leaves the
-    /// request to the node.
+    /// Handles a `GET` on the metrics port. Returns the status, content type and body, or `None` to let the
+    /// node handle the request.
     fn page<'a>(&'a self, uri: &'a Uri) -> BoxFuture<'a, Option<(StatusCode, &'static str, String)>>;
 }

@@ -23,8 +23,8 @@ use crate::security::OpenPeerPortError;
 use crate::shared::{Shared, Status};
 use crate::shutdown::End;
 
-/// A state machine that a node can run: it, its queries and its replies can move between threads. Implemented
-/// for every state machine that can.
+/// A state machine that a node can run. Implemented automatically if the state machine, its queries and its
+/// replies are all `Send + 'static`.
 pub trait Machine: StateMachine<Query: Send + 'static, Reply: Send + 'static> + Send + 'static {}
 
 impl<M> Machine for M where M: StateMachine<Query: Send + 'static, Reply: Send + 'static> + Send + 'static {}
@@ -33,8 +33,7 @@ impl<M> Machine for M where M: StateMachine<Query: Send + 'static, Reply: Send +
 pub(crate) enum Request<M: StateMachine> {
     Peer(Envelope),
     Call(Call<M::Query>, oneshot::Sender<Outcome<M::Reply>>),
-    /// A write whose id is ignored unless its session is open, according to the part of the log that this
-    /// node has executed.
+    /// A write whose request ID is ignored unless its session is open in this node's applied state.
     WriteIfOpen(RequestId, Command, oneshot::Sender<Outcome<M::Reply>>),
     Inspect(Box<dyn FnOnce(&M) + Send>),
     Reclaim(Reclaim, Reclaimed),
@@ -58,14 +57,14 @@ pub enum ReclaimError {
 /// The sending side of a replica's queue.
 pub(crate) type Queue<M> = mpsc::Sender<Request<M>>;
 
-/// How long a membership change is retried when it comes too soon.
+/// How long to retry a membership change that is temporarily rejected.
 const RETRY_FOR: Duration = Duration::from_secs(5);
 /// The wait between two attempts.
 const RETRY_WAIT: Duration = Duration::from_millis(20);
 
-/// Whether a change was refused only because it came too soon. The leader did not append it to the log, so it
-/// is safe to request it again.
-fn refused_for_now<R>(outcome: &Outcome<R>) -> bool {
+/// Returns true if a membership change was rejected for a temporary reason. The leader did not append it to
+/// the log, so it is safe to retry.
+fn is_retryable_change<R>(outcome: &Outcome<R>) -> bool {
     let (Outcome::Failed(Failed::Refused(Refusal::Change(why)))
     | Outcome::Unknown(Unknown::Refused(Refusal::Change(why)))) = outcome
     else {
@@ -100,9 +99,10 @@ impl<M: StateMachine> Clone for Handle<M> {
 }
 
 impl<M: StateMachine> Handle<M> {
-    /// Executes a command. With the id of a request, a client that has a session may safely repeat it.
+    /// Executes a command. A client with a session can retry safely by passing the same request ID.
     ///
-    /// A command that a member's version cannot execute is refused: see [`needs_upgrade`](Handle::needs_upgrade).
+    /// A command that some member's version cannot execute is rejected. See
+    /// [`needs_upgrade`](Handle::needs_upgrade).
     pub async fn write(&self, command: Command, request: Option<RequestId>) -> Outcome<M::Reply> {
         self.shared.counters.writes.add(1);
         let outcome = self.call(Call::Write { request, command }, Outcome::Unknown(Unknown::Halted)).await;
@@ -116,8 +116,8 @@ impl<M: StateMachine> Handle<M> {
         outcome
     }
 
-    /// If a write was refused because a member cannot execute its command: a sentence for the client, which names the
-    /// member and the remedy.
+    /// Returns an error message for the client if a write was rejected because a member cannot execute it.
+    /// The message names the member and the fix.
     pub fn needs_upgrade(&self, written: &Outcome<M::Reply>) -> Option<String> {
         let member = levels::outdated_member(written)?;
         Some(levels::advice(&self.known_members(), member))
@@ -135,8 +135,7 @@ impl<M: StateMachine> Handle<M> {
         }
     }
 
-    /// Like [`write`](Handle::write), but the id counts only if its session is open. Otherwise the command is
-    /// executed as if it had none.
+    /// Like [`write`](Handle::write), but ignores the request ID unless its session is open.
     ///
     /// After a restart, or while it is behind, a node has not executed all committed entries, so it may not
     /// know an open session. It catches up first, as for a linearizable read.
@@ -151,20 +150,20 @@ impl<M: StateMachine> Handle<M> {
         self.count_failed_write(outcome)
     }
 
-    /// Reads a state that is no older than this call: a linearizable read.
+    /// Performs a linearizable read.
     pub async fn read(&self, query: M::Query) -> Outcome<M::Reply> {
         self.shared.counters.reads.add(1);
         self.call(Call::Read(query), Outcome::Failed(Failed::Halted)).await
     }
 
-    /// Reads this node's own state, which may be old.
+    /// Reads this node's local state, which may be stale.
     pub async fn stale(&self, query: M::Query) -> Outcome<M::Reply> {
         self.shared.counters.stale_reads.add(1);
         self.call(Call::Stale(query), Outcome::Failed(Failed::Halted)).await
     }
 
-    /// Shows this node's own state to a function, which must not block. Waits while the queue is full. `None` if the node
-    /// has ended.
+    /// Runs `look` on this node's local state. `look` must not block. Waits while the queue is full, and
+    /// returns `None` if the node has stopped.
     pub async fn inspect<T: Send + 'static>(&self, look: impl FnOnce(&M) -> T + Send + 'static) -> Option<T> {
         let (reply, answer) = oneshot::channel();
         self.queue.send(Request::Inspect(Box::new(|machine| drop(reply.send(look(machine)))))).await.ok()?;
@@ -179,12 +178,13 @@ impl<M: StateMachine> Handle<M> {
         result.map_err(ReclaimError::Disk)
     }
 
-    /// Whether the node is healthy, and the text of `/health`. `of_server` is why its server is unhealthy.
+    /// Returns whether the node is healthy, and the JSON body of `/health`. `of_server` is the server's own
+    /// health error, if any.
     pub fn health(&self, of_server: Option<String>) -> (bool, String) {
         admin::health_of(&self.shared, of_server)
     }
 
-    /// The text of `/metrics`, with these further figures.
+    /// Renders the body of `/metrics`, including the server's metrics in `more`.
     pub fn metrics(&self, more: &[Figure]) -> String {
         admin::render(&self.shared, more)
     }
@@ -194,10 +194,11 @@ impl<M: StateMachine> Handle<M> {
         self.shared.extension.get_or_init(|| Arc::downgrade(extension));
     }
 
-    /// Asks the [`Extension`] of another member a question. The caller limits the wait.
+    /// Sends a request to the [`Extension`] of another member. The caller must apply its own timeout.
     ///
     /// # Errors
-    /// The member's error; `Unimplemented` if its version does not know the topic; or that of the connection.
+    /// The member returns an error, or the connection fails. The code is `Unimplemented` if the member's
+    /// version does not know the topic.
     pub async fn ask_peer(&self, peer: NodeId, topic: &str, question: Bytes) -> Result<Bytes, tonic::Status> {
         let link = self.shared.links.to(peer);
         let link = link.ok_or_else(|| tonic::Status::unavailable(format!("no link to {peer}")))?;
@@ -226,11 +227,11 @@ impl<M: StateMachine> Handle<M> {
         Some(Duration::from_nanos_u128(nanoseconds))
     }
 
-    /// Makes one membership change, which `decide` returns when it is given the current members. The change
-    /// takes effect only if the members are still the same when it is appended. There is one change at a
-    /// time: if another one is under way, the leader is too new, or the members have changed meanwhile, this
-    /// waits and calls `decide` again, for up to five seconds. That cannot make a change twice, because after
-    /// the first time the members differ.
+    /// Makes the membership change that `decide` computes from the current members. The change takes effect
+    /// only if the membership is still the same when the leader appends it, so it cannot be applied twice.
+    ///
+    /// Only one change can be in progress. If another change is pending, the leader is newly elected, or the
+    /// membership has changed, this waits and calls `decide` again, for up to five seconds.
     ///
     /// # Errors
     /// The errors of `decide`.
@@ -246,7 +247,7 @@ impl<M: StateMachine> Handle<M> {
             };
             let call = Call::Change(vec![Change::Since(members.since), decide(&members)?]);
             let outcome = self.call(call, Outcome::Unknown(Unknown::Halted)).await;
-            if !refused_for_now(&outcome) || start.elapsed() > RETRY_FOR {
+            if !is_retryable_change(&outcome) || start.elapsed() > RETRY_FOR {
                 return Ok(outcome);
             }
             tokio::time::sleep(RETRY_WAIT).await;
@@ -258,23 +259,23 @@ impl<M: StateMachine> Handle<M> {
         self.call(Call::Transfer(to), Outcome::Unknown(Unknown::Halted)).await
     }
 
-    /// The members, no older than this call.
+    /// Reads the membership linearizably.
     pub async fn members(&self) -> Outcome<M::Reply> {
         self.call(Call::Members, Outcome::Failed(Failed::Halted)).await
     }
 
-    /// The members, as far as this node has executed the log.
+    /// Returns the membership that this node has applied, which may be stale.
     pub fn known_members(&self) -> Arc<Membership> {
         self.shared.members()
     }
 
-    /// Where the others reach this member, as far as this node has executed the log.
+    /// Returns a member's first peer URL, according to the applied membership.
     pub fn peer_url(&self, node: NodeId) -> Option<String> {
         let about = About::decode(&self.known_members().context(node)?[..]).ok()?;
         about.peer_urls.into_iter().next()
     }
 
-    /// The name with which this member was started, as far as this node has executed the log.
+    /// Returns a member's name, according to the applied membership.
     pub fn name(&self, node: NodeId) -> Option<String> {
         let about = About::decode(&self.known_members().context(node)?[..]).ok()?;
         Some(about.name).filter(|name| !name.is_empty())
@@ -297,7 +298,8 @@ impl<M: StateMachine> Handle<M> {
         self.ask(|reply| Request::Call(call, reply), gone).await
     }
 
-    /// Fails at once if the queue is full. `gone` is the outcome if the node ends without an answer.
+    /// Queues a request and waits for its outcome. Fails immediately if the queue is full. Returns `gone` if
+    /// the node stops before it responds.
     async fn ask(
         &self,
         request: impl FnOnce(oneshot::Sender<Outcome<M::Reply>>) -> Request<M>,

@@ -19,17 +19,17 @@ use crate::unserved::Names;
 /// A client that sends nothing for this long is pinged, and must answer within the same time.
 const KEEPALIVE: Duration = Duration::from_secs(10);
 
-/// Connections, as they arrive.
+/// A stream of incoming connections.
 pub type Connections = Pin<Box<dyn Stream<Item = io::Result<Accepted>> + Send>>;
 
-/// How a listener is served.
+/// The HTTP settings of a listener.
 #[derive(Clone, Copy, Debug)]
 pub struct Http {
-    /// What errors call the server when a method is unknown.
+    /// The server's name in errors about unknown methods.
     pub name: &'static str,
     /// Whether clients may also speak HTTP/1.
     pub accepts_http1: bool,
-    /// How many bytes may be on their way from a client. `None`: as many as the HTTP library allows.
+    /// The HTTP/2 flow-control window in bytes, or `None` for the library's default.
     pub window: Option<u32>,
 }
 

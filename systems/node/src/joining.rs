@@ -1,7 +1,7 @@
-//! A node that adds itself to a running cluster.
+//! Lets a node add itself to a running cluster.
 //!
-//! In etcd, an operator adds a member before its node starts. A server can also let new nodes do that themselves: its
-//! nodes then serve etcd's `Cluster` service at the port for peers, too ([`Hooks::admits`](crate::Hooks::admits)). The new
+//! In etcd, an operator adds a member before its node starts. A server can also let new nodes add themselves,
+//! by serving etcd's `Cluster` service on the peer port ([`Hooks::admits`](crate::Hooks::admits)). The new
 //! member is a learner, so the quorum does not depend on it.
 
 use std::collections::BTreeMap;
@@ -16,28 +16,28 @@ use crate::operators::refusal::Rejected;
 use crate::security::Security;
 use crate::tls::Route;
 
-/// How long a node keeps asking.
-const PATIENCE: Duration = Duration::from_secs(15);
-/// How long one answer may take.
-const ANSWER: Duration = Duration::from_secs(6);
+/// How long a node keeps trying to join.
+const JOIN_TIMEOUT: Duration = Duration::from_secs(15);
+/// The timeout of one request.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(6);
 /// The pause between two rounds.
 const PAUSE: Duration = Duration::from_millis(200);
 
-/// Asks the nodes at `peers` in turn to add a member with this address, until one of them has done it.
+/// Asks each of `peers` in turn to add a learner at `url`, until a request succeeds.
 ///
 /// # Errors
-/// The last answer.
+/// Returns the last error if no request succeeds in time.
 pub(crate) async fn add_member(
     url: &str,
     peers: &[String],
     detours: &BTreeMap<String, Uri>,
     security: &Security,
 ) -> Result<(), String> {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + JOIN_TIMEOUT;
     loop {
         let mut last = "there is no other node to contact".to_owned();
         for peer in peers {
-            match timeout(ANSWER, ask(url, peer, detours, security)).await {
+            match timeout(REQUEST_TIMEOUT, ask(url, peer, detours, security)).await {
                 Ok(Ok(())) => return Ok(()),
                 Ok(Err(why)) => last = format!("{peer}: {why}"),
                 Err(_elapsed) => last = format!("{peer}: no response"),
@@ -61,7 +61,7 @@ async fn ask(
     let request = MemberAddRequest { peer_urls: vec![url.to_owned()], is_learner: true };
     match ClusterClient::new(channel).member_add(security.password.request(request)).await {
         Ok(_) => Ok(()),
-        // An earlier request has taken effect, though its answer was lost.
+        // An earlier request succeeded, but its response was lost.
         Err(status) if status.message() == Rejected::UrlTaken.to_string() => Ok(()),
         Err(status) => Err(status.message().to_owned()),
     }

@@ -1,13 +1,15 @@
-//! Keeps commands out of the log that a member cannot execute, so that versions can be mixed during an upgrade.
+//! Keeps a command out of the log until all members can execute it, so that versions can be mixed during an
+//! upgrade.
 //!
-//! Each member publishes the [level](raft::StateMachine::level) of its build in its entry of the membership (`publish`).
-//! So the level is known while the member is down, and to every later leader. A command that needs more than the
-//! lowest level is refused: by the node that a client calls, and again by the leader, whose membership may be newer.
+//! Each member publishes its build's [level](raft::StateMachine::level) in its membership entry (`publish`).
+//! The level is therefore known even while the member is down, and to every later leader. A command that
+//! needs more than the lowest level is rejected. Both the node that the client calls and the leader check
+//! this, because the leader's membership may be newer.
 //!
-//! Level 0 is not written. It is also the level of a member that has not started yet, and of releases that know no
-//! levels. They ignore the field.
+//! A missing field means level 0. That covers members that have not started yet, and releases that predate
+//! levels and ignore the field.
 //!
-//! A member can still meet a command that it does not know: it was added later, or downgraded. Then it halts.
+//! A member that is added later or downgraded can still encounter an unknown command. It then halts.
 
 use bytes::Bytes;
 use prost::Message;
@@ -46,12 +48,12 @@ pub(crate) fn describe(about: &About, published: &Published) -> Bytes {
     [about.encode_to_vec(), published.encode_to_vec()].concat().into()
 }
 
-/// What a member has published.
+/// Decodes the fields that a member has published, or returns the defaults.
 pub(crate) fn published(members: &Membership, node: NodeId) -> Published {
     members.context(node).and_then(|context| Published::decode(&context[..]).ok()).unwrap_or_default()
 }
 
-/// The member that cannot execute a command, if that is why its write was refused.
+/// Returns the outdated member that caused a write to be rejected, if any.
 pub(crate) fn outdated_member<R>(written: &Outcome<R>) -> Option<NodeId> {
     match written {
         Outcome::Failed(Failed::Refused(Refusal::Change(Unchanged::Behind(member))))
@@ -82,17 +84,17 @@ pub(crate) fn display_name(members: &Membership, member: NodeId) -> String {
 pub(crate) struct Levels {
     /// The lowest level, and a member that has it.
     lowest: (u32, NodeId),
-    /// Whether a refusal has been logged since that changed.
+    /// True if a rejection has been logged since `lowest` last changed.
     has_warned: bool,
 }
 
 impl Levels {
-    /// For a node that knows no members yet.
+    /// Starts at level 0, until the membership is known.
     pub(crate) fn new(own: NodeId) -> Levels {
         Levels { lowest: (0, own), has_warned: false }
     }
 
-    /// Takes the levels of the other members from a new membership.
+    /// Recomputes the lowest level after a membership change.
     pub(crate) fn follow(&mut self, members: &Membership, own: NodeId, own_level: u32) {
         let others = members.nodes().into_iter().filter(|node| *node != own);
         let lowest =
@@ -102,7 +104,7 @@ impl Levels {
         }
     }
 
-    /// Checks that all members can execute a command. The refusal names a member that cannot.
+    /// Checks that all members can execute a command. The error names a member that cannot.
     pub(crate) fn admit(&mut self, machine: &impl StateMachine, command: &Command) -> Result<(), Refusal> {
         let (level, member) = self.lowest;
         let needed = machine.level_of(command);
@@ -115,7 +117,8 @@ impl Levels {
         Err(self.refusal())
     }
 
-    /// Removes the forwarded commands that a member cannot execute. Returns the message that refuses them.
+    /// Removes forwarded commands that some member cannot execute, and returns the rejection for their
+    /// sender.
     pub(crate) fn filter(
         &mut self,
         machine: &impl StateMachine,
@@ -130,7 +133,8 @@ impl Levels {
         (!ids.is_empty()).then(|| raft::Message::Refused { ids, why: self.refusal() })
     }
 
-    /// Earlier releases must be able to decode the refusal, so it is one that they know, and that no write gets otherwise.
+    /// Returns the rejection reason. It reuses `Unchanged::Behind`, which earlier releases can decode and
+    /// which writes never get for any other reason.
     fn refusal(&self) -> Refusal {
         Refusal::Change(Unchanged::Behind(self.lowest.1))
     }

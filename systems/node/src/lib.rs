@@ -111,7 +111,7 @@ pub use start::{Hooks, StartError, start, start_secured, start_with};
 pub use status::{BasicLogin, ClusterStatus, StatusError};
 pub use table::table;
 
-/// The name of earlier releases.
+/// The name that earlier releases used for `Listeners`.
 #[doc(hidden)]
 pub use config::Listeners as Doors;
 pub use unserved::{Named, Names};

@@ -1,7 +1,7 @@
 //! Logging: one line per event on standard error.
 //!
-//! Standard error may be a file on a full disk, a closed pipe, or a pipe that is not read. None of these may
-//! block a node or end it, so no task writes there itself: see [`output`].
+//! Standard error may be a file on a full disk, a closed pipe, or a pipe that nobody reads. That must not
+//! block or crash the node, so a separate thread does the writing. See [`output`].
 
 use std::backtrace::Backtrace;
 use std::io::Write as _;
@@ -17,7 +17,7 @@ use output::Output;
 
 mod output;
 
-/// How long a panic and the end of a program wait for the last lines to be written.
+/// How long to wait for queued lines to be written after a panic or before exiting.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
 
 static OUTPUT: OnceLock<Arc<Output>> = OnceLock::new();
@@ -60,7 +60,7 @@ pub fn start(level: &str, format: Format) {
     }));
 }
 
-/// What is logged: from a level up, or by module, such as `info,raft_node=debug`. `None` if the text is no such filter.
+/// Parses a log filter, such as `info` or `info,raft_node=debug`. Returns `None` if it is empty or invalid.
 pub fn filter(text: &str) -> Option<Targets> {
     let parts: Vec<&str> = text.split(',').map(str::trim).filter(|part| !part.is_empty()).collect();
     if parts.is_empty() { None } else { parts.join(",").parse().ok() }
@@ -74,8 +74,8 @@ fn describe(panic: &PanicHookInfo<'_>) -> String {
     format!("{panic}\nstack backtrace:\n{}\n", Backtrace::force_capture())
 }
 
-/// Writes why the program ends, whatever the level, and waits up to a second until it and everything before
-/// it is written. Does not panic if that fails.
+/// Writes the program's exit message regardless of the log level, and waits up to a second for the log to be
+/// flushed. Write errors are ignored.
 pub fn last_words(text: &str) {
     let line = format!("{text}\n").into_bytes();
     match OUTPUT.get() {
@@ -94,7 +94,7 @@ pub fn flush() {
     }
 }
 
-/// Passes the lines of events to an output.
+/// Adapts an `Output` to the writer interface of `tracing_subscriber`.
 struct Lines(Arc<Output>);
 
 impl<'a> MakeWriter<'a> for Lines {
@@ -129,7 +129,8 @@ mod tests {
     /// Set in a child process that runs one of these tests and panics.
     const PANICS: &str = "NODE_TEST_PANICS";
 
-    /// A process that logs more than a pipe holds, panics, and exits at once.
+    /// Returns a command that reruns `test` in a child process. The child logs more than a pipe holds,
+    /// panics, and exits immediately.
     fn panicking(test: &str) -> Command {
         if std::env::var_os(PANICS).is_some() {
             start("info", Format::Text);
@@ -148,7 +149,8 @@ mod tests {
         let mut command = panicking("panic_is_written_before_the_process_ends");
         for (asked, has_backtrace) in [("0", false), ("1", true)] {
             command.env("RUST_BACKTRACE", asked);
-            // A process does not wait for its log for ever, so an attempt in which this reader was too slow does not count.
+            // The child stops flushing after a timeout, so discard attempts in which this reader was too
+            // slow.
             let attempt = |_| {
                 let began = Instant::now();
                 let output = command.output().unwrap();

@@ -1,17 +1,17 @@
-//! The first members of a cluster, as `--initial-cluster` lists them.
+//! The initial members of a cluster, as listed in `--initial-cluster`.
 //!
-//! A member has a name, which its operator chose, and a [`NodeId`]. The first members are numbered 1, 2, … by
-//! sorted name, so that all of them assign the same numbers without asking each other. A member that is added
-//! later gets the next number from the cluster.
+//! A member has a name, chosen by its operator, and a [`NodeId`]. The initial members are numbered 1, 2, … in
+//! name order, so that they all assign the same IDs without coordination. A member that is added later gets
+//! the next ID from the cluster.
 
 use std::collections::BTreeMap;
 
 use raft::NodeId;
 
-/// One of the first members.
+/// An initial member of a cluster.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Member {
-    /// Its number.
+    /// Its node ID.
     pub node: NodeId,
     /// Its name.
     pub name: String,
@@ -19,7 +19,7 @@ pub struct Member {
     pub peer_urls: Vec<String>,
 }
 
-/// The first members of a cluster, and the cluster's name.
+/// The initial members of a cluster, and the cluster's name.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Members {
     token: String,
@@ -32,7 +32,7 @@ pub enum BadMembers {
     /// An item has no name or no address.
     #[error("{0:?} is not of the form name=http://host:port")]
     Item(String),
-    /// There are more members than numbers.
+    /// There are more members than node IDs.
     #[error("too many members ({0}); the maximum is 65535")]
     TooMany(usize),
 }
@@ -63,7 +63,7 @@ impl Members {
         }
     }
 
-    /// All members, by number.
+    /// Iterates over the members in node ID order.
     pub fn iter(&self) -> impl Iterator<Item = &Member> {
         self.members.iter()
     }

@@ -5,8 +5,9 @@ use std::path::Path;
 
 use nix::sys::resource::{Resource, getrlimit};
 
-/// The memory that this process may use, in bytes: that of the machine, or less if its control group has a limit, or its address
-/// space (`ulimit -v`). Only half of the latter counts, since much of it is reserved and never used.
+/// Returns the memory available to this process, in bytes. This is the minimum of the machine's RAM, the
+/// cgroup limit, and half of the address space limit (`ulimit -v`). Only half counts because much address
+/// space is reserved but never used.
 pub fn memory() -> u64 {
     let machine = read_to_string("/proc/meminfo").ok().and_then(|text| total(&text));
     let address_space = getrlimit(Resource::RLIMIT_AS).ok().map(|(soft, _)| soft / 2);
@@ -15,14 +16,14 @@ pub fn memory() -> u64 {
     [machine, address_space, group].into_iter().flatten().min().unwrap_or(u64::MAX)
 }
 
-/// The memory of the machine.
+/// Parses the machine's total RAM, in bytes, from the contents of `/proc/meminfo`.
 fn total(meminfo: &str) -> Option<u64> {
     let kibibytes = meminfo.lines().find_map(|line| line.strip_prefix("MemTotal:")?.strip_suffix("kB"));
     kibibytes?.trim().parse::<u64>().ok().map(|kibibytes| kibibytes << 10)
 }
 
-/// The least limit of a control group and the groups around it. `line` names the group, such as `0::/system.slice` in version
-/// 2 and `4:memory:/system.slice` in version 1.
+/// Returns the lowest memory limit of a cgroup and its ancestors. `line` comes from `/proc/self/cgroup`, for
+/// example `0::/system.slice` (v2) or `4:memory:/system.slice` (v1).
 fn limit(line: &str, root: &Path) -> Option<u64> {
     let mut parts = line.splitn(3, ':').skip(1);
     let (folder, file) = match parts.next()? {
@@ -31,7 +32,7 @@ fn limit(line: &str, root: &Path) -> Option<u64> {
         _ => return None,
     };
     let group = Path::new(parts.next()?.trim_start_matches('/'));
-    // Without a limit, the file of version 2 says `max`.
+    // An unlimited v2 cgroup contains `max`, which doesn't parse and is skipped.
     let limit = |group: &Path| read_to_string(folder.join(group).join(file)).ok()?.trim().parse().ok();
     group.ancestors().filter_map(limit).min()
 }
@@ -46,7 +47,7 @@ mod tests {
     }
 
     #[test]
-    fn least_limit_of_all_groups_counts() {
+    fn lowest_cgroup_limit_applies() {
         let root = tempfile::tempdir().unwrap();
         let write = |path: &str, text: &str| {
             let path = root.path().join(path);

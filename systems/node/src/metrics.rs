@@ -6,7 +6,7 @@ use wal::Histogram;
 
 use crate::admin::Figure;
 
-/// The text of `/metrics`.
+/// A builder for the body of `/metrics`.
 #[derive(Debug, Default)]
 pub struct MetricsPage(String);
 
@@ -14,7 +14,7 @@ impl MetricsPage {
     /// Its content type.
     pub const CONTENT_TYPE: &str = "text/plain; version=0.0.4";
 
-    /// Describes a metric, whose lines must follow.
+    /// Adds a metric's `HELP` and `TYPE` lines. Its samples must follow.
     pub fn head(&mut self, name: &str, help: &str, kind: &str) {
         let _ = writeln!(self.0, "# HELP {name} {help}\n# TYPE {name} {kind}");
     }
@@ -49,7 +49,7 @@ impl MetricsPage {
         self.line(&format!("{name}_count{labels}"), count);
     }
 
-    /// Adds the figures of a server, and those of its process.
+    /// Adds the server's metrics and the resident memory of the process.
     pub(crate) fn figures(&mut self, figures: &[Figure]) {
         for Figure { name, help, value } in figures {
             if name.ends_with("_total") {
@@ -63,7 +63,7 @@ impl MetricsPage {
         }
     }
 
-    /// The text.
+    /// Returns the finished response body.
     pub fn into_text(self) -> String {
         self.0
     }

@@ -1,7 +1,8 @@
-//! The password between the nodes of a cluster.
+//! The shared password with which the nodes of a cluster authenticate to each other.
 //!
-//! Every call at the peer port carries a digest of the password, and is refused unless the receiver has the same. A node
-//! without a password sends none, and refuses callers that do: otherwise its links would work in one direction.
+//! Every call to the peer port carries a digest of the password, and is rejected unless the digest matches. A
+//! node without a password sends no digest, and rejects callers that send one. Otherwise, its links would
+//! work in only one direction.
 //!
 //! Without [TLS](crate::tls), a host that reads the traffic or listens at a member's address can reuse the digest.
 
@@ -13,14 +14,14 @@ use tonic::{Code, Request, Status};
 
 /// The header with the digest.
 const HEADER: &str = "peer-password-bin";
-/// The code that tells a caller that the passwords differ. A refusal of TLS gets it, too, and nothing else.
+/// The status code for a password mismatch or a TLS rejection. No other error uses it.
 pub(crate) const REFUSED: Code = Code::Unauthenticated;
 
 /// The password of a cluster, or none. Only its digest is kept, and `Debug` does not show it.
 #[derive(Clone, Copy)]
 pub struct Password(Option<[u8; Password::DIGEST]>);
 
-/// The caller's password is not that of the receiver, or only one of them has a password.
+/// The caller and the receiver have different passwords, or only one of them has a password.
 #[derive(Clone, Copy, Debug, thiserror::Error)]
 #[error(
     "the two nodes have different passwords: give all nodes the same --peer-password-file or --requirepass"
@@ -33,24 +34,24 @@ impl Password {
     /// The length of a digest, in bytes.
     pub const DIGEST: usize = 32;
 
-    /// The password with this text.
+    /// Creates a password from its plaintext.
     pub fn new(text: &str) -> Password {
         Password(Some(Sha256::new_with_prefix(HEADER).chain_update(text).finalize().into()))
     }
 
-    /// What a caller sends.
+    /// Returns the digest that a caller sends, or `None` if there is no password.
     pub fn digest(&self) -> Option<&[u8]> {
         self.0.as_ref().map(|digest| &digest[..])
     }
 
-    /// Checks what a caller sent, in constant time.
+    /// Checks a caller's digest in constant time.
     ///
     /// # Errors
-    /// It is not the [digest](Password::digest) of this password.
+    /// `given` is not the [digest](Password::digest) of this password.
     pub fn check(&self, given: Option<&[u8]>) -> Result<(), WrongPassword> {
         let is_same = match (self.digest(), given) {
             (None, None) => true,
-            // Both are hashed again, so that the time reveals nothing even if the compiler ends the loop early.
+            // Hash both again, so that timing reveals nothing even if the compiler short-circuits the loop.
             (Some(own), Some(given)) => {
                 let pairs = Sha256::digest(own).into_iter().zip(Sha256::digest(given));
                 pairs.fold(0, |bits, (own, given)| bits | (own ^ given)) == 0

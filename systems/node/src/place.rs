@@ -1,18 +1,19 @@
 //! Determines which member of which cluster this node is.
 //!
-//! A data folder that was used before says it: a member keeps its number, whatever the flags list by now. A
-//! node with an empty folder goes by `--initial-cluster`. If the cluster is new, all its nodes number that
-//! list alike, and the log begins with the list as its membership. If the cluster exists, the list only says
-//! which nodes to ask: the cluster assigned this node's number when it was added, and identifies it by its
-//! address.
+//! An existing data directory records the identity, and a member keeps its ID regardless of the current
+//! flags. A node with an empty directory uses `--initial-cluster`. In a new cluster, all nodes derive the
+//! same IDs from that list, which becomes the log's initial membership. In an existing cluster, the list only
+//! says which nodes to contact: the cluster assigned the ID when the member was added, and the node looks it
+//! up by address.
 //!
-//! **A node with an empty folder must not take the number of a member that has run before.** That member's
-//! votes and acknowledgements are lost with its disk, and a new node under the same number could contradict
-//! them. So a node with an empty folder first asks all listed nodes whether this member has started before: a
-//! member that has, has published its client addresses. A node that reaches no leader answers from its own
-//! log. One positive answer outweighs any number of nodes that do not know of such a start. Without a
-//! positive answer, a new cluster is taken to be new. One case remains undetected: a member lost its disk
-//! before any node that answers had heard of its start.
+//! **A node with an empty directory must not take the ID of a member that has run before.** That member's
+//! votes and acknowledgements were lost with its disk, and a new node with the same ID could contradict them.
+//! So the node first asks all listed nodes whether the member has published client addresses, which proves
+//! that it has run. A node that cannot reach a leader responds from its own log. One such proof is enough,
+//! whatever the other nodes report. Without proof, a cluster that is configured as new is assumed to be new.
+//!
+//! One case goes undetected: a member that loses its disk before any responding node has learned that it
+//! started.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -33,12 +34,12 @@ use crate::roster::{Roster, Silence, ask_all, ask_until, check_admitted};
 use crate::security::Security;
 
 /// How long a joining node keeps asking for the member list.
-const JOINING: Duration = Duration::from_secs(15);
+const JOIN_TIMEOUT: Duration = Duration::from_secs(15);
 
-/// The settings of a node that matter for its place.
+/// The settings that determine a node's identity and cluster.
 #[derive(Clone, Debug)]
 pub struct Start {
-    /// Its number, if the cluster is new.
+    /// Its node ID, if the cluster is new.
     pub node: NodeId,
     /// Its name.
     pub name: String,
@@ -50,38 +51,38 @@ pub struct Start {
     pub peer_urls: Vec<String>,
     /// Maps a member's address to the one to dial instead.
     pub detours: BTreeMap<String, Uri>,
-    /// Its data folder.
+    /// Its data directory.
     pub data_dir: PathBuf,
 }
 
-/// The place of a node in its cluster.
+/// A node's identity and its initial view of the cluster.
 #[derive(Debug)]
 pub struct Place {
     /// Its identity.
     pub identity: Identity,
     /// The members at the beginning of the log.
     pub membership: Membership,
-    /// Addresses of the others, used until the log names them.
+    /// Addresses of the other members, used until the log provides them.
     pub told: BTreeMap<NodeId, String>,
 }
 
-/// Why a node cannot determine its place.
+/// An error in determining a node's identity.
 #[derive(Debug, thiserror::Error)]
 pub enum Misplaced {
-    /// The identity in the data folder cannot be read.
+    /// The identity in the data directory cannot be read.
     #[error("{folder}: {source}")]
     Folder {
-        /// The folder.
+        /// The data directory.
         folder: String,
-        /// Why.
+        /// The I/O error.
         source: io::Error,
     },
     /// The member list that was saved at the first start is invalid.
     #[error("{folder}: invalid member list from its first start: {source}")]
     Members {
-        /// The folder.
+        /// The data directory.
         folder: String,
-        /// Why.
+        /// The parse error.
         source: BadMembers,
     },
     /// The member has run before, and its data is not here.
@@ -96,7 +97,7 @@ pub enum Misplaced {
         node: NodeId,
         /// Its address.
         url: String,
-        /// The folder.
+        /// The data directory.
         folder: String,
     },
     /// The cluster exists, and this node is not a member of it.
@@ -136,10 +137,10 @@ impl Start {
     }
 }
 
-/// Finds the place of this node.
+/// Determines this node's identity, initial membership and peer addresses.
 ///
 /// # Errors
-/// The node has no place: see [`Misplaced`].
+/// The identity cannot be determined, or is unsafe to use. See [`Misplaced`].
 pub fn find(plan: &Start) -> BoxFuture<'_, Result<Place, Misplaced>> {
     Box::pin(async { search(plan, &Security::default()).await })
 }
@@ -147,7 +148,7 @@ pub fn find(plan: &Start) -> BoxFuture<'_, Result<Place, Misplaced>> {
 /// Like [`find`], in a cluster with a password or TLS.
 ///
 /// # Errors
-/// The node has no place: see [`Misplaced`].
+/// The identity cannot be determined, or is unsafe to use. See [`Misplaced`].
 pub fn find_secured<'a>(plan: &'a Start, security: &'a Security) -> BoxFuture<'a, Result<Place, Misplaced>> {
     Box::pin(search(plan, security))
 }
@@ -172,7 +173,8 @@ async fn search(plan: &Start, security: &Security) -> Result<Place, Misplaced> {
     }
 }
 
-/// A folder that was restored once more lacks what its member has acknowledged since, just as an empty one does.
+/// Rejects a freshly restored directory if its member has already run in the restored cluster. Like an empty
+/// directory, it would lack the votes and entries that the member has acknowledged since.
 async fn admit_restored(
     plan: &Start,
     security: &Security,
@@ -187,8 +189,8 @@ async fn admit_restored(
         .map_err(|source| Misplaced::Folder { folder: folder.to_owned(), source })
 }
 
-/// The place of a node whose folder was used before. The log checks later that the folder belongs to this
-/// node.
+/// Builds the `Place` from an existing data directory. Opening the log later verifies that the directory
+/// belongs to this node.
 fn saved_place(plan: &Start, found: Identity) -> Result<Place, BadMembers> {
     let token = plan.members.token();
     let cluster = if found.token() == token { found.cluster.clone() } else { token.to_owned() };
@@ -206,7 +208,7 @@ async fn place_in_running_cluster(
     folder: String,
 ) -> Result<Place, Misplaced> {
     let token = plan.members.token();
-    let roster = ask_until(token, &plan.others(), &plan.detours, security, JOINING).await?;
+    let roster = ask_until(token, &plan.others(), &plan.detours, security, JOIN_TIMEOUT).await?;
     let url = plan.peer_urls[0].clone();
     let Some(node) = roster.at(&url) else {
         let shown =
@@ -215,7 +217,7 @@ async fn place_in_running_cluster(
         return Err(Misplaced::NotAdded { url, members });
     };
     refuse_if_started_before(&roster, node, url, folder)?;
-    let told = told_by(&roster, node);
+    let told = urls_from_roster(&roster, node);
     let identity = Identity { cluster: roster.cluster, name: plan.name.clone(), node, members: Vec::new() };
     tracing::info!(%identity, "joining the cluster");
     Ok(Place { identity, membership: Membership::default(), told })
@@ -225,8 +227,8 @@ async fn place_in_new_cluster(plan: &Start, security: &Security, folder: String)
     let members = &plan.members;
     let cluster = members.token().to_owned();
     let answers = ask_all(&cluster, &plan.others(), &plan.detours, security).await;
-    // A node that refuses this one's password or certificate may know that this member has run before, and a later
-    // start would not ask again.
+    // A peer that rejects our password or certificate may know that this member has run before. Fail now,
+    // because later starts skip this check.
     check_admitted(&answers)?;
     let (rosters, _) = answers;
     for roster in rosters {
@@ -241,13 +243,13 @@ async fn place_in_new_cluster(plan: &Start, security: &Security, folder: String)
     Ok(Place { told: urls(members, plan.node), membership: first_membership(members), identity })
 }
 
-/// Addresses of the others, for a node that joined and may have been stopped before its log named them.
+/// Fetches the other members' addresses. A node that joined may have stopped before its log contained them.
 async fn others(plan: &Start, security: &Security, own: NodeId) -> BTreeMap<NodeId, String> {
     let (rosters, _) = ask_all(plan.members.token(), &plan.others(), &plan.detours, security).await;
-    rosters.iter().flat_map(|roster| told_by(roster, own)).collect()
+    rosters.iter().flat_map(|roster| urls_from_roster(roster, own)).collect()
 }
 
-fn told_by(roster: &Roster, own: NodeId) -> BTreeMap<NodeId, String> {
+fn urls_from_roster(roster: &Roster, own: NodeId) -> BTreeMap<NodeId, String> {
     let others = roster.members.iter().filter(|(member, _)| **member != own);
     others.filter_map(|(member, about)| Some((*member, about.peer_urls.first()?.clone()))).collect()
 }
@@ -262,7 +264,7 @@ fn refuse_if_started_before(
     if has_started { Err(Misplaced::Blank { node, url, folder }) } else { Ok(()) }
 }
 
-/// The members as the data folder saves them: each as `--initial-cluster` listed it.
+/// Formats the members for the data directory, one string each in `--initial-cluster` syntax.
 fn lines(members: &Members) -> Vec<String> {
     let line = |name: &str, urls: &[String]| {
         let items: Vec<String> = urls.iter().map(|url| format!("{name}={url}")).collect();
@@ -276,7 +278,7 @@ fn urls(members: &Members, own: NodeId) -> BTreeMap<NodeId, String> {
     others.map(|member| (member.node, member.peer_urls[0].clone())).collect()
 }
 
-/// The identity of one of the members that found a cluster.
+/// Returns the identity of an initial member of a new cluster.
 pub fn first_identity(members: &Members, node: NodeId, name: &str) -> Identity {
     Identity { cluster: members.token().to_owned(), name: name.to_owned(), node, members: lines(members) }
 }

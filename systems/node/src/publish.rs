@@ -1,4 +1,5 @@
-//! Publishes a member's name, client addresses, level (`levels`) and the cluster's ID (`cluster_id`), and asks for its vote.
+//! Publishes a member's name, client addresses, level (`levels`) and cluster ID (`cluster_id`), and requests
+//! its promotion to voter.
 //!
 //! A member is added by its peer address alone. Only the member itself knows its name and where clients reach
 //! it, and only after it has started. So each node compares its entry in the membership with its own
@@ -6,9 +7,9 @@
 //! affects no majority. Peer addresses are not changed this way: a node that no peer can reach might publish
 //! a wrong one.
 //!
-//! A new voter starts as a learner. If its vote counted from the start, it would be missing until the node
-//! has started and caught up; a cluster of one that adds a second could commit nothing. So the node asks for
-//! its vote itself. The leader refuses while the node's log is too far behind.
+//! A new voter starts as a learner. Otherwise it would count towards the quorum before it could participate,
+//! and a single-node cluster that adds a second member could commit nothing. So the node requests its own
+//! promotion, which the leader rejects while the node's log is too far behind.
 
 use std::time::Duration;
 
@@ -23,14 +24,15 @@ use crate::levels::{self, Published};
 
 /// How often the membership is compared while a change is needed.
 const SHORT_WAIT: Duration = Duration::from_millis(100);
-/// The longest wait between two comparisons: when nothing is to change, or when the change was refused.
+/// The maximum interval between checks, used when the entry is up to date or the change keeps failing.
 const LONG_WAIT: Duration = Duration::from_secs(2);
 
 /// Keeps this node's entry in the membership up to date, for as long as the node runs.
 pub(crate) async fn publish<M: Machine>(handle: Handle<M>, own: NodeId, about: About, level: u32) {
     let mut wait = SHORT_WAIT;
     let mut last = String::new();
-    // A change takes effect only if the members are still the same, so only one drawn ID is ever committed.
+    // Every node generates a candidate ID. Only one is ever committed, because a change takes effect only if
+    // the membership is still the same.
     let drawn = ClusterId(rand::random());
     let decide = |members: &Membership| {
         let cluster_id = match handle.shared.links.claims().own() {
@@ -45,7 +47,7 @@ pub(crate) async fn publish<M: Machine>(handle: Handle<M>, own: NodeId, about: A
         tokio::time::sleep(wait).await;
         let needed_change = decide(&handle.known_members());
         if handle.status().replica.leader.is_none() || needed_change.is_err() {
-            // A node that has just become a member, or has a leader again, publishes soon.
+            // Poll often, so that the node publishes soon after it becomes a member or finds a leader.
             wait = if needed_change == Err(NoChange::UpToDate) { LONG_WAIT } else { SHORT_WAIT };
             continue;
         }

@@ -1,14 +1,13 @@
 //! Asks running nodes for the members of their cluster.
 //!
-//! A member is added before it starts: the cluster assigns its number and records its address. When it
-//! starts, on an empty folder, it asks the nodes that it knows of for the member list, and looks for its own
-//! address there. The list must be no older than the request. An older one could still show the previous
-//! member at this address, and a node with an empty folder under the number of a member that has voted could
-//! vote a second time in the same term.
+//! A member is added before it starts: the cluster assigns its ID and records its address. When the node
+//! starts with an empty data directory, it fetches the member list from its configured peers and looks up its
+//! own address. This read must be linearizable. A stale list could still show the previous member at that
+//! address, and a node that took over that member's ID could vote a second time in the same term.
 //!
-//! A node that reaches no leader answers from its own log, which may be out of date. That is enough to prove
-//! that a member *has* started before and must not start again with an empty folder. So all nodes are asked,
-//! and one such proof outweighs any number of nodes that do not know of it.
+//! A node that cannot reach a leader responds from its own log, which may be stale. That can still prove that
+//! a member *has* run before and must not restart with an empty directory. So all nodes are asked, and one
+//! such proof is enough.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -28,8 +27,8 @@ use crate::peers::with_causes;
 use crate::security::Security;
 use crate::tls::Route;
 
-/// How long a node may take to answer.
-const ANSWER: Duration = Duration::from_secs(1);
+/// The timeout of one request.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long to wait before asking again.
 const PAUSE: Duration = Duration::from_millis(100);
 
@@ -38,11 +37,11 @@ const PAUSE: Duration = Duration::from_millis(100);
 pub struct Roster {
     /// The cluster's name, with the suffixes that recoveries added.
     pub cluster: String,
-    /// Whether the list is no older than the request.
+    /// True if the list comes from a linearizable read.
     pub fresh: bool,
     /// All members with their descriptions.
     pub members: BTreeMap<NodeId, About>,
-    /// The greatest number that was ever assigned to a member.
+    /// The highest node ID ever assigned.
     pub last: NodeId,
 }
 
@@ -63,7 +62,7 @@ pub struct Silence {
     pub strangers: bool,
 }
 
-/// Fails if no node has returned a list, and one has refused this node for its password or its TLS.
+/// Fails if no node returned a list and at least one rejected this node's password or TLS setup.
 pub(crate) fn check_admitted((rosters, errors): &Answers) -> Result<(), Silence> {
     match errors.iter().find(|(code, _)| *code == REFUSED) {
         Some((_, why)) if rosters.is_empty() => Err(Silence { why: why.clone(), strangers: false }),
@@ -114,7 +113,7 @@ pub(crate) async fn ask_until(
     }
 }
 
-/// The lists of the nodes that have answered, up to date or not, and the errors of the others.
+/// The member lists that nodes returned, including stale lists, and the errors from the other nodes.
 pub type Answers = (Vec<Roster>, Vec<(Code, String)>);
 
 /// Asks all nodes once.
@@ -153,13 +152,13 @@ async fn ask(
     let Some(route) = Route::to(url, detours) else {
         return Err((Code::InvalidArgument, format!("{url}: invalid URL")));
     };
-    match tokio::time::timeout(ANSWER, call_or_explain(cluster, &route, security)).await {
+    match tokio::time::timeout(REQUEST_TIMEOUT, call_or_explain(cluster, &route, security)).await {
         Ok(answer) => answer.map_err(|status| (status.code(), format!("{url}: {}", status.message()))),
         Err(_) => Err((Code::DeadlineExceeded, format!("{url}: no response"))),
     }
 }
 
-/// Like [`call`], but a peer that refuses this node's TLS does not count as unavailable.
+/// Like [`call`], but reports a TLS rejection as `REFUSED` rather than as an unavailable peer.
 async fn call_or_explain(
     cluster: &str,
     route: &Route,

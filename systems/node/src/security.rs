@@ -1,4 +1,4 @@
-//! What protects the ports of a node.
+//! Password and TLS settings for a node's ports.
 
 use std::net::SocketAddr;
 
@@ -9,11 +9,11 @@ use crate::tls::Tls;
 /// The largest number of descriptors that a port gets for unfinished handshakes.
 const MAX_HANDSHAKES: usize = 2048;
 
-/// What a node demands of callers, and shows to other nodes. The default is nothing.
+/// The credentials that a node requires from callers and presents to its peers. By default there are none.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Security {
-    /// The password between nodes.
+    /// The password that the nodes share.
     pub password: Password,
     /// TLS at the peer port, and for all connections to other nodes.
     pub peers: Option<Tls>,
@@ -76,20 +76,21 @@ impl Security {
         Ok(())
     }
 
-    /// The process's limit on descriptors, without those that the node's ports keep for handshakes.
+    /// Returns the process's descriptor limit, minus the descriptors reserved for handshakes on the node's
+    /// ports.
     pub fn descriptors(&self) -> usize {
         let limit = raise_descriptor_limit();
         limit - handshakes(self.peers.as_ref(), limit) - handshakes(self.metrics.as_ref(), limit)
     }
 }
 
-/// How many descriptors a port of the node gets in addition to its share. The shares are so small that a stream of
-/// strangers would displace a caller before its handshake is complete.
+/// Returns the number of extra descriptors that a port gets for TLS handshakes. The regular shares are so
+/// small that a flood of connections could evict a legitimate caller during its handshake.
 pub(crate) fn handshakes(tls: Option<&Tls>, limit: usize) -> usize {
     if tls.is_some() { MAX_HANDSHAKES.min(limit / 8) } else { 0 }
 }
 
-/// Logs that a port without a password or client certificates can be reached from other hosts, if it can.
+/// Warns if `address` is not on loopback. Call this for ports that require no password or client certificate.
 pub fn warn_if_exposed(address: SocketAddr) {
     if !address.ip().to_canonical().is_loopback() {
         tracing::warn!(

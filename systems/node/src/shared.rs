@@ -1,4 +1,4 @@
-//! What the event loop publishes for the rest of the node: its status and its counters.
+//! The status and counters that the event loop shares with the rest of the node.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -17,7 +17,7 @@ use crate::peers::Links;
 pub struct Status {
     /// The replica's own status.
     pub replica: replica::Status,
-    /// The peers that this node has a link to. It does not know whether they have one to this node.
+    /// The peers to which this node's outgoing link is up. The state of the reverse links is unknown.
     pub reachable: BTreeSet<NodeId>,
     /// Why it has halted, if it has.
     pub halted: Option<Halt>,
@@ -64,7 +64,7 @@ impl Counters {
     }
 }
 
-/// Figures of the disk, for the metrics.
+/// Disk statistics for the metrics.
 pub(crate) struct DiskFigures {
     pub(crate) syncs: Arc<SyncTimes>,
     /// How many bytes a kill would lose. `None` if a kill loses none.
@@ -74,7 +74,7 @@ pub(crate) struct DiskFigures {
 /// Written by the event loop, read by all other tasks.
 pub(crate) struct Shared {
     standing: RwLock<(replica::Status, Option<Halt>)>,
-    /// The members according to the executed part of the log, and according to the whole log.
+    /// The applied membership, and the latest membership in the log.
     members: RwLock<[Arc<Membership>; 2]>,
     pub(crate) links: Arc<Links>,
     pub(crate) counters: Counters,
@@ -109,13 +109,13 @@ impl Shared {
         self.extension.get()?.upgrade()
     }
 
-    /// The members, as far as this node has executed the log.
+    /// Returns the membership that this node has applied.
     pub(crate) fn members(&self) -> Arc<Membership> {
         Arc::clone(&self.members.read().unwrap_or_else(PoisonError::into_inner)[0])
     }
 
-    /// The members according to this node's whole log, executed or not: for callers that prefer a possibly
-    /// stale answer to none.
+    /// Returns the latest membership in this node's log, applied or not. This is for callers that prefer a
+    /// possibly stale result to none.
     pub(crate) fn latest_members(&self) -> Arc<Membership> {
         Arc::clone(&self.members.read().unwrap_or_else(PoisonError::into_inner)[1])
     }

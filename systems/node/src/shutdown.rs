@@ -1,16 +1,16 @@
-//! Why a node ends, and the exit code of its process.
+//! The reasons why a node stops, and their exit codes.
 
 use replica::Halt;
 use tokio::signal::unix::{SignalKind, signal};
 
-/// Why a node has ended.
+/// The reason why a node stopped.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum End {
     /// It was asked to stop, and closed its log.
     #[error("stopped")]
     Stopped,
-    /// It was asked to stop, and its disk failed while the log was closed. Acknowledged writes are not lost
-    /// by that.
+    /// It was asked to stop, but the disk failed while it was closing the log. This loses no acknowledged
+    /// writes.
     #[error("stopped, but closing the log failed: {0}")]
     Untidy(wal::Failure),
     /// It stopped itself: its state can no longer be trusted, or the cluster has removed it.

@@ -1,6 +1,7 @@
-//! What wakes the event loop besides its queues.
+//! Wakes the event loop for shutdown, removal from the cluster, and timers.
 //!
-//! These futures outlive a turn: registering them again in each one would cost as much as a small turn.
+//! These futures persist across loop iterations, because registering them again each time would cost as much
+//! as a small iteration.
 
 use std::sync::Arc;
 
@@ -39,8 +40,8 @@ impl Signals {
         }
     }
 
-    /// Sets the alarm to no later than `deadline`. Most turns only postpone timers, so an earlier alarm is kept.
-    /// It causes an empty turn, which is harmless.
+    /// Sets the alarm to no later than `deadline`. Most iterations only postpone timers, so an earlier alarm
+    /// is kept. It causes a harmless spurious wake-up.
     pub(crate) fn wake_by(&mut self, deadline: Mono, clock: &Clock) {
         if self.alarm_at.is_none_or(|alarm_at| deadline < alarm_at) {
             let clock = clock.clone();

@@ -3,7 +3,7 @@
 /// Parses a number of bytes as Redis writes it: `k`, `m` and `g` are powers of 1000, `kb`, `mb` and `gb` of 1024.
 ///
 /// # Errors
-/// What is valid.
+/// The number or unit is invalid, or the size overflows `u64`.
 pub fn size(text: &str) -> Result<u64, &'static str> {
     let lower = text.to_ascii_lowercase();
     let (number, unit) = lower.split_at(lower.find(|c: char| !c.is_ascii_digit()).unwrap_or(lower.len()));

@@ -29,19 +29,19 @@ use crate::shutdown::End;
 use crate::timers::Timers;
 use crate::tls::Protocols;
 
-/// Why a node does not start.
+/// An error that prevents a node from starting.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
-    /// The data folder cannot be used.
+    /// The data directory cannot be used.
     #[error(transparent)]
     Folder(#[from] FolderError),
-    /// The data in it cannot be used.
+    /// The replica cannot be recovered from the stored data.
     #[error(transparent)]
     Replica(#[from] replica::OpenError),
     /// A listener cannot be used.
     #[error("listening: {0}")]
     Listen(#[from] std::io::Error),
-    /// The folder for tests cannot be used.
+    /// The fault injection directory cannot be used.
     #[error("--fault-dir: {0}")]
     FaultDir(std::io::Error),
 }
@@ -53,7 +53,7 @@ pub struct Hooks<M> {
     /// Receives each connection to the peer port that does not speak HTTP/2, so that the port can serve a
     /// second protocol.
     pub connected: Option<Arc<dyn Fn(Other) + Send + Sync>>,
-    /// Whether a new node may add itself as a learner, by etcd's `Cluster` service at the peer port.
+    /// Whether a new node may add itself as a learner, through etcd's `Cluster` service on the peer port.
     pub admits: bool,
     /// Returns the server's own health and metrics, shown beside those of the node.
     pub more: Arc<dyn Fn() -> More + Send + Sync>,
@@ -197,8 +197,8 @@ impl Tasks {
         Tasks { tracker: TaskTracker::new(), stop, broken: CancellationToken::new() }
     }
 
-    /// Runs a task until it is done or the node stops. If it panics, the node stops: without the task it would look
-    /// healthy and miss, for example, its link to a peer.
+    /// Runs a task until it finishes or the node stops. A panic stops the node, which would otherwise look
+    /// healthy while missing something essential, such as a peer link.
     pub(crate) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
         // Boxing avoids compiling tokio's task code once for each kind of task in each server.
         self.spawn_boxed(Box::pin(task));

@@ -1,26 +1,28 @@
 //! A wall clock that ignores short jumps.
 //!
-//! Times in the log never fall. So after a single entry from a clock that was a day ahead, all entries of that day would
-//! get the same time. No later rule can mend that, because an entry keeps its time. Therefore a jump counts only once the
-//! clock has stayed there for a minute. Until then, time goes on at the speed of the monotonic clock.
+//! Log timestamps never decrease. After a single entry from a clock that is a day ahead, all entries for the
+//! next day would get the same timestamp. That cannot be fixed later, because entries are immutable. So a
+//! jump is accepted only after it has persisted for a minute. Until then, time advances with the monotonic
+//! clock.
 //!
-//! Not here: a clock that is wrong for longer, or from the start of the process on. One node alone cannot know that.
+//! This does not help if the clock is wrong for longer, or already wrong at startup. A single node cannot
+//! detect either case.
 
 use std::time::Duration;
 
 use raft::{Mono, Now, Wall};
 
-/// A smaller change is no jump, in nanoseconds.
+/// The largest change, in nanoseconds, that does not count as a jump.
 const NEAR: i128 = 1_000_000_000;
-/// How long a clock must stay where it has jumped to.
-const PATIENCE: Duration = Duration::from_mins(1);
+/// How long a jump must persist before it is accepted.
+const SETTLE_TIME: Duration = Duration::from_mins(1);
 
 /// The wall clock of a process.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Steady {
     /// How far the wall clock is ahead of the monotonic clock, in nanoseconds.
     ahead: i128,
-    /// The last jump, while it does not count yet.
+    /// The latest jump, if it has not been accepted yet.
     jump: Option<Jump>,
 }
 
@@ -39,7 +41,7 @@ impl Steady {
         Steady { ahead: ahead(now), jump: None }
     }
 
-    /// The time, when the clocks of the machine say `now`.
+    /// Returns the filtered wall time for the raw clock reading `now`.
     pub(crate) fn read(&mut self, now: Now) -> Wall {
         let ahead = ahead(now);
         let is_near = |other: i128| (ahead - other).abs() <= NEAR;
@@ -47,7 +49,7 @@ impl Steady {
         match self.jump {
             _ if is_near(self.ahead) => (self.ahead, self.jump) = (ahead, None),
             Some(jump) if is_near(jump.ahead) => {
-                if now.mono >= jump.since.after(PATIENCE) {
+                if now.mono >= jump.since.after(SETTLE_TIME) {
                     tracing::warn!(seconds, "the clock has been stable since it jumped, so it is used again");
                     (self.ahead, self.jump) = (ahead, None);
                 }
@@ -68,7 +70,8 @@ mod tests {
     const SECOND: u64 = 1_000_000_000;
     const HOUR: u64 = 3600;
 
-    /// What is read while the clock of the machine is wrong by some seconds: after how many seconds, and by how many.
+    /// Takes pairs of elapsed time and system clock error, and returns the filtered clock's error at each of
+    /// those times. All values are in seconds.
     fn read(errors: &[(u64, i64)]) -> Vec<i64> {
         let now = |after: u64, error: i64| Now {
             mono: Mono((500 + after) * SECOND),
@@ -86,7 +89,7 @@ mod tests {
     fn short_jump_is_ignored() {
         for error in [3600, -3600] {
             assert_eq!(read(&[(1, 0), (2, error), (60, error), (61, 0), (300, 0)]), [0; 5]);
-            // Two jumps are not one that lasts.
+            // A jump to a different offset restarts the waiting period.
             assert_eq!(read(&[(1, error), (50, 2 * error), (100, error), (120, 0)]), [0; 4]);
         }
     }
@@ -98,7 +101,7 @@ mod tests {
     }
 
     #[test]
-    fn small_corrections_count_at_once() {
+    fn small_corrections_apply_immediately() {
         assert_eq!(read(&[(1, 1), (2, 0), (9, -1)]), [1, 0, -1]);
     }
 }

@@ -1,13 +1,14 @@
-//! What a listener answers itself, without the services behind it.
+//! Middleware for requests that the gRPC services don't handle.
 //!
-//! The gRPC library answers a call of an unknown service or method with a code and no text. Its users then
-//! read only "Unimplemented", and look for the problem on their side. So the method's name is added.
+//! For an unknown service or method, the gRPC library returns `Unimplemented` without a message, which leaves
+//! users looking for the problem on their side. This layer adds the method's name.
 //!
-//! The library answers a `GET` of any path with status 200, and its error in a header. A health probe at the wrong port
-//! would always succeed, so it gets status 404.
+//! The library responds to any `GET` with status 200 and an error in a header, so a health probe on the wrong
+//! port would always succeed. This layer returns 404 instead.
 //!
-//! Browsers let every web page send requests to this machine, without asking if they look like a form. So calls need the
-//! content type of gRPC, which pages cannot send, and none may come from a page.
+//! Browsers let any web page send form-like requests to localhost without a CORS preflight. So calls must
+//! have the gRPC content type, which such requests cannot use, and requests with an `Origin` header are
+//! rejected.
 
 use std::task::{self, Poll};
 
@@ -34,7 +35,7 @@ impl<S> Layer<S> for Names {
     }
 }
 
-/// Services whose errors for unknown methods have a text.
+/// Wraps gRPC services so that errors for unknown methods include a message.
 #[derive(Clone, Debug)]
 pub struct Named<S>(S, &'static str);
 
@@ -44,7 +45,7 @@ type Response = http::Response<Body>;
 /// for each call would be measurable.
 type Asked<F, E> = Map<Join<F, Ready<Context>>, fn((Result<Response, E>, Context)) -> Result<Response, E>>;
 type Answer<F, E> = Either<Asked<F, E>, Ready<Result<Response, E>>>;
-/// Only a call of gRPC has a path.
+/// The request's path (`None` for a `GET`), and the server's name.
 type Context = (Option<PathAndQuery>, &'static str);
 
 impl<S> Service<http::Request<Body>> for Named<S>
@@ -60,7 +61,7 @@ where
     }
 
     fn call(&mut self, request: http::Request<Body>) -> Self::Future {
-        if may_be_of_a_page(&request) {
+        if may_be_from_browser(&request) {
             let refusal = plain(
                 StatusCode::FORBIDDEN,
                 "this port accepts only gRPC clients, not requests from web pages",
@@ -74,8 +75,9 @@ where
     }
 }
 
-/// Whether a web page can have sent it. Pages may read nothing, so `GET` is harmless.
-fn may_be_of_a_page<B>(request: &http::Request<B>) -> bool {
+/// Returns true if the request may come from a web page. A `GET` without an `Origin` header is harmless,
+/// because the page cannot read the response.
+fn may_be_from_browser<B>(request: &http::Request<B>) -> bool {
     request.headers().contains_key(ORIGIN) || request.method() != Method::GET && !is_grpc(request.headers())
 }
 
@@ -89,7 +91,7 @@ fn plain(status: StatusCode, text: &str) -> Response {
     response
 }
 
-/// Adds the text if the response is the library's error for an unknown method.
+/// Adds a message to the library's error for an unknown method, and turns its response to a `GET` into a 404.
 fn named((path, server): &Context, response: Response) -> Response {
     let headers = response.headers();
     let is_unserved = headers.get(Status::GRPC_STATUS).is_some_and(|code| code == "12")

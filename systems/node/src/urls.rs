@@ -17,7 +17,7 @@ pub fn is_https(url: &str) -> bool {
 /// The host and port of `http://host:port` or `https://host:port`. Only a slash may follow the port.
 ///
 /// # Errors
-/// Says what is wrong.
+/// The URL has neither form.
 pub fn host_and_port(url: &str) -> Result<&str, String> {
     let bad = || Err("not of the form http://host:port or https://host:port".to_owned());
     let rest = match url.split_once("://") {
@@ -32,19 +32,19 @@ pub fn host_and_port(url: &str) -> Result<&str, String> {
     }
 }
 
-/// An address to dial.
+/// Parses a URL to connect to.
 ///
 /// # Errors
-/// Says what is wrong.
+/// The URL is malformed.
 pub fn uri(url: &str) -> Result<Uri, String> {
     host_and_port(url)?;
     url.parse().map_err(|why: InvalidUri| why.to_string())
 }
 
-/// An address to listen on.
+/// Resolves a URL to a socket address to listen on.
 ///
 /// # Errors
-/// Says what is wrong.
+/// The URL is malformed, or its host does not resolve.
 pub fn listen(url: &str) -> Result<SocketAddr, String> {
     let mut found = host_and_port(url)?.to_socket_addrs().map_err(|why| why.to_string())?;
     found.next().ok_or_else(|| "the host name does not resolve to an address".to_owned())
@@ -54,8 +54,8 @@ pub fn listen(url: &str) -> Result<SocketAddr, String> {
 /// member's own addresses.
 ///
 /// # Errors
-/// The first invalid rule, or one that names no other member. If its address is invalid: the address and the
-/// reason.
+/// Returns `(rule, None)` if a rule is malformed or does not name another member, and `(url, Some(reason))`
+/// if its URL is invalid.
 pub fn detours(
     rules: &[String],
     members: &Members,

@@ -4,14 +4,14 @@
 //! whole URL, and the Go client 3.5.0 `#initially=[…]`. etcd ignores it. Our HTTP library resets the stream before our code
 //! sees the request, and that cannot be switched off.
 //!
-//! Nothing here uses the host name. So in the bytes of a new connection, an invalid one is replaced by as many letters. The
-//! sizes of header tables count decoded lengths (RFC 7541, section 4.1), so both sides keep agreeing on which headers are in
-//! the tables. Other headers are only skipped, from one length to the next.
+//! The server never uses the host name, so this module overwrites an invalid name in the incoming bytes with
+//! the same number of letters. HPACK table sizes count decoded lengths (RFC 7541, section 4.1), so both
+//! sides' tables stay in sync. Other headers pass through unchanged.
 //!
 //! If the first request of a connection has a valid authority, the rest of the connection is not examined.
-//! Only the first frame of a header block is, where every client has its authority.
+//! Only the first frame of a header block is examined, because clients put the authority there.
 //!
-//! Left out: an empty authority, which has no valid replacement of its length.
+//! An empty authority is not rewritten, because no valid name has that length.
 
 use std::ops::Range;
 
@@ -20,15 +20,15 @@ use http::uri::Authority;
 
 use super::huffman;
 
-/// The preface with which every connection of HTTP/2 begins, and its length.
+/// The preface that starts every HTTP/2 connection.
 const PREFACE_TEXT: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 const PREFACE: usize = PREFACE_TEXT.len();
-/// Length, type, flags and stream.
+/// The size of a frame header: length, type, flags and stream ID.
 const FRAME_HEAD: usize = 9;
 /// The type of the frame that begins a request.
 const HEADERS: u8 = 1;
 /// The largest frame that is rewritten. It is also the library's limit by default.
-const LARGEST: usize = 16 << 10;
+const MAX_FRAME: usize = 16 << 10;
 /// The flag of a frame with padding; its first byte is the length of the padding.
 const PADDED: u8 = 0x08;
 /// The flag of a frame with a priority, which takes five bytes.
@@ -44,14 +44,14 @@ pub(crate) struct Rewriter {
     seen: usize,
     /// How many more bytes to skip: the rest of a frame of another type.
     pass: usize,
-    /// Whether an authority was invalid; then later ones may be, too.
+    /// True once an invalid authority was found, in which case later requests must be examined too.
     found_invalid: bool,
     has_preface: bool,
     done: bool,
 }
 
 impl Rewriter {
-    /// For a connection of which nothing has been read.
+    /// Creates a rewriter for a connection that has not been read from yet.
     pub(crate) fn new() -> Rewriter {
         Rewriter {
             bytes: BytesMut::new(),
@@ -68,11 +68,11 @@ impl Rewriter {
         self.done && self.bytes.is_empty()
     }
 
-    /// Adds bytes from the socket. An empty slice means its end.
+    /// Adds bytes from the socket. An empty slice means end of stream.
     pub(crate) fn push(&mut self, bytes: &[u8]) {
         self.bytes.extend_from_slice(bytes);
         if let Some(read) = PREFACE.checked_sub(self.pass).filter(|_| !self.has_preface) {
-            // Anything else is HTTP/1.
+            // A connection without the preface is HTTP/1, and needs no rewriting.
             self.done |= !PREFACE_TEXT[read..].starts_with(&bytes[..bytes.len().min(self.pass)]);
             self.has_preface = bytes.len() >= self.pass;
         }
@@ -85,7 +85,7 @@ impl Rewriter {
         }
     }
 
-    /// Returns processed bytes, at most `most`.
+    /// Removes and returns up to `most` processed bytes.
     pub(crate) fn pull(&mut self, most: usize) -> Bytes {
         let given = self.bytes.split_to(self.seen.min(most)).freeze();
         self.seen -= given.len();
@@ -103,7 +103,7 @@ impl Rewriter {
         }
         let Some((head, rest)) = next.split_at_mut_checked(FRAME_HEAD) else { return false };
         let length = usize::from(head[0]) << 16 | usize::from(head[1]) << 8 | usize::from(head[2]);
-        if head[3] != HEADERS || length > LARGEST {
+        if head[3] != HEADERS || length > MAX_FRAME {
             self.pass = FRAME_HEAD + length;
             return true;
         }
@@ -124,7 +124,8 @@ impl Rewriter {
     }
 }
 
-/// The payload of a HEADERS frame with another authority, if its own is invalid.
+/// Returns the payload of a HEADERS frame with its invalid authority replaced, or `None` if there is nothing
+/// to replace.
 fn rewrite(flags: u8, payload: &[u8]) -> Option<Vec<u8>> {
     let at = usize::from(flags & PADDED != 0) + if flags & PRIORITY == 0 { 0 } else { 5 };
     let (place, value) = authority(Scan { block: payload, at })?;
@@ -138,7 +139,7 @@ fn rewrite(flags: u8, payload: &[u8]) -> Option<Vec<u8>> {
     Some(rewritten)
 }
 
-/// Writes the length of a string that is not in Huffman code (RFC 7541, section 5.1).
+/// Writes the length prefix of a string that is not Huffman-encoded (RFC 7541, section 5.1).
 fn put_length(length: usize, out: &mut Vec<u8>) {
     let low_bits = |number: usize| number.to_le_bytes()[0] & 0x7f;
     let Some(mut rest) = length.checked_sub(0x7f) else { return out.push(low_bits(length)) };
@@ -150,7 +151,8 @@ fn put_length(length: usize, out: &mut Vec<u8>) {
     out.push(low_bits(rest));
 }
 
-/// Finds the literal value of an authority in a header block. Returns its place, with its length, and the decoded value.
+/// Finds a literal authority in a header block. Returns its byte range, including the length prefix, and its
+/// decoded value.
 fn authority(mut scan: Scan<'_>) -> Option<(Range<usize>, Vec<u8>)> {
     loop {
         // The first bits distinguish four kinds of entries (RFC 7541, section 6).
@@ -184,8 +186,8 @@ struct Scan<'a> {
 }
 
 impl Scan<'_> {
-    /// A number that begins in the last `bits` bits of a byte (section 5.1). Numbers that matter here need at
-    /// most two more bytes.
+    /// Reads an integer with a prefix of `bits` bits (section 5.1). Two continuation bytes are enough for the
+    /// values that matter here.
     fn number(&mut self, bits: u32) -> Option<usize> {
         let most = (1_usize << bits) - 1;
         let mut number = usize::from(*self.block.get(self.at)?) & most;
@@ -204,7 +206,7 @@ impl Scan<'_> {
         None
     }
 
-    /// A string, which may be in Huffman code (section 5.2).
+    /// Reads a string, which may be Huffman-encoded (section 5.2).
     fn text(&mut self) -> Option<Vec<u8>> {
         let is_coded = self.block.get(self.at)? & 0x80 != 0;
         let length = self.number(7)?;
@@ -226,7 +228,8 @@ mod tests {
         [&[0, 0, length, kind, flags, 0, 0, 0, 1], payload].concat()
     }
 
-    /// POST, http, a literal path, the authority with this first byte and value, and one more header.
+    /// Builds a header block with POST, http, a literal path, the encoded `authority` header, and one more
+    /// header.
     fn block(authority: &[u8]) -> Vec<u8> {
         [&[0x83, 0x86, 0x45, 2, b'/', b'a'], authority, &[0x40, 2, b't', b'e', 1, b'x']].concat()
     }

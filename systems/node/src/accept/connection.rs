@@ -18,23 +18,22 @@ use crate::tls::{Session, Stream};
 
 /// How long a connection may be silent after it was opened.
 const SILENCE_TIMEOUT: Duration = Duration::from_secs(10);
-/// A connection counts as silent until so many bytes were read from it: HTTP/2 begins with 24 bytes that are
-/// always the same.
+/// A connection counts as silent until it has sent this many bytes, the length of the HTTP/2 preface.
 pub(super) const GREETING: usize = 24;
-/// How much is read at once while requests are being rewritten.
+/// The size of the read buffer while requests are being rewritten.
 const CHUNK: usize = 8 << 10;
 
 /// A connection. It counts towards its share until it is dropped.
 pub struct Accepted {
     stream: Stream<TcpStream>,
-    /// `None` once the client has sent something.
+    /// `None` once the client has sent `GREETING` bytes.
     silence: Option<Silence>,
     rewriter: Rewriter,
     permit: OwnedSemaphorePermit,
 }
 
 struct Silence {
-    /// Completes when the connection has been silent for too long, or is replaced.
+    /// Completes when the connection has been silent for too long, or is evicted for a new connection.
     end: Pin<Box<dyn Future<Output = ()> + Send>>,
     read: usize,
     _close: Arc<CancellationToken>,
@@ -68,7 +67,7 @@ impl Accepted {
         self.stream.session.as_ref()?.common_name()
     }
 
-    /// Takes the connection out of the runtime, for a server with an event loop of its own.
+    /// Detaches the connection from the Tokio runtime, for a server that runs its own event loop.
     ///
     /// # Errors
     /// The runtime cannot release the socket.
@@ -84,7 +83,8 @@ impl Accepted {
 /// A connection that does not speak HTTP/2.
 #[derive(Debug)]
 pub struct Other {
-    /// No bytes of its protocol have been read. At a port with TLS, use [`Other::into_parts`] instead.
+    /// The socket, from which no application data has been read. On a TLS port, use [`Other::into_parts`]
+    /// instead.
     pub stream: std::net::TcpStream,
     /// Must be kept while the connection is open.
     pub permit: Permit,
@@ -94,26 +94,26 @@ pub struct Other {
 #[derive(Debug)]
 pub struct Permit {
     _held: OwnedSemaphorePermit,
-    /// The connection's TLS state, for which [`Other`] has no field. The mutex keeps this type safe to unwind.
+    /// The connection's TLS state, for which [`Other`] has no field. The mutex keeps this type unwind-safe.
     session: Mutex<Option<Box<Session>>>,
 }
 
 impl Other {
-    /// The connection, with TLS if its port has that, and its permit.
+    /// Returns the stream, including its TLS session if it has one, and the permit.
     pub fn into_parts(mut self) -> (Stream<std::net::TcpStream>, Permit) {
         let session = self.permit.session.get_mut().unwrap_or_else(PoisonError::into_inner).take();
         (Stream::new(self.stream, session), self.permit)
     }
 }
 
-/// A connection, sorted by its protocol.
+/// A connection, classified by protocol.
 pub(crate) enum Sorted {
     Http2(Accepted),
     Other(Other),
 }
 
 impl Accepted {
-    /// Finds out the protocol. Without TLS, this waits for the first byte, and does not consume it.
+    /// Detects the protocol. Without TLS, this waits for the first byte but does not consume it.
     pub(crate) async fn sort(mut self) -> io::Result<Sorted> {
         let is_http2 = if let Some(agreed) = self.stream.speaks_http2() {
             agreed
@@ -154,7 +154,7 @@ impl AsyncRead for Accepted {
 }
 
 impl Accepted {
-    /// Reads through the rewriter, which only the beginning of most connections needs.
+    /// Reads through the rewriter. Most connections need this only until their first request.
     #[cold]
     fn poll_rewritten(&mut self, context: &mut Context<'_>, into: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         while !self.rewriter.is_done() {

@@ -1,12 +1,13 @@
 //! Accepting connections without running out of file descriptors.
 //!
-//! A process has a limited number of file descriptors (`ulimit -n`). The log and the links to other members
-//! need some at any time, so each kind of connection has its own share of the rest. When a share is used up,
-//! a new connection replaces the one that has been silent for longest since it was opened. If all have sent
-//! something, the new one waits until another is closed.
+//! A process has a limited number of file descriptors (`ulimit -n`). The log and the peer links must always
+//! be able to get some, so each kind of connection is limited to a share of the rest. When a share is full, a
+//! new connection evicts the oldest connection that has been silent since it was opened. If there is none,
+//! the new connection waits until another closes.
 //!
-//! A client must send its first bytes within ten seconds. Later silence is left to the protocol, such as
-//! pings. With TLS, only what follows the handshake counts, so an unfinished handshake is a silent connection.
+//! A client must send its first bytes within ten seconds. After that, the protocol has to detect dead
+//! clients, for example with pings. With TLS, only application data counts, so a connection with an
+//! unfinished handshake is silent.
 
 mod authority;
 mod connection;
@@ -31,24 +32,25 @@ use crate::tls::{Protocols, Tls, handshakes};
 pub(crate) use connection::Sorted;
 pub use connection::{Accepted, Other, Permit};
 
-/// How many connections may wait until they are accepted, if the system allows as many.
-const WAITING: i32 = 4096;
-/// How many descriptors are reserved for the node: as many as in etcd.
+/// The listen backlog. The OS may cap it at a lower value.
+const BACKLOG: i32 = 4096;
+/// The number of descriptors reserved for the node itself. etcd reserves the same number.
 const RESERVED: usize = 150;
 /// How long to wait after the system failed to accept a connection.
 const PAUSE: Duration = Duration::from_millis(100);
 
-/// Listens at this address. More connections may wait than the 128 of the standard library.
+/// Listens on `address`, with a larger backlog than the standard library's 128.
 ///
 /// # Errors
 /// The address is not available.
 pub fn listen(address: SocketAddr) -> io::Result<std::net::TcpListener> {
     let listener = std::net::TcpListener::bind(address)?;
-    SockRef::from(&listener).listen(WAITING)?;
+    SockRef::from(&listener).listen(BACKLOG)?;
     Ok(listener)
 }
 
-/// From now on, no other user may read the files that this process writes, as with etcd.
+/// Sets the umask so that other users cannot access files that this process creates. etcd's files are private
+/// too.
 pub fn keep_files_private() {
     nix::sys::stat::umask(Mode::S_IRWXG | Mode::S_IRWXO);
 }
@@ -70,7 +72,7 @@ pub fn clients_of(descriptors: usize) -> usize {
     descriptors - reserve(descriptors)
 }
 
-/// The connections of one kind that may be open at the same time.
+/// A limit on the number of open connections of one kind.
 #[derive(Clone, Debug)]
 pub struct Share(Arc<Inner>);
 
@@ -81,27 +83,29 @@ struct Inner {
     free: Arc<Semaphore>,
     /// Silent connections, the oldest first. Cancelling the token closes the connection.
     silent: Mutex<VecDeque<Weak<CancellationToken>>>,
-    /// Whether the log already says that the share is used up.
+    /// True if a warning about this share has been logged, so that it is not repeated.
     is_known_full: AtomicBool,
 }
 
 impl Share {
-    /// The share of clients, given the process's limit.
+    /// Creates the share for client connections, given the process's descriptor limit.
     pub fn of_clients(descriptors: usize) -> Share {
         Share::new("clients", clients_of(descriptors))
     }
 
-    /// A share of this size, for a server that takes each connection away after its handshake.
+    /// Creates a share of `size` connections, for a server that takes over each connection after its TLS
+    /// handshake.
     pub fn of_handshakes(size: usize) -> Share {
         Share::new("TLS handshakes", size)
     }
 
-    /// The share of connections from other members. Each has one, and briefly two when it dials again.
+    /// Creates the share for incoming peer connections. Each peer has one, or briefly two while it
+    /// reconnects.
     pub(crate) fn of_peers(descriptors: usize, handshakes: usize) -> Share {
         Share::new("peers", reserve(descriptors) * 2 / 5 + handshakes)
     }
 
-    /// The share of requests for metrics and health.
+    /// Creates the share for connections to the metrics and health endpoints.
     pub(crate) fn of_admin(descriptors: usize, handshakes: usize) -> Share {
         Share::new("metrics and health", reserve(descriptors) / 10 + handshakes)
     }
@@ -112,7 +116,7 @@ impl Share {
         Share(Arc::new(Inner { kind, size, free: Arc::new(Semaphore::new(size)), silent, is_known_full }))
     }
 
-    /// Waits until one more connection may be open. Closes a silent one if there is one.
+    /// Waits for a connection permit. If the share is full, evicts the oldest silent connection, if any.
     async fn enter(&self) -> OwnedSemaphorePermit {
         let Inner { kind, size, free, is_known_full, .. } = &*self.0;
         if let Ok(permit) = Arc::clone(free).try_acquire_owned() {
@@ -162,7 +166,7 @@ enum Source {
     Secured(mpsc::Receiver<(Accepted, SocketAddr)>),
 }
 
-/// Where connections arrive, before any handshake.
+/// Accepts TCP connections, before any TLS handshake.
 #[derive(Debug)]
 pub(crate) struct Listener {
     socket: TcpListener,
@@ -171,7 +175,7 @@ pub(crate) struct Listener {
 }
 
 impl Listener {
-    /// The next connection.
+    /// Accepts the next connection, and waits until the share has room for it.
     pub(crate) async fn next(&self) -> (Accepted, SocketAddr) {
         let (stream, address) = loop {
             match self.socket.accept().await {
@@ -188,7 +192,7 @@ impl Listener {
         };
         // Best effort: without it, the connection is only slower.
         let _ = stream.set_nodelay(true);
-        // HTTP/1 has no pings that would show that the client's machine is gone.
+        // HTTP/1 has no pings, so use TCP keepalive to detect dead clients.
         let _ = SockRef::from(&stream)
             .set_tcp_keepalive(&socket2::TcpKeepalive::new().with_time(Duration::from_mins(1)));
         let permit = self.share.enter().await;
@@ -197,7 +201,7 @@ impl Listener {
 }
 
 impl Accept {
-    /// Takes over a listener that is bound.
+    /// Takes ownership of a bound listener.
     ///
     /// # Errors
     /// The runtime cannot use the listener.
@@ -225,7 +229,7 @@ impl Accept {
         Ok(Accept { address, source })
     }
 
-    /// The next connection.
+    /// Waits for the next connection.
     pub async fn next(&mut self) -> (Accepted, SocketAddr) {
         match &mut self.source {
             Source::Plain(listener) => listener.next().await,
@@ -235,7 +239,7 @@ impl Accept {
         }
     }
 
-    /// All connections as a stream, as some servers need them.
+    /// Converts the listener into a stream of connections, for servers that expect one.
     pub fn into_stream(self) -> Connections {
         Box::pin(futures_util::stream::unfold(self, |mut accept| async {
             let (accepted, _) = accept.next().await;
@@ -287,7 +291,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn new_connection_takes_the_place_of_the_oldest_silent_one() {
+    async fn new_connection_evicts_the_oldest_silent_connection() {
         let (mut accept, address) = accept(3);
         let mut callers = Vec::new();
         let mut accepted = Vec::new();

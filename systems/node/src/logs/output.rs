@@ -23,7 +23,7 @@ pub(super) struct Output {
 #[derive(Default)]
 struct Waiting {
     lines: VecDeque<Line>,
-    /// Of all lines not yet written, including the one that is being written.
+    /// The total size of all unwritten lines, including the line that is being written.
     bytes: usize,
     /// When the write that is under way began.
     busy_since: Option<Instant>,
@@ -33,7 +33,8 @@ struct Waiting {
 
 struct Line {
     text: Vec<u8>,
-    /// How many lines are lost if this one is: a report about lost lines counts for all of them.
+    /// The number of lines to count as lost if this write fails. A report of lost lines stands for all of
+    /// them.
     lines: u64,
 }
 
@@ -72,8 +73,8 @@ impl Output {
         self.changed.notify_all();
     }
 
-    /// Waits until the queue is empty, at most for `timeout`. The time already spent on the current line
-    /// counts, so that a file that blocks delays only the first caller that long, not each.
+    /// Waits up to `timeout` for the queue to drain. Time already spent on the current write counts against
+    /// the timeout, so that a blocked file delays only the first caller.
     pub(super) fn flush(&self, timeout: Duration) {
         let waiting = self.waiting();
         let spent = waiting.busy_since.map_or(Duration::ZERO, |since| since.elapsed());
@@ -101,9 +102,10 @@ impl Output {
     }
 }
 
-/// Writes a line. `torn` says whether the file ends with a part of a line, which is then completed with a
-/// newline first. It is `None` before the first write: if that fails, an earlier process may have met the
-/// same full disk and left a part of a line.
+/// Writes a line. If `torn` says that the file ends in a partial line, writes a newline first.
+///
+/// `torn` is `None` before the first write. If that write fails, the file is assumed to be torn, because an
+/// earlier process may have hit the same full disk.
 fn write_line(file: &mut impl Write, line: &[u8], torn: &mut Option<bool>) -> io::Result<()> {
     if *torn == Some(true) {
         file.write_all(b"\n")?;
@@ -125,7 +127,7 @@ fn write_line(file: &mut impl Write, line: &[u8], torn: &mut Option<bool>) -> io
     Ok(())
 }
 
-/// The line that reports lost ones.
+/// Formats the line that reports how many lines were dropped.
 fn missing(lost: u64, format: Format) -> Vec<u8> {
     let text = "log lines were dropped here, because standard error was blocked";
     match format {
@@ -144,7 +146,7 @@ mod tests {
 
     use super::*;
 
-    /// Longer than any machine needs.
+    /// A timeout that even a slow machine won't reach.
     const LONG: Duration = Duration::from_mins(1);
 
     /// A file that accepts as many bytes as the test allows, and blocks until then.
@@ -199,7 +201,7 @@ mod tests {
     }
 
     #[test]
-    fn part_of_a_line_of_an_earlier_process_is_ended() {
+    fn partial_line_from_earlier_process_is_terminated() {
         let (output, allow, text) = gated();
         allow.send(full()).unwrap();
         output.push("first\n".into());
@@ -211,7 +213,7 @@ mod tests {
     }
 
     #[test]
-    fn reader_that_stands_still_does_not_block() {
+    fn stalled_reader_does_not_block_logging() {
         let (output, allow, text) = gated();
         let line = vec![b'x'; CAPACITY / 4];
         for _ in 0..10 {
@@ -229,7 +231,7 @@ mod tests {
     }
 
     #[test]
-    fn file_that_stands_still_is_waited_for_once() {
+    fn stalled_file_delays_only_the_first_flush() {
         let (output, allow, _) = gated();
         output.push("first\n".into());
         while output.waiting().busy_since.is_none() {

@@ -3,14 +3,14 @@
 //! The membership is part of the log, with a description of each member ([`About`]). A member is added by its
 //! peer address alone, as in etcd; it publishes its name and client addresses itself once it has started.
 //!
-//! The leader makes the change, whichever member is asked, and the answer is sent when it is committed.
-//! Changes do not overlap: the second waits for its turn. The leader refuses a change after which too few of
-//! the voters would be reachable, as etcd does, and the promotion of a learner that has not caught up. etcd
-//! allows one learner at a time; here there may be more.
+//! Any member accepts a request. The leader makes the change, and the response is sent once it is committed.
+//! Concurrent changes run one at a time. Like etcd, the leader rejects a change that would leave too few
+//! reachable voters, and does not promote a learner that has not caught up. Unlike etcd, it allows several
+//! learners at a time.
 //!
-//! In etcd, a new voter counts from the moment it is added, and a cluster of one that adds a second commits
-//! nothing until that one has started. Here every new member begins as a learner, and is listed as one. A
-//! member that was added as a voter asks for its vote once it has started and caught up.
+//! In etcd, a new voter counts towards the quorum as soon as it is added, so a single-node cluster that adds
+//! a second member commits nothing until that member starts. Here every new member starts as a learner, and
+//! is listed as such. A member that was added as a voter requests its own promotion once it has caught up.
 
 use bytes::Bytes;
 use prost::Message;
@@ -34,7 +34,7 @@ impl<M: Machine> Operators<M> {
         decide: impl Fn(&Membership) -> Result<Change, Rejected>,
     ) -> Result<Members, Status> {
         match self.handle.change(decide).await? {
-            // This node has executed the change before it answers.
+            // This node has applied the change by now, so its local membership includes it.
             Outcome::Done(_) => Ok(self.described(&self.handle.known_members())),
             Outcome::Failed(why) => Err(refusal::failed(why)),
             Outcome::Unknown(why) => Err(refusal::unknown(why)),
@@ -42,7 +42,7 @@ impl<M: Machine> Operators<M> {
         }
     }
 
-    /// The members, no older than the request.
+    /// Reads the membership linearizably.
     async fn members_now(&self) -> Result<replica::Members, Status> {
         match self.handle.members().await {
             Outcome::Members(members) => Ok(members),
@@ -81,7 +81,8 @@ fn about(node: NodeId, members: &Membership) -> About {
     members.context(node).and_then(|context| About::decode(&context[..]).ok()).unwrap_or_default()
 }
 
-/// Checks the peer addresses of a member: no other member may have one of them, and the links must be able to dial them.
+/// Validates and normalizes a member's peer URLs. The links must be able to dial them, and no other member
+/// may use any of them.
 fn peer_urls(
     given: &[String],
     node: Option<NodeId>,

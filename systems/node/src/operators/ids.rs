@@ -1,8 +1,8 @@
-//! The ids of clusters and members in etcd's protocol.
+//! Cluster and member IDs in etcd's protocol.
 //!
-//! A member has a name, which its operator chose, a [`NodeId`] and, for etcd's clients, a 64-bit id: a hash
-//! of the cluster's name and the node id. A cluster that was recovered after the loss of its quorum has
-//! another name, so all its ids differ and clients cannot mistake it for the old one.
+//! Besides its name and [`NodeId`], a member has a 64-bit ID for etcd clients, which is a hash of the cluster
+//! name and the node ID. Recovering from the loss of a quorum changes the cluster name and therefore all IDs,
+//! so clients cannot mistake the recovered cluster for the old one.
 
 use raft::{Membership, NodeId};
 use sha2::{Digest, Sha256};

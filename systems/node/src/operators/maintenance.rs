@@ -70,8 +70,8 @@ impl<M: Machine> Maintenance for Operators<M> {
         Ok(Response::new(self.standing(self.header(0), 0)))
     }
 
-    /// There are never any alarms. The node answers only when it reaches a quorum: `etcdctl endpoint health`
-    /// relies on that.
+    /// Returns an empty list of alarms, but only if the node can reach a quorum. `etcdctl endpoint health`
+    /// relies on this.
     async fn alarm(&self, request: Request<pb::AlarmRequest>) -> Result<Response<pb::AlarmResponse>, Status> {
         if request.into_inner().action() == AlarmAction::Activate {
             return unserved("Alarm with the action ACTIVATE");

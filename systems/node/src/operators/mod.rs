@@ -30,8 +30,8 @@ impl<M: StateMachine> Clone for Operators<M> {
 }
 
 impl<M: StateMachine> Operators<M> {
-    /// Creates the service for the node behind `handle`, whose number is `own`. `ids` are those of its
-    /// cluster, `version` is what `etcdctl endpoint status` shows.
+    /// Creates the service for the node behind `handle`, whose node ID is `own`. `ids` provides the cluster
+    /// and member IDs, and `etcdctl endpoint status` shows `version`.
     pub fn new(handle: Handle<M>, own: NodeId, ids: Ids, version: &'static str) -> Operators<M> {
         Operators { handle, own, ids, version }
     }
@@ -41,7 +41,7 @@ impl<M: StateMachine> Operators<M> {
         &self.ids
     }
 
-    /// Adds the figures of the node's disk and links to a page, under etcd's names.
+    /// Adds the node's disk and peer metrics to `page`, under etcd's metric names.
     pub fn add_metrics(&self, page: &mut MetricsPage) {
         crate::etcd_metrics::add(page, &self.handle.shared, &|node| self.ids.member(node));
     }

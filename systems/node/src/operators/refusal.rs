@@ -1,13 +1,13 @@
 //! The errors for requests that the cluster did not execute, or may not have executed.
 //!
-//! The texts are etcd's: its clients compare them to decide whether to retry. Each text either guarantees
-//! that the request had no effect, or leaves that open; no text is used for both.
+//! The messages match etcd's, because its clients compare them to decide whether to retry. A message that
+//! guarantees that the request had no effect is never used for a request that may have taken effect.
 
 use raft::{Refusal, Unchanged, Unfit};
 use replica::{Failed, Unknown};
 use tonic::{Code, Status};
 
-/// Why the members are not changed, or leadership is not transferred. The request had no effect.
+/// The reason for rejecting a membership change or a leadership transfer. The request had no effect.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum Rejected {
     /// A member has no address, or an invalid one.
@@ -19,7 +19,7 @@ pub enum Rejected {
     /// There is no such member.
     #[error("etcdserver: member not found")]
     NoMember,
-    /// Only the leader can do that.
+    /// The request must be sent to the leader.
     #[error("etcdserver: not leader")]
     NotLeader,
     /// That member cannot become the leader.
@@ -38,8 +38,8 @@ impl From<Rejected> for Status {
     }
 }
 
-/// The error for a request that certainly had no effect. The exception is the text for a read that timed out:
-/// it is etcd's, which is also used for writes and leaves that open.
+/// Returns the error for a request that definitely had no effect. The message tells the client so, except for
+/// a read timeout: etcd uses the same message for writes whose outcome is unknown.
 pub fn failed(why: Failed) -> Status {
     match why {
         Failed::NoLeader | Failed::LeaderChanged | Failed::Overwritten | Failed::NotSent | Failed::Halted => {
@@ -83,7 +83,7 @@ fn refused(why: Refusal) -> Status {
     }
 }
 
-/// The error for a refused membership change, in etcd's words where it has some.
+/// Returns the error for a rejected membership change, using etcd's message if there is one.
 fn change_refused(why: Unchanged) -> Status {
     let precondition = |text: &str| Status::failed_precondition(format!("etcdserver: {text}"));
     match why {

@@ -35,14 +35,14 @@ use crate::start::Tasks;
 
 /// The largest frame that is accepted. One entry can be as large as the largest command.
 const MAX_FRAME: usize = 64 << 20;
-/// How often a silent link is checked: its peer may have been removed.
+/// How often to check whether the peer of an idle link has been removed.
 const CHECK_EVERY: Duration = Duration::from_secs(1);
 /// How many bytes may be in flight from a peer.
 const WINDOW: u32 = 4 << 20;
-/// How peers are served.
+/// The HTTP settings of the peer port.
 const PEERS: Http = Http { name: "the peer port", accepts_http1: false, window: Some(WINDOW) };
 
-/// How many reasons for refusals are remembered, so that each is logged once.
+/// The number of rejection reasons that are remembered, so that each is logged only once.
 const MAX_REASONS: usize = 16;
 /// How many characters of each reason are remembered.
 const MAX_LENGTH: usize = 300;
@@ -63,7 +63,7 @@ struct Gate {
 }
 
 impl Gate {
-    /// Checks that the caller wants this node. Another one may have had this address before.
+    /// Checks that the link is addressed to this node. A different node may have had this address before.
     fn check_receiver(&self, first: &Frames) -> Result<(), Status> {
         let id = self.identity.node;
         if first.to == u32::from(id.0) {
@@ -82,7 +82,8 @@ impl Gate {
         Err(Status::new(REMOVED, why))
     }
 
-    /// How far a peer with this claim is trusted, unless it belongs to a cluster with another ID.
+    /// Returns the trust level for a peer's cluster ID claim. Fails if the peer belongs to a different
+    /// cluster.
     fn trust(&self, own: Claim, peer: NodeId, claim: Option<Claim>) -> Result<Trust, Status> {
         match own.trusts(claim) {
             Trust::None => {
@@ -123,15 +124,15 @@ impl Gate {
     }
 }
 
-/// Recent reasons for refused links. A refused node tries again for hours, so each reason, which names the
-/// node, is logged once.
+/// Recent reasons for rejecting links. A rejected node may retry for hours, so each reason is logged only
+/// once. Reasons include the node's name.
 #[derive(Debug, Default)]
 struct RecentReasons(VecDeque<String>);
 
 impl RecentReasons {
     /// Records a reason. Returns whether it is new.
     fn is_new(&mut self, why: &str) -> bool {
-        // It contains text from the refused node, which may be long.
+        // Truncate the reason, because it contains strings that the rejected node supplied.
         let why: String = why.chars().take(MAX_LENGTH).collect();
         let known = self.0.contains(&why);
         if !known {
@@ -148,7 +149,7 @@ impl<M: StateMachine> Incoming<M> {
         Incoming { gate, refusals: Mutex::default(), queue, shared, tasks }
     }
 
-    /// Counts a refused link, and logs the reason if it is new.
+    /// Counts a rejected link, and logs the reason if it is new.
     fn refuse(&self, address: Option<SocketAddr>, why: &str) {
         self.shared.counters.refused_links.add(1);
         if self.refusals.lock().unwrap_or_else(PoisonError::into_inner).is_new(why) {
@@ -304,7 +305,8 @@ fn http2_only(mut accept: Accept, connected: Connected, tasks: Tasks) -> Connect
     Box::pin(ReceiverStream::new(receiver))
 }
 
-/// Refuses calls without the password before their messages are read. Logs that once for each calling host.
+/// Returns an interceptor that rejects calls with the wrong password before reading their messages.
+/// Rejections are logged once per host.
 fn require(password: Password, shared: Arc<Shared>) -> impl Interceptor + Clone {
     let hosts = Arc::new(Mutex::new(RecentReasons::default()));
     move |request: Request<()>| {
@@ -357,7 +359,7 @@ mod tests {
     }
 
     #[test]
-    fn reason_for_refusal_is_logged_once() {
+    fn rejection_reason_is_logged_once() {
         let mut reasons = RecentReasons::default();
         assert!(reasons.is_new("n2 of another cluster"));
         assert!(!reasons.is_new("n2 of another cluster"));
@@ -373,7 +375,7 @@ mod tests {
     }
 
     #[test]
-    fn link_of_another_cluster_is_refused_with_both_names() {
+    fn link_from_another_cluster_is_rejected_with_both_names() {
         let (gate, members) = (gate(), Membership::of([1, 2, 3].map(NodeId)));
         assert_eq!(gate.admit(&frames("ours", 2), &members).unwrap(), NodeId(2));
         let other = gate.admit(&frames("theirs", 2), &members).unwrap_err();

@@ -32,25 +32,25 @@ const TIMEOUT: Duration = Duration::from_secs(1);
 const PING_INTERVAL: Duration = Duration::from_secs(1);
 /// The code that tells a caller that it was removed from the cluster. It is used for nothing else.
 pub(super) const REMOVED: Code = Code::FailedPrecondition;
-/// The code that tells a caller that its cluster has another ID. It is used for nothing else.
+/// The code that tells a caller that it has a different cluster ID. It is used for nothing else.
 pub(super) const FOREIGN: Code = Code::AlreadyExists;
 /// How often the round trip to a peer is measured.
 const MEASURE_INTERVAL: Duration = Duration::from_secs(5);
 /// How many bytes may be in flight to a peer that reads slowly.
 const WINDOW: u32 = 4 << 20;
 
-/// What the first frame of a link says about its sender.
+/// The identity and credentials that this node presents when it opens a link.
 #[derive(Clone, Debug)]
 pub(crate) struct Introduction {
     cluster: String,
     pub(crate) from: NodeId,
     boot: u64,
-    /// Where the peer can reach this node, if its log does not say it yet.
+    /// This node's addresses, in case the peer's log does not contain them yet.
     peer_urls: Vec<String>,
     /// Sent in a header, before the first frame.
     password: Password,
     pub(crate) tls: Option<Tls>,
-    /// The own claim is sent in a header, too.
+    /// The cluster ID claims. This node's claim is also sent in a header.
     pub(crate) claims: Arc<Claims>,
 }
 
@@ -92,7 +92,8 @@ pub(crate) struct Link {
 #[derive(Debug, Default)]
 struct Waiting {
     queue: Queue,
-    /// The connection that may take from the queue; an older one that has not closed yet must not.
+    /// The number of the current connection. Older connections that are still open must not take from the
+    /// queue.
     connection: u64,
     waker: Option<Waker>,
 }
@@ -124,7 +125,7 @@ impl Link {
         }
     }
 
-    /// Asks the peer's server a question.
+    /// Sends a request on `topic` over the link's connection, and waits for the response.
     pub(crate) async fn ask(&self, topic: &str, question: Bytes) -> Result<Bytes, Status> {
         let channel = self.channel().clone();
         let channel =
@@ -156,12 +157,12 @@ impl Link {
         self.sent_bytes.load(Ordering::Relaxed)
     }
 
-    /// How often a connection could not be opened, or a message was dropped.
+    /// The number of failed connection attempts plus dropped messages.
     pub(crate) fn failures(&self) -> u64 {
         self.failed_dials.load(Ordering::Relaxed) + self.dropped()
     }
 
-    /// How often the peer was dialled.
+    /// The number of connection attempts.
     pub(crate) fn dials(&self) -> u64 {
         self.dials.load(Ordering::Relaxed)
     }
@@ -214,7 +215,8 @@ impl Link {
         Ok(())
     }
 
-    /// Begins the call that carries the frames. Returns the claim that it has named, and the peer's side of it.
+    /// Starts the streaming RPC that carries the frames. Returns the cluster ID claim that was sent, and the
+    /// response stream.
     async fn call(self: &Arc<Link>, channel: &Channel) -> Result<(Claim, Streaming<Nothing>), Status> {
         let claim = self.introduction.claims.own();
         let mut request = self.introduction.password.request(self.frames(claim));
@@ -223,8 +225,8 @@ impl Link {
         Ok((claim, answers.into_inner()))
     }
 
-    /// Waits for the end of the link. A new claim needs a new call, which begins when the peer has read all frames of the
-    /// previous one.
+    /// Waits until the link closes. If this node's claim changes, starts a new RPC once the peer has read all
+    /// frames of the previous RPC.
     async fn hold(
         self: &Arc<Link>,
         channel: &Channel,
@@ -244,7 +246,7 @@ impl Link {
             tokio::time::sleep(MEASURE_INTERVAL).await;
             let began = Instant::now();
             let answer = self.ask(questions::PING, Bytes::new()).await;
-            // Earlier releases answer that they do not know the topic.
+            // Earlier releases respond with `Unimplemented`, which still measures a round trip.
             if answer.err().is_none_or(|status| status.code() == Code::Unimplemented) {
                 self.round_trips.add(began.elapsed());
             }
@@ -280,7 +282,7 @@ pub(crate) async fn keep(link: Arc<Link>, retry: Retry, removed: CancellationTok
                 tracing::warn!(%from, peer = %link.peer, uri = %route.uri, reason = status.message(), "cannot connect to peer; retrying");
                 status.message().clone_into(&mut last);
             }
-            // A link that ended soon may have been refused, so it does not reset the wait.
+            // A short-lived link may have been rejected, so it does not reset the backoff.
             Ok(()) | Err(_) => {}
         }
         tokio::time::sleep(wait).await;
@@ -288,7 +290,8 @@ pub(crate) async fn keep(link: Arc<Link>, retry: Retry, removed: CancellationTok
     }
 }
 
-/// Adds the causes of a failed call to its message. In TLS 1.3, only the first call shows that a certificate is refused.
+/// Replaces the message of a failed call with its chain of causes, if any. In TLS 1.3, a rejected client
+/// certificate shows up only when the first call fails.
 pub(crate) fn with_causes(status: Status) -> Status {
     match std::error::Error::source(&status) {
         Some(cause) => Status::new(status.code(), chain(cause)),
@@ -296,7 +299,7 @@ pub(crate) fn with_causes(status: Status) -> Status {
     }
 }
 
-/// An error with its causes: the outermost error of a transport says little.
+/// Formats an error with all its causes, because the outermost transport error is rarely informative.
 pub(crate) fn chain(error: &dyn std::error::Error) -> String {
     let mut text = error.to_string();
     let mut source = error.source();
@@ -314,7 +317,7 @@ pub(crate) fn chain(error: &dyn std::error::Error) -> String {
 struct FrameStream {
     link: Arc<Link>,
     connection: u64,
-    /// The claim that its call has named. The frames end when the node has another.
+    /// The claim that was sent with this RPC. The stream ends when the node's claim changes.
     claim: Claim,
     introduced: bool,
 }

@@ -1,9 +1,9 @@
 //! All links of a node: which peers it has links to, and their addresses.
 //!
-//! Links follow the membership while the node runs. There is one to each member of both the latest membership
-//! in this node's log and the latest executed one: a new member must hear from its leader before the change
-//! that adds it can be committed. Addresses are part of the membership. A new node, whose log does not have
-//! them yet, uses the addresses from its start and those that its callers send.
+//! Links track the membership. There is a link to every member of either the latest membership in the log or
+//! the applied membership, because a new member must hear from the leader before the change that adds it can
+//! commit. Addresses are part of the membership. Until a new node's log contains them, the node uses its
+//! configured addresses and the addresses that peers send when they connect.
 //!
 //! A link to a former member stays open for some seconds after the last message, because that node must still
 //! learn of its removal. It is opened again when there is something to send.
@@ -27,11 +27,11 @@ use crate::tls::Route;
 
 /// How long a link to a node that is not a member is kept without messages.
 const LINGER: Duration = Duration::from_secs(5);
-/// The largest number of nodes whose addresses are remembered because they sent them.
+/// The maximum number of nodes whose announced addresses are remembered.
 const ANNOUNCED: usize = 256;
-/// The largest number of addresses of a member.
+/// The maximum number of peer URLs per member.
 pub const URLS: usize = 8;
-/// The longest address, in bytes.
+/// The maximum length of a peer URL, in bytes.
 pub const URL: usize = 256;
 
 /// The links of a node.
@@ -51,7 +51,7 @@ struct Inner {
     members: BTreeSet<NodeId>,
     /// Addresses according to the log.
     written: BTreeMap<NodeId, Vec<String>>,
-    /// Addresses from the start of this node, or sent by the nodes themselves.
+    /// Addresses from this node's configuration, or announced by the peers themselves.
     announced: BTreeMap<NodeId, Vec<String>>,
 }
 
@@ -86,7 +86,7 @@ impl Links {
         self.inner.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// What this node and its peers say about the ID of their cluster.
+    /// Returns the cluster ID claims of this node and its peers.
     pub(crate) fn claims(&self) -> &Claims {
         &self.introduction.claims
     }
@@ -126,14 +126,14 @@ impl Links {
         }
     }
 
-    /// Opens and closes links so that they match the memberships of the whole log and of its executed part.
+    /// Opens and closes links to match the latest and the applied membership.
     pub(crate) fn follow(self: &Arc<Links>, latest: &Membership, executed: &Membership) {
         let mut inner = self.inner();
         let own = self.introduction.from;
         let mut members: BTreeSet<NodeId> = latest.nodes().into_iter().chain(executed.nodes()).collect();
         if members.is_empty() {
-            // A node that does not know the members yet calls the nodes it was started with. If it was
-            // removed in the meantime, they tell it.
+            // The membership is not known yet, so connect to the configured peers. They will tell this node
+            // if it has been removed in the meantime.
             members.extend(inner.announced.keys());
         }
         members.remove(&own);
@@ -200,7 +200,7 @@ impl Links {
         });
     }
 
-    /// The members that this node has a link to.
+    /// Returns the members whose links are currently up.
     pub(crate) fn reachable(&self) -> BTreeSet<NodeId> {
         let inner = self.inner();
         let up = inner.open.iter().filter(|(node, open)| inner.members.contains(node) && open.link.is_up());

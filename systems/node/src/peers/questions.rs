@@ -1,4 +1,4 @@
-//! Questions of one server to another, about what is not in the log.
+//! Direct requests ("questions") between servers, for information that is not in the log.
 //!
 //! A question is a unary gRPC call of `/cluster.peer.v1.Questions/TOPIC`. Request and response are opaque bytes, each
 //! in a `google.protobuf.BytesValue`. The call shares the connection of the link, so it takes the same route.
@@ -56,7 +56,7 @@ impl Service<http::Request<Body>> for Questions {
     }
 }
 
-/// Asks the node at the other end of a connection.
+/// Sends a question over `channel` and returns the response.
 pub(super) async fn ask(channel: Channel, topic: &str, question: Request<Bytes>) -> Result<Bytes, Status> {
     let path = format!("/{}/{topic}", Questions::NAME);
     let path = path.parse().map_err(|_| Status::internal(format!("invalid topic {topic:?}")))?;

@@ -4,11 +4,11 @@ use std::collections::VecDeque;
 
 use bytes::Bytes;
 
-/// The largest number of messages.
-const MOST: usize = 4096;
-/// The most bytes of all messages together. A single message may be larger.
-const MOST_BYTES: usize = 8 << 20;
-/// The size of a frame in bytes, unless a single message is larger.
+/// The maximum number of queued messages.
+const MAX_MESSAGES: usize = 4096;
+/// The maximum total size of the queue in bytes. A single message may exceed it.
+const MAX_BYTES: usize = 8 << 20;
+/// The maximum size of a frame in bytes. A single message may exceed it.
 const FRAME_BYTES: usize = 1 << 20;
 
 /// A queue that drops its oldest message when it is full.
@@ -23,7 +23,7 @@ impl Queue {
     pub(crate) fn push(&mut self, envelope: Bytes) {
         self.bytes += envelope.len();
         self.envelopes.push_back(envelope);
-        while self.envelopes.len() > MOST || (self.bytes > MOST_BYTES && self.envelopes.len() > 1) {
+        while self.envelopes.len() > MAX_MESSAGES || (self.bytes > MAX_BYTES && self.envelopes.len() > 1) {
             self.pop();
             self.dropped += 1;
         }
@@ -82,11 +82,11 @@ mod tests {
     #[test]
     fn full_queue_drops_and_counts_the_oldest() {
         let mut queue = Queue::default();
-        for n in 0..MOST + 10 {
+        for n in 0..MAX_MESSAGES + 10 {
             queue.push(numbered(n, 8));
         }
         assert_eq!(queue.dropped(), 10);
-        assert_eq!(drain(&mut queue), (10..MOST + 10).collect::<Vec<_>>());
+        assert_eq!(drain(&mut queue), (10..MAX_MESSAGES + 10).collect::<Vec<_>>());
     }
 
     #[test]

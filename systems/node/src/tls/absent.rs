@@ -1,4 +1,4 @@
-//! Takes the place of `engine` in a build without the feature `tls`. No value of these types can exist.
+//! Replaces `engine` in builds without the `tls` feature. Its types are uninhabited.
 
 use std::io::{self, IoSlice, Read, Write};
 

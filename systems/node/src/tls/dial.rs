@@ -1,4 +1,4 @@
-//! The client's side: gRPC connections with or without TLS.
+//! Opens outgoing gRPC connections, with or without TLS.
 
 use std::collections::BTreeMap;
 use std::future::poll_fn;
@@ -14,17 +14,17 @@ use super::{Protocols, Stream, Tls};
 use crate::config::detour;
 use crate::peers::chain;
 
-/// The way to another node.
+/// The address and TLS host name for connecting to another node.
 #[derive(Clone, Debug)]
 pub(crate) struct Route {
-    /// The address to dial: the node's own, or a detour.
+    /// The address to dial: the node's own address, or an override such as a proxy.
     pub(crate) uri: Uri,
-    /// The node's own host, which its certificate must name also behind a proxy.
+    /// The node's own host name. Its certificate must match this name, even behind a proxy.
     pub(super) host: String,
 }
 
 impl Route {
-    /// The way to the node with this address. `None` if the address is invalid.
+    /// Returns the route to the node at `url`, or `None` if the URL is invalid.
     pub(crate) fn to(url: &str, detours: &BTreeMap<String, Uri>) -> Option<Route> {
         let own: Uri = url.parse().ok()?;
         let host = own.host()?.to_owned();
@@ -46,11 +46,11 @@ impl Route {
 
 type Error = Box<dyn std::error::Error + Send + Sync>;
 
-/// Opens a gRPC connection. With `tls`, it has TLS whatever the scheme of the address: the log of a cluster that got
-/// its certificates later still has `http://`.
+/// Opens a gRPC connection. If `tls` is given, it is used regardless of the URL's scheme, because a cluster
+/// that enabled TLS later still has `http://` URLs in its log.
 ///
 /// # Errors
-/// The server does not answer or is not trusted, or its address asks for TLS and there is none.
+/// The server is unreachable or untrusted, or the URL uses `https` and `tls` is `None`.
 pub fn channel(endpoint: Endpoint, tls: Option<&Tls>) -> BoxFuture<'static, Result<Channel, Error>> {
     let host = endpoint.uri().host().unwrap_or_default().to_owned();
     Box::pin(connect(endpoint, host, tls.cloned()))

@@ -6,12 +6,13 @@ use super::settings::{BadTls, File, Identity, Settings};
 
 /// The size of the largest file that is read, in bytes.
 const MAX_SIZE: u64 = 16 << 20;
-/// The extensions of the files that count in a folder of authorities. OpenSSL's `rehash` makes links that end in `.0`.
+/// The file extensions that are loaded from a CA directory. OpenSSL's `rehash` creates links that end in
+/// `.0`.
 const EXTENSIONS: [&str; 5] = ["crt", "pem", "cer", "cert", "0"];
-/// What editors on Windows put before the first line.
+/// The UTF-8 byte order mark, which some Windows editors add.
 const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
 
-/// The contents of all files at one moment. Comparing them shows every change, which time stamps would not.
+/// A snapshot of all TLS files. Comparing contents detects changes that modification times would miss.
 #[derive(Clone, PartialEq, Eq)]
 pub(super) struct Contents {
     /// A certificate and its key.
@@ -62,7 +63,8 @@ fn read(file: &File) -> Result<Content, BadTls> {
     Ok(Content { file: file.clone(), bytes })
 }
 
-/// The certificates in a folder, by name. Keys often lie beside them, and are left out.
+/// Reads the certificate files in a directory, in name order. Skips files without a certificate, such as
+/// keys.
 fn read_folder(folder: &File) -> Result<Vec<Content>, BadTls> {
     let mut paths = Vec::new();
     for entry in fs::read_dir(&folder.path).map_err(|why| folder.error(why))? {

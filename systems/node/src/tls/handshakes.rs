@@ -1,9 +1,11 @@
-//! The server's side of handshakes, which must not let strangers harm the node.
+//! Server-side TLS handshakes, with limits that keep unauthenticated clients from overloading the node.
 //!
-//! Each handshake has a task of its own, so none waits for another caller. Until it is complete, its connection counts
-//! as silent: it ends after ten seconds, or when its place is needed (`accept`). The signatures of a port are computed
-//! one at a time, with a turn for all other tasks in between, so that a burst of callers does not delay heartbeats.
-//! The newest request goes first, so a caller does not wait for a burst that came before it. Refusals are logged at a bounded rate.
+//! Each handshake runs in its own task, so a slow client blocks no others. Until the handshake completes, the
+//! connection counts as silent: it is closed after ten seconds, or evicted for a new connection (`accept`).
+//!
+//! A port computes one handshake step at a time and yields in between, so that a burst of clients does not
+//! delay heartbeats. The newest request goes first, so a client does not wait behind an earlier burst.
+//! Logging of rejections is rate-limited.
 
 use std::future::poll_fn;
 use std::io::{self, ErrorKind};
@@ -22,11 +24,11 @@ use super::stream::Polled;
 use super::{Session, Stream, Tls};
 use crate::accept::{Accepted, Listener};
 
-/// A refusal is not logged if the same host was refused for the same reason within this time.
+/// A rejection is not logged again for the same host and reason within this period.
 const QUIET: Duration = Duration::from_mins(1);
-/// How many refusals a port logs within that time.
+/// The maximum number of rejections that a port logs per period.
 const MAX_LINES: usize = 20;
-/// How long a refused caller has to read the reason.
+/// How long a rejected client has to read the TLS alert.
 const LINGER: Duration = Duration::from_secs(1);
 
 /// The protocols that a port offers in the handshake.
@@ -37,21 +39,22 @@ pub enum Protocols {
     Http,
     /// Only HTTP/1.1.
     Http1,
-    /// One that has no name in TLS, such as that of Redis.
+    /// A protocol without an ALPN identifier, such as the Redis protocol.
     Other,
 }
 
-/// What the handshakes of one port share.
+/// State shared by all handshakes on one port.
 struct Port {
     address: SocketAddr,
     tls: Tls,
     protocols: Protocols,
-    /// Requests for a turn to compute. Each handshake has at most one.
+    /// Requests for permission to run a handshake step. Each handshake has at most one pending.
     turns: mpsc::UnboundedSender<oneshot::Sender<()>>,
     refusals: Mutex<Refusals>,
 }
 
-/// Accepts connections until the receiver is dropped, and sends it those whose handshake has succeeded.
+/// Returns a channel of connections that have completed their handshake. Accepts connections until the
+/// receiver is dropped.
 pub(crate) fn start(
     listener: Listener,
     tls: Tls,
@@ -88,7 +91,7 @@ pub(crate) fn start(
     receiver
 }
 
-/// Lets one handshake compute, the one that has asked last, and then all other tasks of the runtime.
+/// Lets handshakes run one step at a time, newest request first, and yields to other tasks after each.
 async fn grant_turns(mut requests: mpsc::UnboundedReceiver<oneshot::Sender<()>>) {
     let mut waiting = Vec::new();
     while let Some(first) = requests.recv().await {
@@ -114,10 +117,12 @@ impl Port {
             }
             Err(why) => why,
         };
-        // A caller that just leaves, as the health check of a load balancer does, was not refused.
+        // A client that simply disconnects, such as a load balancer's health check, does not count as
+        // rejected.
         if why.kind() == ErrorKind::InvalidData {
             self.log(caller, &why.to_string());
-            // A socket that is closed with unread bytes is reset, and the caller would report that instead of the alert.
+            // Drain the socket. Closing it with unread data sends a reset, which the client would report
+            // instead of the alert.
             let _ = stream.socket.shutdown().await;
             let _ = timeout(LINGER, tokio::io::copy(&mut stream.socket, &mut tokio::io::sink())).await;
         }
@@ -160,7 +165,7 @@ impl Port {
     }
 }
 
-/// The refusals that a port has logged recently.
+/// The rejections that a port has logged recently.
 #[derive(Default)]
 struct Refusals {
     logged: Vec<(Instant, IpAddr, String)>,
@@ -168,7 +173,8 @@ struct Refusals {
 }
 
 impl Refusals {
-    /// Records a refusal. If it is to be logged, returns how many were not since the last line.
+    /// Records a rejection. If it should be logged, returns the number of rejections suppressed since the
+    /// last log line.
     fn record(&mut self, now: Instant, host: IpAddr, why: &str) -> Option<u64> {
         self.logged.retain(|(at, ..)| now.duration_since(*at) < QUIET);
         let is_known = self.logged.iter().any(|(_, known_host, known)| *known_host == host && known == why);
@@ -186,7 +192,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn refusals_are_logged_at_a_bounded_rate() {
+    fn rejections_are_logged_at_a_bounded_rate() {
         let (mut refusals, now) = (Refusals::default(), Instant::now());
         let host = |number| IpAddr::from([10, 0, 0, number]);
         assert_eq!(refusals.record(now, host(0), "expired"), Some(0));

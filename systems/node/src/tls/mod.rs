@@ -2,13 +2,14 @@
 //!
 //! A server translates its flags into [`Settings`], and loads them as a [`Tls`]. TLS is then a property of the byte
 //! [`Stream`]: a listener hands out a connection only after its handshake ([`Accept::with_tls`](crate::Accept::with_tls)),
-//! so no protocol above it ever sees a caller that was refused.
+//! so application protocols never see a rejected client.
 //!
-//! The files are read again for each new connection. If they have changed and are valid together, they are used from
-//! then on. Otherwise the previous ones stay in use, so a certificate and its key can be replaced one after the other.
-//! Sessions are never resumed: each connection proves its certificate again.
+//! The files are reread for each new connection. Changed files take effect only if they are valid as a set.
+//! Until then the previous files stay in use, so a certificate and its key can be replaced one at a time.
+//! Sessions are never resumed, so certificates are verified on every connection.
 //!
-//! Only `engine` uses `rustls`. Without the feature `tls`, it is replaced by one that loads nothing.
+//! Only `engine` uses `rustls`. Without the `tls` feature, it is replaced by a module that always fails to
+//! load.
 //!
 //! Users and permissions are out of scope, because each server has its own.
 
@@ -47,9 +48,9 @@ struct Inner {
 }
 
 struct State {
-    /// The result of the last reading of the files.
+    /// The result of the most recent attempt to read the files.
     seen: Result<Contents, BadTls>,
-    /// Made from the last contents that were valid.
+    /// Built from the most recent valid files.
     context: Arc<Context>,
 }
 
@@ -77,10 +78,10 @@ impl Tls {
         accepts_any_name && has_certified_callers && self.context().shares_ca_with(&other.context())
     }
 
-    /// Starts TLS as the client on a connection to `host`. The first reads or writes carry out the handshake.
+    /// Starts TLS as the client on a connection to `host`. The first reads or writes perform the handshake.
     ///
     /// # Errors
-    /// `host` is neither a host name nor an IP address, or no authority is trusted.
+    /// `host` is neither a host name nor an IP address, or no CA is trusted.
     pub fn connect<S>(&self, socket: S, host: &str) -> io::Result<Stream<S>> {
         Ok(Stream::new(socket, Some(self.context().connect(host, Protocols::Other)?)))
     }
@@ -88,7 +89,7 @@ impl Tls {
     /// Logs a warning if nodes with these same settings would not accept this node at these addresses.
     pub(crate) fn warn_if_peers_refuse(&self, peer_urls: &[String]) {
         for url in peer_urls {
-            // Port 0 is that of a node without a cluster.
+            // Skip port 0, which a standalone node uses.
             let address = crate::urls::host_and_port(url).ok().and_then(|address| address.rsplit_once(':'));
             if let Some((host, _)) = address.filter(|(_, port)| *port != "0")
                 && let Err(why) = self.call_itself(host)
@@ -98,7 +99,7 @@ impl Tls {
         }
     }
 
-    /// Carries out both sides of a handshake.
+    /// Performs a handshake with itself over a socket pair, to test the settings.
     fn call_itself(&self, host: &str) -> io::Result<()> {
         let context = self.context();
         let (near, far) = UnixStream::pair()?;
@@ -117,7 +118,7 @@ impl Tls {
         ends[1].0.check_names(&self.0.settings)
     }
 
-    /// The context for a new connection.
+    /// Returns the context for a new connection, after reloading the files if they have changed.
     fn context(&self) -> Arc<Context> {
         let Inner { settings, state } = &*self.0;
         let mut state = state.lock().unwrap_or_else(PoisonError::into_inner);
@@ -146,7 +147,7 @@ impl std::fmt::Debug for Tls {
     }
 }
 
-/// Logs that a server with certificates admits anonymous callers at this port. `remedy` names the flags that prevent it.
+/// Warns that `port` accepts clients without a certificate. `remedy` names the flags that prevent this.
 pub fn warn_of_open_port(port: &str, remedy: &str) {
     tracing::warn!("{port} accepts connections without a certificate: {remedy}");
 }

@@ -1,8 +1,8 @@
-//! Tells a peer that refuses this node's TLS from one that is down.
+//! Distinguishes a peer that rejects this node's TLS setup from a peer that is down.
 //!
-//! The difference matters to a node with an empty folder: a running peer may know that this member has voted
-//! before. The error of a call does not show it. In TLS 1.3, a server refuses a certificate after the client's
-//! handshake has ended, and the gRPC library then reports only a closed connection.
+//! This matters to a node with an empty data directory, because a running peer may know that this member has
+//! voted before. The gRPC error does not show the difference: in TLS 1.3, a server rejects a certificate
+//! after the client has finished its handshake, and the library then reports only a closed connection.
 
 use std::io::{self, ErrorKind};
 
@@ -11,13 +11,14 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use super::dial::{dial, handshake};
 use super::{Route, Tls};
 
-/// What a client of HTTP/2 sends first.
+/// The HTTP/2 client connection preface.
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 /// The first byte of a TLS alert.
 const ALERT: u8 = 21;
 
 impl Route {
-    /// Connects once more, and says why if the peer runs but does not agree with this node on TLS.
+    /// Probes the peer with a new connection. Returns an explanation if the peer is running but its TLS setup
+    /// is incompatible with this node's.
     pub(crate) async fn refusal(&self, tls: Option<&Tls>) -> Option<String> {
         match tls {
             Some(tls) => self.refusal_of(tls).await,
@@ -35,7 +36,7 @@ impl Route {
             // Any other error can come from a proxy whose node is down.
             Err(error) => return (error.kind() == ErrorKind::InvalidData).then(|| error.to_string()),
         };
-        // The port for peers greets each caller that it admits.
+        // The peer port sends its HTTP/2 settings to every client that it accepts.
         match stream.read_u8().await {
             Ok(_) => None,
             Err(error) if error.kind() == ErrorKind::InvalidData => Some(error.to_string()),

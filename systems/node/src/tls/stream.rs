@@ -9,8 +9,8 @@ use tokio::net::TcpStream;
 
 use super::Session;
 
-/// A socket, with TLS if its port has that. It reads and writes like the socket itself, except that written bytes may
-/// wait for a flush.
+/// A socket with optional TLS. It behaves like the socket itself, except that writes may be buffered until a
+/// flush.
 #[derive(Debug)]
 pub struct Stream<S> {
     pub(crate) socket: S,
@@ -37,17 +37,18 @@ impl<S> Stream<S> {
         &mut self.socket
     }
 
-    /// The same connection, with another type for its socket.
+    /// Converts the socket to another type, keeping the TLS session.
     pub fn map<T>(self, convert: impl FnOnce(S) -> T) -> Stream<T> {
         Stream::new(convert(self.socket), self.session)
     }
 
-    /// Whether the socket has taken all that was written.
+    /// Returns true if no written data is still buffered.
     pub fn is_flushed(&self) -> bool {
         self.session.as_ref().is_none_or(|session| session.is_flushed())
     }
 
-    /// Whether TLS has announced the end, which the next read returns. The socket may stay open and silent.
+    /// Returns true if the peer's `close_notify` has been read. The next read returns EOF, even though the
+    /// socket may stay open and never become readable.
     pub fn has_ended(&self) -> bool {
         self.session.as_ref().is_some_and(|session| session.has_ended())
     }
@@ -59,7 +60,7 @@ impl<S> Stream<S> {
 }
 
 impl<S: Write> Stream<S> {
-    /// Announces the end of the connection, without which clients of TLS report an error. Best effort.
+    /// Tries to send `close_notify`, without which TLS clients report an error. Failures are ignored.
     pub fn announce_end(&mut self) {
         if let Some(session) = &mut self.session {
             let _ = session.close(&mut self.socket);
@@ -92,7 +93,8 @@ impl<S: Read + Write> Write for Stream<S> {
     }
 }
 
-/// An asynchronous socket as a non-blocking one. After `WouldBlock`, the task is woken when it can go on.
+/// Adapts an async socket to non-blocking `Read` and `Write`. After `WouldBlock`, the task is woken when the
+/// socket is ready.
 pub(super) struct Polled<'a, 'b>(pub(super) &'a mut TcpStream, pub(super) &'a mut Context<'b>);
 
 impl Read for Polled<'_, '_> {

@@ -27,7 +27,7 @@ use crate::fixtures::wait::{eventually, in_time};
 
 const MEMBERS: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
 
-/// Folders and addresses outlive the nodes that use them.
+/// A test cluster whose data directories and addresses survive node restarts.
 struct Cluster {
     folder: TempDir,
     addresses: BTreeMap<NodeId, std::net::SocketAddr>,
@@ -107,7 +107,7 @@ impl Cluster {
     }
 }
 
-/// Writes with a request id, so that a write that is repeated until there is an answer is executed once.
+/// Retries a write until it succeeds. Its request ID ensures that it is executed only once.
 async fn write(node: &Handle<Journal>, text: &str) -> Vec<Bytes> {
     static SESSIONS: AtomicU64 = AtomicU64::new(1);
     let id = RequestId { session: SessionId(SESSIONS.fetch_add(1, Ordering::Relaxed)), seq: 1 };
@@ -202,7 +202,7 @@ async fn writes_survive_loss_of_leader_and_restart_of_all() {
 }
 
 #[tokio::test]
-async fn peer_of_another_cluster_is_refused() {
+async fn peer_from_another_cluster_is_rejected() {
     let mut cluster = Cluster::new();
     let admin = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = admin.local_addr().unwrap();
@@ -232,7 +232,7 @@ async fn peer_is_dialled_at_its_detour() {
     cluster.start(NodeId(1), "test", None).await;
     detour.set_nonblocking(true).unwrap();
     let detour = tokio::net::TcpListener::from_std(detour).unwrap();
-    // This connection never gets an answer, which must not delay the other links.
+    // This connection never gets a response, which must not delay the other links.
     let held = detour.accept().await.unwrap();
     cluster.start(NodeId(2), "test", None).await;
     cluster.start(NodeId(3), "test", None).await;
@@ -265,7 +265,7 @@ async fn health_and_metrics_show_the_state_of_a_node() {
 }
 
 #[tokio::test]
-async fn folder_in_use_or_of_another_node_is_refused() {
+async fn locked_or_foreign_data_directory_is_rejected() {
     let mut cluster = Cluster::new();
     cluster.start(NodeId(1), "test", None).await;
     let listeners = || Listeners { peers: TcpListener::bind("127.0.0.1:0").unwrap(), admin: None };
@@ -280,7 +280,7 @@ async fn folder_in_use_or_of_another_node_is_refused() {
 }
 
 #[tokio::test]
-async fn stopped_node_refuses_calls() {
+async fn stopped_node_rejects_calls() {
     let mut cluster = Cluster::new();
     cluster.start(NodeId(1), "test", None).await;
     let handle = cluster.nodes[&NodeId(1)].clone();
@@ -298,7 +298,7 @@ async fn stopped_node_refuses_calls() {
 }
 
 #[tokio::test]
-async fn full_queue_refuses_calls_at_once() {
+async fn full_queue_rejects_calls_immediately() {
     let mut cluster = Cluster::new();
     let mut config = cluster.config(NodeId(1), "test");
     config.queue = 2;
@@ -321,7 +321,7 @@ fn frame(from: NodeId, to: NodeId, envelope: Vec<Bytes>) -> Frames {
 /// A term that no cluster of these tests reaches by its own elections.
 const FAR_TERM: Term = Term(1_000_000);
 
-/// The heartbeat of a leader in that term.
+/// Encodes a heartbeat from a leader in `FAR_TERM`.
 fn heartbeat(from: NodeId, to: NodeId) -> Bytes {
     let message = Message::Heartbeat { round: 1, commit: Index(0) };
     raft::codec::encode_envelope(&Envelope { from, to, term: FAR_TERM, message })

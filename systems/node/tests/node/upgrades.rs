@@ -105,7 +105,7 @@ impl Cluster {
         let mut replica = replica::Config::new(identity, Membership::of(MEMBERS), SessionId(rand::random()));
         replica.log.segment_size = 1 << 20;
         if version == Version::Careless {
-            // It stays a follower.
+            // A very long election timeout keeps this node a follower.
             replica.election.1 = Duration::from_hours(100_000);
         }
         let urls = self.ports.iter().map(|(id, port)| (*id, format!("http://{}", port.address()))).collect();
@@ -134,12 +134,12 @@ fn refusal(member: NodeId) -> Refusal {
 }
 
 #[tokio::test]
-async fn later_command_is_refused_until_all_members_know_it() {
+async fn new_command_is_rejected_until_all_members_support_it() {
     let [first, second, third] = MEMBERS;
     let mut cluster = Cluster::of([Version::Later, Version::Later, Version::Earlier]).await;
     cluster.set(first, SET_TO_ONE).await;
     for node in cluster.nodes.values() {
-        // Until a node has published its level, the refusal may name that node.
+        // Until a node has published its level, the rejection may name that node instead.
         let names_the_earlier = async || match node.write(SET_TO_TWO, None).await {
             Outcome::Failed(Failed::Refused(why)) => why == refusal(third),
             other => panic!("not refused: {other:?}"),
@@ -155,14 +155,14 @@ async fn later_command_is_refused_until_all_members_know_it() {
     cluster.set(first, SET_TO_TWO).await;
     cluster.has(second, 2).await;
 
-    // The level of a member is known while it is down, also to a node that has restarted since.
+    // A member's level is known while it is down, even to a node that has since restarted.
     cluster.nodes.remove(&third).unwrap().stop().await;
     cluster.restart(second, Version::Later).await;
     cluster.set(second, SET_TO_TWO).await;
 }
 
 #[tokio::test]
-async fn leader_refuses_a_later_command_that_is_forwarded() {
+async fn leader_rejects_forwarded_command_that_a_member_cannot_execute() {
     let [careless, _, earlier] = MEMBERS;
     let cluster = Cluster::of([Version::Careless, Version::Later, Version::Earlier]).await;
     cluster.set(careless, SET_TO_ONE).await;

@@ -1,10 +1,11 @@
 //! Says why a handshake has failed, in terms that an operator can act on.
 //!
-//! The sentences hold no times, so that the same cause gives the same text and is logged once.
+//! The messages contain no timestamps, so that repeated failures can be deduplicated in the log.
 
 use rustls::{AlertDescription, CertificateError, Error, InvalidMessage};
 
-/// Completes a sentence about a certificate that `openssl x509 -req` has made without any extension.
+/// The end of the error message for a version 1 certificate, which `openssl x509 -req` can create if it is
+/// given no extensions.
 pub(super) const VERSION_1: &str =
     "has X.509 version 1; issue it again with an extension, such as subjectAltName or extendedKeyUsage";
 
@@ -29,7 +30,7 @@ fn defect(error: &CertificateError) -> String {
         E::Expired | E::ExpiredContext { .. } => "has expired",
         E::NotValidYet | E::NotValidYetContext { .. } => "is not valid yet",
         E::Revoked => "has been revoked",
-        // Another authority may have the name of a trusted one.
+        // A signature error can mean that an untrusted CA has the same name as a trusted CA.
         E::UnknownIssuer | E::BadSignature | E::UnsupportedSignatureAlgorithmForPublicKeyContext { .. } => {
             "is not signed by a trusted CA"
         }

@@ -1,4 +1,4 @@
-//! Turns settings and files into configurations of `rustls`.
+//! Builds `rustls` configurations from the settings and certificate files.
 
 mod der;
 mod explain;
@@ -27,15 +27,15 @@ pub(crate) use session::Session;
 use super::files::Contents;
 use super::{BadTls, Callers, Protocols, Settings, Version};
 
-/// The name of HTTP/2 in a handshake (ALPN).
+/// The ALPN identifier of HTTP/2.
 const HTTP2: &[u8] = b"h2";
 const HTTP1: &[u8] = b"http/1.1";
 
-/// All that new connections need.
+/// The server and client configurations for new connections.
 pub(super) struct Context {
     /// `None` without a certificate.
     server: Option<ServerConfig>,
-    /// `None` without an authority.
+    /// `None` without a trusted CA.
     client: Option<ClientConfig>,
     authorities: Arc<RootCertStore>,
 }
@@ -57,7 +57,8 @@ impl Context {
                 .map_err(no_version)?
                 .with_client_cert_verifier(verifier(settings, contents, &authorities, &provider)?)
                 .with_cert_resolver(own);
-            // A resumed session would outlive the expiry of its certificate, and the removal of its authority.
+            // Disable resumption: a resumed session would survive its certificate's expiry or the removal of
+            // its CA.
             config.session_storage = Arc::new(NoServerSessionStorage {});
             config.send_tls13_tickets = 0;
             server = Some(config);
@@ -117,7 +118,7 @@ fn names_of(protocols: Protocols) -> Vec<Vec<u8>> {
     }
 }
 
-/// The algorithms, with only these cipher suites for TLS 1.2 if any are named.
+/// Returns the crypto provider. If `cipher_suites` is not empty, TLS 1.2 is restricted to those suites.
 fn provider(cipher_suites: &[String]) -> Result<CryptoProvider, BadTls> {
     #[expect(
         deprecated,
@@ -127,13 +128,14 @@ fn provider(cipher_suites: &[String]) -> Result<CryptoProvider, BadTls> {
     if cipher_suites.is_empty() {
         return Ok(provider);
     }
-    // Go also knows the suites with ChaCha20 without their ending, and those of TLS 1.3 without the version.
+    // Accept Go's names, which may omit the `_SHA256` suffix, and use `TLS_` instead of `TLS13_`.
     let name = |suite: &SupportedCipherSuite| format!("{:?}", suite.suite()).replace("TLS13_", "TLS_");
     let is_named = |suite: &SupportedCipherSuite| {
         let name = name(suite);
         cipher_suites.iter().any(|given| name == *given || name == format!("{given}_SHA256"))
     };
-    // Lists that were written for other servers also name suites that `rustls` leaves out as too weak.
+    // One match is enough, because lists written for other servers may include weak suites that `rustls`
+    // omits.
     if !provider.cipher_suites.iter().any(is_named) {
         let known: Vec<String> = provider.cipher_suites.iter().map(name).collect();
         return Err(BadTls::new(format!(
@@ -150,7 +152,7 @@ fn versions(disabled: &[Version]) -> Vec<&'static SupportedProtocolVersion> {
     all.into_iter().filter(|(name, _)| !disabled.contains(name)).map(|(_, version)| version).collect()
 }
 
-/// What checks the certificates of the servers that this side dials.
+/// Builds the verifier for server certificates.
 fn server_verifier(
     contents: &Contents,
     authorities: Arc<RootCertStore>,
@@ -161,15 +163,15 @@ fn server_verifier(
     WithLists::new(verifier, contents.revoked.as_ref(), authorities, provider)
 }
 
-/// What checks the certificates of callers.
+/// Builds the verifier for client certificates.
 fn verifier(
     settings: &Settings,
     contents: &Contents,
     authorities: &Arc<RootCertStore>,
     provider: &Arc<CryptoProvider>,
 ) -> Result<Arc<dyn ClientCertVerifier>, BadTls> {
-    // If the server named its authorities, a client with a certificate of another would send none, and the log
-    // would give the wrong reason.
+    // Don't advertise the trusted CAs. A client with a certificate from a different CA would then send no
+    // certificate, and the log would show the wrong reason.
     let mut builder =
         WebPkiClientVerifier::builder_with_provider(Arc::clone(authorities), Arc::clone(provider))
             .clear_root_hint_subjects();

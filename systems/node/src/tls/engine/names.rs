@@ -43,8 +43,8 @@ fn is_match(allowed: &str, name: &str) -> bool {
     allowed == name || parent.is_some() && allowed.strip_prefix("*.") == parent
 }
 
-/// The common name in a subject, which is a list of sets of attributes (RFC 5280, §4.1.2.4). Of several, the last is
-/// the most specific.
+/// Extracts the common name from a subject, which is a list of attribute sets (RFC 5280, §4.1.2.4). If there
+/// are several common names, returns the last, which is the most specific.
 fn common_name(subject: &[u8]) -> Option<&str> {
     let attributes = values(subject).flat_map(values);
     let names = attributes.filter_map(|attribute| {

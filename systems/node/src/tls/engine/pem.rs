@@ -11,7 +11,7 @@ use super::explain::VERSION_1;
 use crate::tls::BadTls;
 use crate::tls::files::Content;
 
-/// A certificate that has not expired, with the key that belongs to it.
+/// Loads a certificate chain and its key. Fails if the certificate has expired or the key does not match.
 pub(super) fn identity(
     [certificate, key]: &[Content; 2],
     provider: &CryptoProvider,
@@ -23,7 +23,7 @@ pub(super) fn identity(
         }
         why => certificate.file.error(format_args!("invalid certificate: {why}")),
     })?;
-    // The issuer is not known here, but the dates are checked before it.
+    // Verification cannot succeed without the issuer, but it checks the validity dates first.
     let checked = leaf.verify_for_usage(&[], &[], &[], UnixTime::now(), KeyUsage::server_auth(), None, None);
     if matches!(checked, Err(webpki::Error::CertExpired { .. } | webpki::Error::InvalidCertValidity)) {
         return Err(certificate.file.error("the certificate has expired"));
@@ -39,7 +39,7 @@ pub(super) fn identity(
 }
 
 fn private_key(key: &Content) -> Result<PrivateKeyDer<'static>, BadTls> {
-    // PKCS #8 has this word in its first line, and the older formats in a header.
+    // PKCS #8 marks an encrypted key in its first line, and older formats do so in a header.
     let text = String::from_utf8_lossy(&key.bytes);
     if text.contains("BEGIN ENCRYPTED") || text.contains("4,ENCRYPTED") {
         return Err(key.file.error("the key is encrypted; decrypt it with `openssl pkey -in OLD -out NEW`"));
@@ -47,7 +47,7 @@ fn private_key(key: &Content) -> Result<PrivateKeyDer<'static>, BadTls> {
     PrivateKeyDer::from_pem_slice(&key.bytes).map_err(|why| invalid(key, "private key", &why))
 }
 
-/// The certificates in these files. Each file must have at least one.
+/// Loads the trusted CA certificates. Each file must contain at least one.
 pub(super) fn authorities(files: &[Content]) -> Result<RootCertStore, BadTls> {
     let mut store = RootCertStore::empty();
     for content in files {
@@ -60,7 +60,8 @@ pub(super) fn authorities(files: &[Content]) -> Result<RootCertStore, BadTls> {
     Ok(store)
 }
 
-/// The lists in this file. As in etcd, a single one may also be in DER format.
+/// Parses the revocation lists in a PEM file. As in etcd, the file may instead hold a single list in DER
+/// format.
 pub(super) fn revocation_lists(
     content: &Content,
 ) -> Result<Vec<CertificateRevocationListDer<'static>>, BadTls> {
@@ -69,7 +70,7 @@ pub(super) fn revocation_lists(
     Ok(if lists.is_empty() { vec![content.bytes.clone().into()] } else { lists })
 }
 
-/// The certificates in this file; at least one.
+/// Parses the certificates in a PEM file. Fails if there are none.
 fn certificates(content: &Content) -> Result<Vec<CertificateDer<'static>>, BadTls> {
     match CertificateDer::pem_slice_iter(&content.bytes).collect::<Result<Vec<_>, _>>() {
         Ok(all) if all.is_empty() => Err(invalid(content, "certificate", &pem::Error::NoItemsFound)),

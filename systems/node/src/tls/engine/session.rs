@@ -1,5 +1,5 @@
-//! The TLS state of one connection. It works on any socket, and passes `WouldBlock` on, so the same code serves tasks
-//! of `tokio`, the cache's own event loop, and blocking clients.
+//! The TLS state of one connection. It works on any socket and propagates `WouldBlock`, so the same code
+//! serves Tokio tasks, the cache's own event loop, and blocking clients.
 
 use std::io::{self, BufRead as _, ErrorKind, IoSlice, Read, Write};
 use std::ops::Range;
@@ -11,7 +11,7 @@ use super::explain::explain;
 use super::{HTTP2, names};
 use crate::tls::Settings;
 
-/// The first size of the buffer for reading, in bytes. It doubles whenever a read fills it.
+/// The initial size of the read buffer, in bytes. It doubles whenever a read fills it, up to `MAX_BUFFER`.
 const MIN_BUFFER: usize = 2 << 10;
 const MAX_BUFFER: usize = 64 << 10;
 
@@ -22,7 +22,7 @@ pub(crate) struct Session {
     buffer: Vec<u8>,
     /// The part of `buffer` that `rustls` has not taken yet.
     unread: Range<usize>,
-    /// Whether a read has met the end that the other side announced.
+    /// True once a read has reached the peer's `close_notify`.
     has_ended: bool,
 }
 
@@ -31,7 +31,7 @@ impl Session {
         Box::new(Session { connection, buffer: Vec::new(), unread: 0..0, has_ended: false })
     }
 
-    /// Continues the handshake, if it is not complete. A refusal has the kind `InvalidData`.
+    /// Continues the handshake if it is incomplete. A TLS rejection has the error kind `InvalidData`.
     pub(in crate::tls) fn handshake(&mut self, socket: &mut (impl Read + Write)) -> io::Result<()> {
         while self.connection.is_handshaking() {
             self.flush(socket)?;
@@ -62,10 +62,11 @@ impl Session {
         self.connection.alpn_protocol() == Some(HTTP2)
     }
 
-    /// Reads as a socket does: no bytes mean the end, and `into` is left partly filled only if nothing more has arrived.
+    /// Reads with socket semantics: zero bytes means EOF, and a short read means that no more data has
+    /// arrived.
     ///
-    /// An end that TLS has not announced counts as an ordinary one. Many clients close like that, and each protocol
-    /// above notices a message that is cut off.
+    /// An EOF without `close_notify` is treated as a normal EOF. Many clients close that way, and the
+    /// application protocols detect truncated messages themselves.
     pub(in crate::tls) fn read(
         &mut self,
         socket: &mut (impl Read + Write),
@@ -75,7 +76,7 @@ impl Session {
         let before = into.filled().len();
         let mut is_drained = false;
         while into.remaining() > 0 {
-            // Hand over what is decrypted already.
+            // Return data that is already decrypted first.
             let mut reader = self.connection.reader();
             match reader.fill_buf() {
                 Ok([]) => {
@@ -92,7 +93,8 @@ impl Session {
                 Err(error) => return Err(error),
             }
 
-            // Get more. After a short read, another one would only cost a system call.
+            // Read more from the socket. After a short read it is drained, so another read would waste a
+            // system call.
             if self.unread.is_empty() {
                 let has_bytes = into.filled().len() > before;
                 if has_bytes && is_drained {
@@ -110,8 +112,9 @@ impl Session {
         Ok(())
     }
 
-    /// Encrypts up to 64 KiB into as few records as possible, and sends them with one system call. What the socket does
-    /// not take waits for [`Session::flush`], and nothing more is accepted until then.
+    /// Encrypts up to 64 KiB into as few records as possible, and sends them with one system call. Data that
+    /// the socket does not accept is buffered until [`Session::flush`], and no new data is accepted before
+    /// then.
     pub(in crate::tls) fn write(
         &mut self,
         socket: &mut (impl Read + Write),
@@ -126,7 +129,7 @@ impl Session {
         }
     }
 
-    /// Sends the records that wait.
+    /// Sends the buffered records.
     pub(in crate::tls) fn flush(&mut self, socket: &mut impl Write) -> io::Result<()> {
         while self.connection.wants_write() {
             match self.connection.write_tls(socket) {
@@ -172,7 +175,7 @@ impl Session {
     /// Passes some of the unread bytes to `rustls`.
     fn decrypt(&mut self, socket: &mut impl Write) -> io::Result<()> {
         match self.connection.read_tls(&mut &self.buffer[self.unread.clone()])? {
-            // The other side has announced its end, and goes on sending.
+            // The peer sent more data after its `close_notify`.
             0 => return Err(ErrorKind::UnexpectedEof.into()),
             taken => self.unread.start += taken,
         }
