@@ -1,13 +1,13 @@
-//! Searches for known bugs: do random runs find them, and is code without a bug free of false alarms?
+//! Checks that random runs find the planted bugs, and raise no false alarms without them.
 //!
-//! One list of plans serves all bugs, so that no plan is made for the bug that it should find: seed k uses plan k
-//! modulo the length of the list. A search goes through the seeds from 0 until a run fails or a budget of virtual time
-//! is spent. Virtual time makes the result the same on slow and fast machines. A control runs the code without a bug by
-//! the same plans for many times as long; a detection counts only if the control finds nothing.
+//! The bugs share a list of plans, so that no plan is tailored to a bug. Seed k uses plan k modulo the length
+//! of the list. A search tries seeds from 0 until a run fails or its budget is spent. The budget is in
+//! virtual time, so the result doesn't depend on the machine's speed. A control runs the same plans without a
+//! bug for many times as long, and a detection counts only if the control finds nothing.
 //!
-//! [`Visibility`] says what a search may use: the state of every node, or only what clients and operators can see. The
-//! difference shows the value of the invariants. What black-box searches miss here in thousands of virtual seconds,
-//! tests with real processes will hardly find.
+//! [`Visibility`] selects whether a search sees the state of every node, or only what clients and operators
+//! see. Comparing the two shows how much the invariants help. If a black-box search misses a bug for
+//! thousands of virtual seconds, tests with real processes are unlikely to find it.
 //!
 //! [`plans`] are for the bugs of `raft`, [`event_store_plans`] for those of the event store.
 //!
@@ -40,21 +40,22 @@ use crate::shrink::replay_file::bugs_of;
 use crate::sweep::{SweepResult, sweep_by};
 use crate::system::System;
 
-/// Every workload that has a checker, in turn.
+/// The workloads that searches for Raft bugs cycle through.
 const WORKLOADS: [Name; 6] =
     [Name::Register, Name::CasRegister, Name::Set, Name::Counter, Name::Bank, Name::UniqueIds];
 
-/// What a search can see.
+/// The information that a search may use to detect failures.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Visibility {
     /// The state of every node after every step, under all simulated faults.
     WhiteBox,
-    /// What clients and operators see, under the faults that real processes can be given: responses, nodes that stop or
-    /// fail to start, lack of progress after healing, and different data on different nodes.
+    /// Only externally visible behavior: responses, nodes that stop or fail to start, lack of progress after
+    /// healing, and data that differs between nodes. Uses only faults that can be injected into real
+    /// processes.
     BlackBox,
 }
 
-/// Faults that real processes can be given, on a lossy or slow disk, too.
+/// Faults that can be injected into real processes, including faults that need a lossy or slow disk.
 const PROCESS_FAULTS: [Kind; 8] = [
     Kind::Partition,
     Kind::Kill,
@@ -66,13 +67,13 @@ const PROCESS_FAULTS: [Kind; 8] = [
     Kind::Transfer,
 ];
 
-/// Bugs that no run can show, and why.
+/// Bugs that no run can detect, each with the reason.
 pub const UNDETECTABLE: [(Bug, &str); 1] = [(
     Bug::SkipQuorumCheck,
     "it has an effect only during a fault, and progress is required after all faults",
 )];
 
-/// The bugs that a run can show.
+/// Returns the bugs that a run can detect.
 pub fn detectable() -> Vec<Bug> {
     Bug::ALL
         .into_iter()
@@ -80,8 +81,9 @@ pub fn detectable() -> Vec<Bug> {
         .collect()
 }
 
-/// The plans of a search: each workload on 3 and on 5 nodes, at a low and at a high rate, under all faults. After each
-/// such round follows a plan without faults, since faults can hide what a calm cluster shows.
+/// Returns the plans for Raft bugs: each workload on 3 and 5 nodes, at a low and a high rate, with all faults
+/// that `visibility` allows. A fault-free plan follows each round of workloads, because faults can mask bugs
+/// that a healthy cluster exposes.
 pub fn plans(visibility: Visibility) -> Vec<Plan> {
     match visibility {
         Visibility::WhiteBox => mixed(&WORKLOADS, &Kind::SIMULATED),
@@ -89,7 +91,8 @@ pub fn plans(visibility: Visibility) -> Vec<Plan> {
     }
 }
 
-/// The plans for bugs of the event store. Projections also run on two nodes: the fewer there are, the more is lost at once.
+/// Returns the plans for event store bugs. Projections also run on two nodes, because a smaller cluster loses
+/// more of its state in a single fault.
 pub fn event_store_plans() -> Vec<Plan> {
     let mut plans = mixed(&[Name::Events, Name::Subscription, Name::Projection], &Kind::SIMULATED);
     let few = plans.iter().filter(|plan| plan.workload == Name::Projection && plan.nodes == 3);
@@ -218,8 +221,8 @@ pub fn search(
     result
 }
 
-/// Runs the same plans without a bug, on all threads, for at least this virtual time. It always has white-box
-/// visibility, which includes what clients see.
+/// Runs the same plans without a bug, on all threads, for at least `budget` of virtual time. `visibility`
+/// only selects the plans: a control always uses the white-box checks, which include the black-box checks.
 pub fn control(
     visibility: Visibility,
     budget: Duration,
@@ -246,7 +249,7 @@ pub fn false_alarm(control: &SweepResult, visibility: Visibility) -> Option<Foun
     false_alarm_in(control, &plans(visibility))
 }
 
-/// Like [`false_alarm`], for a control by these plans.
+/// Like [`false_alarm`], for a control that ran `plans`.
 pub fn false_alarm_in(control: &SweepResult, plans: &[Plan]) -> Option<Found> {
     let (seed, result) = control.failed.as_ref()?;
     Some(found(*seed, plan_of(plans, *seed), &result.outcome))

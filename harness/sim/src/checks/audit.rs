@@ -1,7 +1,7 @@
 //! Rules about the committed log as a whole, which are checked at the end of a run.
 //!
-//! All nodes can agree on a log that breaks a promise about time. No node knows the true time, and no client sees the
-//! terms, so only the simulator can tell.
+//! All nodes can agree on a log that violates a timing guarantee. Only the simulator can detect this, because
+//! nodes don't know the true time and clients don't see terms.
 
 use std::collections::BTreeMap;
 
@@ -9,10 +9,10 @@ use raft::{Bugs, Entry, Term};
 
 use super::failure::Failure;
 
-/// What has happened in a cluster, in true time.
+/// The applied entries and term changes of a cluster, stamped with the simulator's true time.
 #[derive(Default)]
 pub(crate) struct Timeline {
-    /// The entries that the state machine has executed, in order, and when the first node did.
+    /// The applied entries in log order, each with the time at which a node first applied it.
     pub(crate) entries: Vec<(u64, Entry)>,
     /// When the first node entered each term.
     pub(crate) terms: BTreeMap<Term, u64>,

@@ -1,6 +1,6 @@
-//! What a run covered: which situations occurred, and which faults had an effect.
+//! Run coverage: which situations occurred, and which faults had an effect.
 //!
-//! A run without a violation shows little if nothing went wrong in it.
+//! A passing run proves little if the cluster never had to handle a failure.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +8,7 @@ use nemesis::Kind;
 use raft::Membership;
 use serde::Serialize;
 
-/// What a run covered.
+/// Counts of the situations and faults in one run.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize)]
 pub struct Coverage {
     /// Events of the simulation.
@@ -17,31 +17,31 @@ pub struct Coverage {
     pub elections: u64,
     /// Nodes that removed entries from the end of their log.
     pub truncations: u64,
-    /// Torn writes that a node found at its start, and cut off.
+    /// Torn writes that a node found and truncated at startup.
     pub torn_tails: u64,
     /// Nodes that found their disk damaged, and refused to start.
     pub refusals: u64,
     /// Nodes that halted themselves.
     pub halts: u64,
-    /// Starts of a process after the first one of its node.
+    /// Node restarts.
     pub restarts: u64,
-    /// Nodes that lost their power again while they recovered from a power cut.
+    /// Power cuts that hit a node while it was recovering from an earlier power cut.
     #[serde(rename = "relapses")]
     pub repeated_power_cuts: u64,
     /// Changes of the leader.
     pub leader_changes: u64,
-    /// Writes that a client sent more than once, under one request ID, and that were answered.
+    /// Writes that got a response after being retried with the same request ID.
     pub answered_again: u64,
-    /// Snapshots that a node stored, its own and received ones.
+    /// Snapshots that a node stored, whether it created or received them.
     pub snapshots: u64,
     /// Nodes that replaced their state by a received snapshot.
     pub installs: u64,
-    /// Nodes that ended while they fetched a snapshot.
+    /// Nodes that went down while fetching a snapshot.
     #[serde(rename = "cut_fetches")]
     pub interrupted_fetches: u64,
     /// Nodes that removed entries from the beginning of their log.
     pub compactions: u64,
-    /// Reads that a leader answered by its lease, without asking other nodes.
+    /// Reads that a leader served under its lease, without contacting other nodes.
     pub lease_reads: u64,
     /// Removed members.
     pub removed: u64,
@@ -62,7 +62,7 @@ pub struct Coverage {
     /// By kind: how many faults were injected, and how many of them had an effect.
     #[serde(skip)]
     pub faults: BTreeMap<Kind, (u64, u64)>,
-    /// How often the situations occurred that only this system has.
+    /// Counts of system-specific situations.
     #[serde(skip)]
     pub special: BTreeMap<&'static str, u64>,
 }
@@ -131,7 +131,7 @@ impl Coverage {
         self.joint += u64::from(now.is_joint());
     }
 
-    /// Counts situations that only this system has.
+    /// Records system-specific situations.
     pub(crate) fn occurred(&mut self, situations: &[&'static str]) {
         for situation in situations {
             *self.special.entry(situation).or_default() += 1;
@@ -146,16 +146,17 @@ impl Coverage {
     }
 }
 
-/// What several runs covered together.
+/// The combined coverage of several runs.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct CoverageTable {
     /// How many runs.
     pub runs: u64,
     /// Events of the simulation, in all runs.
     pub events: u64,
-    /// By kind of fault: runs in which one had an effect; faults injected; faults that had an effect.
+    /// For each fault kind, the numbers of runs in which it had an effect, of injections, and of effective
+    /// injections.
     pub faults: BTreeMap<Kind, (u64, u64, u64)>,
-    /// By situation: runs in which it occurred; how often it occurred.
+    /// For each situation, the number of runs in which it occurred, and its total count.
     pub situations: BTreeMap<&'static str, (u64, u64)>,
 }
 
@@ -178,7 +179,8 @@ impl CoverageTable {
         }
     }
 
-    /// The names of these kinds of faults that had no effect in any run, and of situations that never occurred.
+    /// Returns the names of the fault kinds in `asked` that never had an effect, and of the situations that
+    /// never occurred.
     pub fn never_met(&self, asked: &[Kind]) -> Vec<String> {
         let faults = asked.iter().filter(|kind| self.faults.get(kind).is_none_or(|met| met.0 == 0));
         let situations = self.situations.iter().filter(|(_, met)| met.0 == 0);

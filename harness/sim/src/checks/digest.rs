@@ -1,7 +1,7 @@
 //! A running hash of everything that happens in a run.
 //!
-//! Two runs of one seed must be equal to the byte. Comparing digests shows whether they are, and is cheap enough for
-//! every run; to find a difference, compare traces.
+//! Two runs with the same seed must be identical. Comparing digests checks this, and is cheap enough for
+//! every run. To locate a difference, compare traces.
 //!
 //! The digest is the same in every build and on every machine, which the standard library does not promise for its
 //! hashers: numbers are hashed by value, and lengths are 64 bits wide.
@@ -86,7 +86,8 @@ impl Hasher for Digest {
 }
 
 impl fmt::Write for Digest {
-    /// Adds text, for types without a hash. The result depends on how the text is split into pieces.
+    /// Hashes formatted output, for types that don't implement `Hash`. The result depends on how the output
+    /// is split across calls.
     fn write_str(&mut self, text: &str) -> fmt::Result {
         self.write(text.as_bytes());
         Ok(())
@@ -131,7 +132,7 @@ mod tests {
         assert_ne!(of(&[0]), of(&[]));
     }
 
-    /// The content counts, and the hash is a constant.
+    /// The digest depends on the message's content, and is pinned to a known value.
     #[test]
     fn digest_of_message_is_same_on_every_machine() {
         let of = |message: Message| {

@@ -1,19 +1,20 @@
 //! Checks that all nodes execute the log in the same way, and every request once.
 //!
-//! Nodes with equal logs can still diverge: one skips an entry, executes a repeated request again, or uses its own
-//! clock or the order of a hash map. Clients would notice that late, or never if they don't ask this node. So what the
-//! first node makes of an entry is the reference for all others, and for itself after a restart.
+//! Nodes with identical logs can still diverge: a node may skip an entry, execute a retried request again, or
+//! depend on its own clock or on hash map order. Clients would notice late, or never if they don't use that
+//! node. So the first execution of an entry is the reference for all later executions, including those after
+//! a restart.
 //!
 //! * After each entry: a *chain*, which is a hash of the previous chain, the entry and its result. Its cost is
 //!   proportional to the length of the entry. Two nodes with the same chain executed the same entries with the same
 //!   results.
 //! * After every [`INTERVAL`] entries, at each snapshot, and at the end of the run: a hash of the state machine and the
 //!   sessions. A state can be wrong before any reply shows it.
-//! * A request is executed by one entry only. The same holds for a request that changes the members; as members change
-//!   when the entry is appended, its result does not matter.
+//! * Each request is executed by only one entry. A membership entry counts regardless of its result, because
+//!   the change takes effect when the entry is appended.
 //!
-//! Not detected: an error that all nodes make alike, which is what the history checkers are for. A session that was
-//! displaced and opened again may rightly execute its first request twice, but no run has so many sessions.
+//! A bug that affects all nodes equally is left to the history checkers. A session that was evicted and
+//! reopened may legitimately execute its first request twice, but no run has enough sessions for that.
 
 use std::collections::BTreeMap;
 use std::hash::Hash;
@@ -26,10 +27,10 @@ use replica::Fate;
 use crate::checks::digest::Digest;
 use crate::checks::outcome::Breach;
 
-/// After how many entries whole states are compared.
+/// The number of entries between comparisons of the full state.
 pub(crate) const INTERVAL: u64 = 64;
 
-/// What the nodes have executed so far.
+/// The reference results so far, and each node's progress through the log.
 #[derive(Default)]
 pub(crate) struct Executions {
     /// The chain after each entry, and the node that executed it first.
@@ -42,8 +43,8 @@ pub(crate) struct Executions {
 }
 
 impl Executions {
-    /// The node starts again behind the entry at `base`, with an empty state or that of a snapshot. The chain up to
-    /// there is known, because some node executed those entries.
+    /// Resets `node` to resume after index `base`, from a snapshot or the empty state. The chain at `base` is
+    /// known, because some node has executed those entries.
     pub(crate) fn restarted(&mut self, node: NodeId, base: Index) {
         let place = base.0.checked_sub(1).and_then(|place| usize::try_from(place).ok());
         match place.and_then(|place| self.chain_after.get(place)) {
@@ -52,7 +53,8 @@ impl Executions {
         };
     }
 
-    /// `node` has executed `entry` with this result. The order of entries is checked elsewhere.
+    /// Checks the result that `node` got for `entry`, and that the entry's request was not executed twice.
+    /// The order of entries is checked elsewhere.
     pub(crate) fn executed<R: Hash>(
         &mut self,
         node: NodeId,
@@ -81,13 +83,13 @@ impl Executions {
         Ok(())
     }
 
-    /// `node` has executed all entries up to `upto`, and its state has this hash.
+    /// Checks that the state hash of `node` at index `upto` matches the first hash reported for that index.
     pub(crate) fn reached(&mut self, node: NodeId, upto: Index, state: u64) -> Result<(), Breach> {
         let (known, first) = *self.states.entry(upto).or_insert((state, node));
         if known == state { Ok(()) } else { Err(Breach::DifferentState { node, first, upto }) }
     }
 
-    /// `node` has stored the attachment of this number. It must be the same on all nodes.
+    /// Checks that the attachment that `node` stored as `number` is the same on all nodes.
     pub(crate) fn attached(
         &mut self,
         node: NodeId,
@@ -131,7 +133,7 @@ mod tests {
     }
 
     #[test]
-    fn node_with_snapshot_continues_behind_it() {
+    fn node_resumes_after_its_snapshot() {
         let mut executions = Executions::default();
         for index in 1..=5 {
             assert_eq!(executions.executed(ONE, &entry(index, index), &Fate::Done(index)), Ok(()));

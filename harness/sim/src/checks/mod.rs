@@ -1,4 +1,4 @@
-//! What is checked during a run, how the run ended, and what it covered.
+//! The checks, outcome and coverage of a simulated run.
 
 pub(crate) mod audit;
 pub(crate) mod coverage;

@@ -16,28 +16,28 @@ use crate::checks::executions::Executions;
 use crate::checks::outcome::Breach;
 use crate::cluster::disk::SimDisk;
 
-/// What is known of the whole cluster. Empty for a new one.
+/// The cluster-wide state that the checks accumulate during a run.
 #[derive(Default)]
 pub(crate) struct ClusterView {
     pub(crate) invariants: Invariants,
-    /// For each open read: how far the log was committed, on any node, when the read reached its node.
+    /// For each pending read, the highest commit index in the cluster when the read reached its node.
     pub(crate) reads: LiteMap<CallId, Index>,
     pub(crate) executions: Executions,
-    /// The inputs of each core, if they are recorded.
+    /// The inputs to each Raft core, if recording is enabled.
     pub(crate) moves: Option<Vec<Move>>,
     /// Present if the workload has an audit.
     pub(crate) timeline: Option<Timeline>,
 }
 
 impl ClusterView {
-    /// Records an input of a core, if they are recorded.
+    /// Records an input to a Raft core, if recording is enabled.
     pub(crate) fn record_input(&mut self, at: u64, node: NodeId, what: What) {
         if let Some(moves) = &mut self.moves {
             moves.push(Move { at, node, what });
         }
     }
 
-    /// A node has started again with the state on its disk.
+    /// Records that a node restarted from its disk, and checks the recovered state.
     pub(crate) fn restarted(&mut self, now: u64, node: &Raft) -> Result<(), Breach> {
         self.record_input(now, node.id(), What::Started(node.hard(), node.log().last()));
         self.executions.restarted(node.id(), node.log().base().index());
@@ -45,7 +45,8 @@ impl ClusterView {
     }
 }
 
-/// How many reads were answered in the step in which they arrived, in a cluster with other voters: those used a lease.
+/// Counts lease reads. With more than one voter, a read can complete in the step in which it arrived only by
+/// using a lease.
 fn count_lease_reads<R>(asked: &[RequestId], node: &Raft, events: &[Noted<R>]) -> u64 {
     if asked.is_empty() || node.membership().voters().len() == 1 {
         return 0;
@@ -86,14 +87,14 @@ impl<'a> Observer<'a> {
         }
     }
 
-    /// The replica took a step; these are its effects so far.
+    /// Checks the replica after a step. `effects` holds all effects of the current turn so far.
     pub(crate) fn after_step<M: StateMachine<Reply: Hash>>(
         &mut self,
         replica: &mut Replica<M, SimDisk>,
         effects: &Effects<M::Reply>,
     ) {
         let events = replica.take_journal();
-        // First of all: a read that arrived in this step need not see what is committed in it.
+        // Register new reads first, because they need not see entries that were committed in the same step.
         let asked = events.iter().filter_map(|event| match event {
             Noted::Asked(reads) => Some(reads),
             _ => None,

@@ -7,13 +7,13 @@ use raft::invariants::{Property, Violation};
 use raft::{EntryId, Index, NodeId, RequestId};
 use strum::IntoStaticStr;
 
-/// A violation that was detected while the run went on.
+/// A violation that was detected during the run.
 #[derive(Clone, PartialEq, Eq, Debug, IntoStaticStr)]
 #[strum(serialize_all = "kebab-case")]
 pub enum Breach {
     /// An invariant of the protocol does not hold.
     Invariant(Violation),
-    /// A node answered a read from a state without entries that were committed before the read arrived.
+    /// A node served a read from a state that lacked entries committed before the read arrived.
     StaleRead {
         /// The node.
         node: NodeId,
@@ -22,7 +22,7 @@ pub enum Breach {
         /// The last entry that was committed when the read arrived.
         needs: Index,
     },
-    /// A node executed an entry with another result than the first node, or than itself before a restart.
+    /// A node's result for an entry differs from the first execution, which may be its own before a restart.
     DifferentExecution {
         /// The node.
         node: NodeId,
@@ -60,7 +60,7 @@ pub enum Breach {
         /// The entry that executed it again.
         again: EntryId,
     },
-    /// There are more events than in any sound run, for example an endless exchange of messages.
+    /// The event rate exceeds that of any healthy run, for example because of an endless message exchange.
     Runaway {
         /// The number of events in one virtual second.
         events: u64,
@@ -72,14 +72,14 @@ pub enum Breach {
         /// The reason that it gave.
         why: String,
     },
-    /// A projection is not what the events make.
+    /// A projection does not match the events that it was computed from.
     Projection {
         /// The node.
         node: NodeId,
         /// What is wrong.
         why: String,
     },
-    /// A node breaks a rule of the cache, or cannot go on.
+    /// A cache node violated an invariant, or cannot continue.
     Cache {
         /// The node.
         node: NodeId,
@@ -150,7 +150,7 @@ impl fmt::Display for Breach {
 pub enum RunOutcome {
     /// No check failed, and the cluster recovered.
     Passed,
-    /// A violation was detected while the run went on.
+    /// A violation was detected during the run.
     Broken(Breach),
     /// An assertion of the system or of the simulator failed, with this message.
     Panicked(String),
@@ -160,7 +160,7 @@ pub enum RunOutcome {
     InvalidResponse(String),
     /// The cluster made no progress after all faults were healed.
     Stuck {
-        /// What was missing.
+        /// The reason for the lack of progress.
         missing: Missing,
         /// The state of each node.
         nodes: String,
@@ -171,33 +171,33 @@ pub enum RunOutcome {
     Stopped,
 }
 
-/// What a cluster without progress is missing: the first that applies, since without a leader the others are missing
-/// too.
+/// The reason why a cluster makes no progress. The first variant that applies is reported, because a missing
+/// leader, for example, also causes the later symptoms.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, IntoStaticStr)]
 #[strum(serialize_all = "kebab-case")]
 pub enum Missing {
-    /// A leader.
+    /// There is no leader.
     Leader,
-    /// A node that has halted or refused to start.
+    /// A node has halted or failed to start.
     Node,
-    /// The end of a membership change.
+    /// A membership change does not complete.
     Members,
-    /// Entries on a node that does not catch up.
+    /// A node does not catch up with the log.
     Entries,
-    /// Projections that do not catch up, or events that they do not emit.
+    /// Projections do not catch up, or do not emit their events.
     Projections,
-    /// Responses to clients.
+    /// Clients get no responses.
     Answers,
 }
 
-/// Why a run failed, without details. While a failure is minimized, its reason must stay the same.
+/// The reason why a run failed, without details. Reducing a failing case must preserve it.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Reason {
     /// This property was violated.
     Property(Property),
     /// Another violation of this kind was detected.
     Breach(&'static str),
-    /// The assertion at this place failed.
+    /// The assertion at this source location failed.
     Assertion(String),
     /// This rule of the audit was violated.
     Audit(&'static str),
@@ -309,7 +309,7 @@ impl fmt::Display for OutcomeKind {
 }
 
 impl fmt::Display for RunOutcome {
-    /// One sentence.
+    /// Describes the outcome in one sentence.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             RunOutcome::Passed => f.write_str("all checks passed"),
