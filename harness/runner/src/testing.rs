@@ -1,14 +1,14 @@
 //! Control over time, for tests of clients with real sockets and processes.
 //!
-//! An op times out after a second, and a busy machine can stall a server for longer. So a test stops the clock, and lets the
-//! timeout pass where that is its subject.
+//! An op times out after a second, and a busy machine can stall a server for longer. Tests therefore stop the
+//! clock, and advance it explicitly to test a timeout.
 
 use std::sync::mpsc;
 use std::time::Duration;
 
 use workload::PATIENCE;
 
-/// Only a hang takes this long.
+/// The time after which a test is considered hung.
 pub(crate) const DEADLINE: Duration = Duration::from_mins(2);
 
 /// While this exists, no timer of the runtime expires by itself, unless the test hangs.
@@ -16,7 +16,7 @@ pub(crate) struct StoppedClock {
     _release: mpsc::Sender<()>,
 }
 
-/// Stops the clock of a runtime with one thread.
+/// Stops the clock of a single-threaded runtime.
 pub(crate) fn stop_clock() -> StoppedClock {
     tokio::time::pause();
     // A paused clock jumps to the next timer whenever all tasks wait, but not while a blocking task runs.

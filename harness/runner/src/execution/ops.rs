@@ -495,7 +495,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn loss_is_excused_only_if_nothing_was_wrong_before() {
+    fn loss_is_exempt_only_without_an_earlier_violation() {
         let read = |key, read: Option<u64>| (key, Op::Read, Ret::Value(read));
         let wrote = |key| (key, Op::Write(1), Ret::Written);
         // Lines 3 and 7 are both stale reads. The key of line 7 sorts first.

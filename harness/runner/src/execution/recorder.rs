@@ -47,7 +47,7 @@ pub struct Tally {
     pub counts: Counts,
     /// Ops by name.
     pub by_f: BTreeMap<String, Counts>,
-    /// The number of unsuccessful ops for each error message, for at most [`MOST_REASONS`] messages.
+    /// The number of unsuccessful ops for each error message, for at most [`MAX_REASONS`] messages.
     pub reasons: BTreeMap<String, u64>,
     /// Ops that succeeded while a fault was active.
     pub ok_under_fault: u64,
@@ -65,7 +65,7 @@ impl Tally {
 }
 
 /// The maximum number of distinct error messages to count. Some contain a number that differs each time.
-const MOST_REASONS: usize = 100;
+const MAX_REASONS: usize = 100;
 
 /// A snapshot of op counts, for all clients and for the clients of selected nodes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -470,7 +470,7 @@ impl Inner {
             let reasons = &mut self.tally.reasons;
             if let Some(count) = reasons.get_mut(why) {
                 *count += 1;
-            } else if reasons.len() < MOST_REASONS {
+            } else if reasons.len() < MAX_REASONS {
                 reasons.insert(why.clone(), 1);
             }
         }

@@ -60,7 +60,7 @@ fn schedule_of(
             Some(length) => {
                 faults.clone().with_style(style).draw_chain(length, plan.seed, &layout.roles, failover)
             }
-            None => with_telling_power_failures(drawn(plan, faults, system, nodes, limit)),
+            None => with_targeted_power_failures(drawn(plan, faults, system, nodes, limit)),
         };
         if system.loses_data() { one_at_a_time(drawn) } else { drawn }
     };
@@ -96,7 +96,7 @@ fn with_rolling_restarts(mut schedule: AnySchedule, nodes: &Nodes) -> AnySchedul
 
 /// Aims the first three power failures at all nodes, the leader and a majority. All nodes come first, because
 /// surviving replicas would hide the data that one node loses.
-fn with_telling_power_failures(mut schedule: AnySchedule) -> AnySchedule {
+fn with_targeted_power_failures(mut schedule: AnySchedule) -> AnySchedule {
     let mut first = [Who::All, Who::Leader, Who::Majority].into_iter();
     for aim in schedule.aims_mut() {
         if let Aim::Harm { who, harm: Harm::Power } = aim
@@ -132,14 +132,14 @@ pub fn time_for_faults(system: &dyn System, faults: &Faults, rhythm: Rhythm) -> 
     let turns = u32::try_from(turns.max(1)).unwrap_or(u32::MAX);
     let mut round = rhythm.on.saturating_add(rhythm.off).saturating_mul(turns).saturating_add(rhythm.calm);
     if kinds.as_slice().contains(&Kind::Membership) {
-        round = round.saturating_add(more_for_replacement(system, &kinds, rhythm));
+        round = round.saturating_add(extra_replacement_time(system, &kinds, rhythm));
     }
     round
 }
 
 /// Returns the time that replacing a member needs beyond one fault cycle. With clock faults, a replacement
 /// can take twice as long, because clocks may run at half speed.
-fn more_for_replacement(system: &dyn System, kinds: &Kinds, rhythm: Rhythm) -> Duration {
+fn extra_replacement_time(system: &dyn System, kinds: &Kinds, rhythm: Rhythm) -> Duration {
     let slowdown = if kinds.as_slice().contains(&Kind::Clock) { 2 } else { 1 };
     (system.replacement() * slowdown).saturating_sub(rhythm.on.saturating_add(rhythm.off))
 }
@@ -167,7 +167,7 @@ fn with_time_for_replacements(mut steps: Vec<AnyStep>, more: Duration, limit: Ti
 /// partition, it isolates the leader, which may then trust its lease for too long.
 fn drawn(plan: &Plan, faults: &Faults, system: &dyn System, nodes: usize, limit: Time) -> AnySchedule {
     let (own, kinds) = (faults.own(), faults.kinds());
-    let more = more_for_replacement(system, &kinds, plan.rhythm);
+    let more = extra_replacement_time(system, &kinds, plan.rhythm);
     let draw = |own: &[&str], kinds: &Kinds, rhythm, limit| {
         let steps = AnySchedule::draw(plan.seed, own, kinds, nodes, rhythm, limit).steps;
         with_time_for_replacements(steps, more, limit)
@@ -282,7 +282,7 @@ mod tests {
     }
 
     #[test]
-    fn clocks_are_wrong_beside_other_faults() {
+    fn clock_faults_overlap_other_faults() {
         let plan = Plan::default();
         let steps = drawn(&plan, &faults(&[Kind::Clock, Kind::Partition]), &Raft, 3, Time::seconds(30)).steps;
         let shown = steps.iter().map(|step| format!("{} {} {}", step.start, step.until().unwrap(), step.aim));

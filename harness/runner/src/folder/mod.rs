@@ -232,7 +232,7 @@ mod tests {
     use crate::released::systems::systems;
 
     #[test]
-    fn each_run_has_its_own_folder_and_latest_links_to_the_newest() {
+    fn each_run_has_its_own_directory_and_latest_links_to_the_newest() {
         let out = tempfile::tempdir().unwrap();
         let plan = Plan { out: out.path().join("runs"), seed: 7, ..Plan::default() };
         let started = UNIX_EPOCH + Duration::from_secs(1_795_391_883);

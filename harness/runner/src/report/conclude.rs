@@ -131,7 +131,7 @@ pub(crate) fn conclude(
     record.commands = commands;
 
     // The record comes last, because it marks the run as finished.
-    keep_certificates(folder, &mut record.details.checks, checked.totals.is_none())?;
+    save_certificates(folder, &mut record.details.checks, checked.totals.is_none())?;
     html::write(&record, &history, &shown, settings, folder)?;
     record.save(&engine::Folder::open(folder.path())?)?;
     Ok(record)
@@ -225,8 +225,9 @@ fn note_on_durability(layout: &Layout, played: &Played) -> Option<String> {
     (could_lose_data && !layout.can_check_durability).then(|| NOTE.to_owned())
 }
 
-/// Moves certificates into a file of their own: they are as long as the history. Drops those that cover only some keys.
-fn keep_certificates(folder: &Folder, checks: &mut [Check], are_complete: bool) -> Result<(), Error> {
+/// Moves the certificates into a separate file, because they are as long as the history. Discards them if
+/// they cover only some of the keys.
+fn save_certificates(folder: &Folder, checks: &mut [Check], are_complete: bool) -> Result<(), Error> {
     let mut certificates = BTreeMap::new();
     for check in checks {
         if let Verdict::Valid { linearization } = &mut check.verdict

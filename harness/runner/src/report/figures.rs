@@ -1,8 +1,8 @@
-//! Figures of reports and benchmarks.
+//! Statistics helpers for reports and benchmarks.
 
 pub use engine::words::count;
 
-/// The median; none without values.
+/// Returns the median, or `None` if there are no values.
 pub fn median(mut values: Vec<f64>) -> Option<f64> {
     values.sort_by(f64::total_cmp);
     let last = values.len().checked_sub(1)?;

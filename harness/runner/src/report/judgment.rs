@@ -1,7 +1,8 @@
 //! Decides the verdict of a run from its findings and doubts.
 //!
-//! A violation makes a run *invalid*, whatever else went wrong. Without one, any doubt makes it *unknown*. A node that
-//! crashes or hangs contradicts no history, so it is a finding that only counts as a doubt, unless the user asks for more.
+//! A violation makes a run *invalid*, whatever else went wrong. Without a violation, any doubt makes it
+//! *unknown*. A crash or a hang doesn't contradict the history. It is reported as a finding, but only makes
+//! the run *unknown*, unless the user passes `--fail-on-crash`.
 
 use std::time::Duration;
 
@@ -46,7 +47,7 @@ pub(super) struct Facts<'a> {
 pub(super) struct Judgment {
     pub(super) verdict: engine::Verdict,
     pub(super) reason: Option<String>,
-    /// One for each signature, the most serious first.
+    /// One finding per signature, the most serious first.
     pub(super) findings: Vec<CheckFinding>,
     pub(super) doubts: Vec<Finding>,
     pub(super) untested: Vec<Untested>,
@@ -158,7 +159,8 @@ impl Facts<'_> {
         }
     }
 
-    /// Returns the sentence that proves a violation. For a contradiction, that is the one of its witness.
+    /// Returns the sentence that proves a violation. For a contradiction, it comes from the checker's
+    /// witness.
     fn reason_for(&self, (finding, check): &CheckFinding) -> String {
         match check.map(|index| &self.checked.checks[index].verdict) {
             Some(Verdict::Invalid { witness }) => witness.sentence.clone(),
@@ -304,7 +306,7 @@ impl Facts<'_> {
             Reason::ChecksDisagree,
             &mut found.map(|sentence| format!("the check during the run found: {sentence}")),
         );
-        // A violation that was found needs no proof that one could be found.
+        // Once a violation has been found, it no longer matters whether the run tested enough.
         if self.recorder.violations().is_empty() {
             add(Reason::TooFewOps, &mut checked.unproven.iter().cloned());
             let has_undecided_invariant = checked.invariants.iter().any(|one| one.verdict == Ruling::Unknown);

@@ -1,4 +1,4 @@
-//! The result of a run: verdict, evidence, figures, and the commands to repeat it.
+//! The result of a run: the verdict, evidence, statistics, and the commands to repeat it.
 
 pub(crate) mod commands;
 mod conclude;
@@ -38,7 +38,7 @@ pub use crate::released::again;
 #[doc(hidden)]
 pub use crate::released::results::{Report, Results};
 
-/// Figures of a run. They do not influence the verdict.
+/// The statistics of a run. They don't affect the verdict.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Figures {
@@ -46,27 +46,27 @@ pub struct Figures {
     pub ops: Counts,
     /// The outcomes by the name of the op.
     pub by_f: BTreeMap<String, Counts>,
-    /// Why ops did not succeed, the most frequent reason first.
+    /// The most frequent errors of ops with their counts, in descending order.
     pub reasons: Vec<(String, u64)>,
     /// Ops that succeeded while a fault was active.
     pub ok_under_fault: u64,
-    /// How often another node became the leader.
+    /// The number of leader changes.
     pub leader_changes: u64,
     /// How long clients and faults were active, in seconds.
     pub seconds: f64,
     /// The median latency of successful ops, in milliseconds.
     pub p50_ms: Option<f64>,
-    /// The 99th percentile of their latency, in milliseconds.
+    /// The 99th percentile latency of successful ops, in milliseconds.
     pub p99_ms: Option<f64>,
     /// How long the checkers took, in seconds.
     pub check_seconds: f64,
 }
 
-/// How many reasons a report has.
+/// The maximum number of distinct errors in a report.
 const SHOWN_REASONS: usize = 5;
 
 impl Figures {
-    /// The figures of a run of this length.
+    /// Computes the statistics of a run.
     pub fn new(tally: Tally, leader_changes: u64, lasted: Duration) -> Figures {
         let mut reasons: Vec<(String, u64)> = tally.reasons.into_iter().collect();
         reasons.sort_by_key(|(_, count)| Reverse(*count));

@@ -1,4 +1,4 @@
-//! What a run must know about the cluster of a system: its roles, ports and time limits.
+//! The layout of a system's cluster: its roles, ports and timeouts.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -16,12 +16,12 @@ use workload::application::Ops;
 use crate::containers::Deployment;
 use crate::settings::secrets::Secrets;
 
-/// How a run knows which node leads.
+/// The method by which a run identifies the leader.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(tag = "source", content = "node", rename_all = "kebab-case")]
 #[non_exhaustive]
 pub enum LeaderSource {
-    /// The nodes are asked.
+    /// The harness queries the nodes.
     Observed,
     /// The leader is not known. Faults that are aimed at it hit this node.
     Assumed(NodeId),
@@ -32,42 +32,43 @@ pub enum LeaderSource {
 #[expect(clippy::struct_excessive_bools, reason = "they are independent properties of a system")]
 pub struct Layout {
     pub(crate) roles: Roles,
-    /// The nodes that clients connect to. They have the first numbers.
+    /// The nodes that clients connect to. They have the lowest node IDs.
     pub(crate) clients: Nodes,
     /// Whether clients connect only to the leader of these nodes.
     pub(crate) follows_leader: bool,
     pub(crate) leader: LeaderSource,
-    /// Whether the system file says how to find the leader. Then a run does not begin without one.
+    /// True if the system file has a `leader` check, or clients follow the leader. The run then doesn't begin
+    /// without a leader.
     pub(crate) needs_leader: bool,
-    /// Whether several leaders in a calm phase point to a mistake in the system file.
+    /// True if seeing several leaders while no fault is active suggests a mistake in the system file.
     pub(crate) expects_one_leader: bool,
     /// The ports of each node in a private network.
     pub(crate) ports: BTreeMap<NodeId, Ports>,
-    /// The nodes that need another signal than SIGTERM for an orderly shutdown.
+    /// The signal for a graceful shutdown of each node that doesn't use the default, SIGTERM.
     pub(crate) stop_signals: BTreeMap<NodeId, Signal>,
-    /// The lines of output that are findings or notes, for the nodes whose role names any.
+    /// The log patterns that produce findings or notes, for each node whose role defines any.
     pub(crate) output_patterns: BTreeMap<NodeId, OutputPatterns>,
     pub(crate) timeouts: Timeouts,
     /// Values for flags of `harness run` that the user has not given.
     pub(crate) defaults: BTreeMap<String, String>,
-    /// What is probably a mistake in the system file.
+    /// Warnings about likely mistakes in the system file.
     pub(crate) warnings: Vec<String>,
-    /// The ops that it defines.
+    /// The custom ops that the system file defines.
     pub(crate) ops: Arc<Ops>,
-    /// What must not be recorded of them.
+    /// The secret values that must not be recorded.
     pub(crate) secrets: Arc<Secrets>,
     /// False if the system file has ops that write, but no invariant that knows which writes were acknowledged.
     pub(crate) can_check_durability: bool,
     pub(crate) has_deadlines: bool,
     /// The requirement of each invariant in the system file, by name.
     pub(crate) requirements: BTreeMap<String, String>,
-    /// The files beside the start command of each node.
+    /// The files next to the system file that defines each node's start command.
     pub(crate) start_files: BTreeMap<NodeId, Files>,
     /// The nodes that accept no connections.
     pub(crate) without_port: Nodes,
-    /// The nodes that are started again when they end by themselves.
+    /// The nodes that are restarted when they exit unexpectedly.
     pub(crate) supervised: Nodes,
-    /// The roles whose nodes the harness does not start. Only the place of the nodes reads this.
+    /// The nodes and connection settings of each external role. The harness doesn't start these nodes.
     pub(crate) running: Vec<(Nodes, Remote)>,
     /// The containers, if the nodes are the services of a Compose file.
     pub(crate) containers: Option<Arc<Deployment>>,
@@ -115,7 +116,7 @@ impl Layout {
         }
     }
 
-    /// Whether some nodes already run, so that the harness does not start them.
+    /// True if some nodes are external, which means that the harness doesn't start them.
     pub fn has_running_nodes(&self) -> bool {
         !self.running.is_empty()
     }
@@ -172,7 +173,7 @@ impl Layout {
         sentences
     }
 
-    /// The kinds of nodes.
+    /// Returns the roles of the cluster.
     pub fn roles(&self) -> &Roles {
         &self.roles
     }
@@ -182,40 +183,41 @@ impl Layout {
         &self.clients
     }
 
-    /// Values for flags of `harness run`, by their names without dashes.
+    /// Returns the system's defaults for flags of `harness run`, keyed by name without the leading dashes.
     pub fn defaults(&self) -> &BTreeMap<String, String> {
         &self.defaults
     }
 
-    /// How a run knows which node leads.
+    /// Returns the method by which a run identifies the leader.
     pub fn leader(&self) -> LeaderSource {
         self.leader
     }
 
-    /// How long a failover may take, if the system says so.
+    /// Returns the failover timeout, if one is set.
     pub fn failover_timeout(&self) -> Option<Duration> {
         self.timeouts.failover
     }
 
-    /// Whether there is a node that could take over, and a run would notice it.
+    /// True if another node could take over as leader, and the run could observe that.
     pub fn can_show_failover(&self) -> bool {
         self.leader == LeaderSource::Observed && self.roles.default_role().nodes().len() > 1
     }
 }
 
-/// The ports of a node in a private network, where all nodes have the same.
+/// The ports of a node in a private network. Each node has its own address there, so nodes can use the same
+/// ports.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Ports {
-    /// For clients.
+    /// The port for clients.
     pub client: u16,
-    /// For the other nodes.
+    /// The port for other nodes.
     pub peer: u16,
-    /// For metrics and health, or for a second program.
+    /// The port for metrics and health checks, or for a second program.
     pub metrics: u16,
 }
 
 impl Ports {
-    /// This port for clients, and the next two.
+    /// Assigns three consecutive ports, starting with the client port.
     pub(crate) const fn starting_at(client: u16) -> Ports {
         Ports { client, peer: client + 1, metrics: client + 2 }
     }

@@ -13,28 +13,29 @@ use workload::registry::Choice;
 
 use crate::settings::plan::Plan;
 
-/// What the user changes about the workload, roles, time limits and disks. By default, the plan and the system decide.
+/// The user's overrides for the workload, roles, timeouts and disks. The plan and the system supply the
+/// defaults.
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 #[expect(clippy::struct_excessive_bools, reason = "they are independent flags")]
 pub struct Overrides {
-    /// Any workload of the registry with its flags, in place of the one that the plan names.
+    /// A workload from the registry, with its flags. Replaces the plan's workload.
     pub workload: Option<Choice>,
-    /// The number of nodes of other roles than the one that clients use.
+    /// The number of nodes by role, for roles that clients don't connect to.
     pub role_nodes: BTreeMap<String, u16>,
     /// The program that the nodes of a role run.
     pub role_programs: BTreeMap<String, PathBuf>,
-    /// The program that the nodes of the clients' role run after their first `restart`. Random restarts then take these
-    /// nodes in turn.
+    /// The program that client-facing nodes run after their first `restart`. Random restarts then target
+    /// these nodes in turn.
     pub upgrade_to: Option<PathBuf>,
     /// Time limits.
     pub timeouts: Timeouts,
-    /// Any faults with their targets, in place of those that the plan names. Systems read the plan, so it must still have
-    /// the built-in kinds.
+    /// The faults and their targets, which replace the plan's faults. Systems read the plan, so it must still
+    /// list the built-in kinds.
     pub faults: Option<Faults>,
     /// The faults at requests that earlier runs have injected. `--nemesis requests` starts with the others.
     pub earlier_requests: engine::RequestTable,
-    /// For programs of earlier releases: the targets of the faults that the plan names.
+    /// The targets of the plan's faults. Kept for callers written for earlier releases.
     #[doc(hidden)]
     pub targets: Targets,
     /// Whether faults last as long as the plan says, even if no failover has happened yet.
@@ -43,17 +44,17 @@ pub struct Overrides {
     pub keeps_time_limit: bool,
     /// How faulty disks behave, if the run has them.
     pub disks: faulty_disk::Settings,
-    /// Whether it has them even if no fault needs them.
+    /// Whether to mount faulty disks even if no fault needs them.
     pub mounts_disks: bool,
     /// True if a power failure can also lose what nodes wrote before the clients started.
     pub loses_startup_writes: bool,
     /// The password for a system that the plan names by URL.
     pub password: Option<Password>,
-    /// Whether the run is in virtual time. It must then be made inside a [machine](crate::virtual_time).
+    /// Whether the run uses virtual time. It must then execute inside a [machine](crate::virtual_time).
     pub is_virtual: bool,
     /// The result of [`System::prepare`](crate::system::System::prepare) in a parent process. This run then builds nothing.
     pub images: BTreeMap<String, String>,
-    /// The only ops that clients invoke, in place of those that the workload draws.
+    /// A fixed list of ops for clients to invoke, instead of generated ops.
     pub script: Option<Vec<ScriptedOp>>,
     /// The time to add to the deadline of each invariant that has `eventually`.
     pub catch_up_time: std::time::Duration,
@@ -67,20 +68,20 @@ pub struct Overrides {
     pub flags_without_faults: Option<Vec<String>>,
 }
 
-/// An op at a fixed time, with the fields of the line of a history that invokes it.
+/// An op to invoke at a fixed time. It has the same fields as an `invoke` line of a history.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct ScriptedOp {
-    /// In nanoseconds of the history.
+    /// The time of the invocation, in nanoseconds since the start of the history.
     pub time: u64,
-    /// It is invoked by the client that had this process.
+    /// The process number in the original history, which selects the client.
     pub process: u64,
-    /// Its key.
+    /// The op's key.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub key: Option<Key>,
-    /// Its name.
+    /// The op's name.
     pub f: String,
-    /// Its argument.
+    /// The op's argument.
     #[serde(default)]
     pub value: Value,
 }
@@ -98,7 +99,7 @@ impl Overrides {
         self.faults.clone().unwrap_or_else(|| self.targets.faults_with(&plan.nemesis, plan.schedule.as_ref()))
     }
 
-    /// The same as `--nemesis` names them.
+    /// Returns the requested faults in the syntax of `--nemesis`.
     pub fn faults_of(&self, plan: &Plan) -> String {
         self.requested_faults(plan).to_string()
     }

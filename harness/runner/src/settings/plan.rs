@@ -10,7 +10,7 @@ use strum::IntoStaticStr;
 pub use system_file::NetworkKind;
 use workload::Isolation;
 
-/// The settings of a run. The seed fixes the ops and the faults; processes still race.
+/// The settings of a run. The seed determines the ops and the faults, but not the timing of the processes.
 #[derive(Clone, Debug)]
 #[expect(clippy::struct_excessive_bools, reason = "they are independent of each other, as flags are")]
 pub struct Plan {
@@ -22,19 +22,19 @@ pub struct Plan {
     pub nemesis: Kinds,
     /// Faults at fixed times, instead of random ones.
     pub schedule: Option<Schedule>,
-    /// The lengths of calm and fault phases, for random faults.
+    /// The durations of random faults and of the quiet periods between them.
     pub rhythm: Rhythm,
     /// The number of nodes.
     pub nodes: u16,
     /// The number of client slots; by default twice the number of nodes.
     pub concurrency: Option<usize>,
-    /// Ops per second of all clients together; 0 is as fast as they are answered.
+    /// The total rate of all clients, in ops per second. 0 means unlimited.
     pub rate: f64,
     /// How long clients and faults are active, before healing and the final reads.
     pub time_limit: Duration,
     /// Whether the run ends at the first violation.
     pub fail_fast: bool,
-    /// Fixes the ops and the faults.
+    /// The seed from which ops and faults are generated.
     pub seed: u64,
     /// Known bugs to switch on in the system.
     pub bugs: Vec<String>,
@@ -44,23 +44,27 @@ pub struct Plan {
     pub reads: Reads,
     /// The isolation level that transactions ask a SQL database for.
     pub isolation: Isolation,
-    /// The level that is checked, for the workload `list-append`; by default the same, and for other systems the strictest.
+    /// The isolation level that `list-append` checks. Defaults to `isolation` for SQL databases, and to the
+    /// strictest level for other systems.
     pub expect: Option<Isolation>,
-    /// Some transactions stay open until others have committed, at most so many; only for SQL databases.
+    /// The maximum number of other commits that a long-running transaction stays open for. Only for SQL
+    /// databases.
     pub stay_open: u32,
-    /// Whether the holders of locks write with rising numbers, and only these writes are checked.
+    /// Whether lock holders write with fencing tokens. Only those writes are then checked.
     pub fencing: bool,
-    /// Whether watchers ask for progress notes, in the workload `watch`.
+    /// Whether watchers request progress notifications in the `watch` workload.
     pub requests_progress: bool,
-    /// Another build of the system than the one in this program.
+    /// An executable to run instead of the system's default one.
     pub bin: Option<PathBuf>,
     /// Flags for the system.
     pub settings: BTreeMap<String, String>,
     /// Extra delay of every message between nodes, in each direction.
     pub link_delay: Duration,
-    /// The URL of a Toxiproxy server that carries out the faults of links; by default the harness does.
+    /// The URL of a Toxiproxy server that injects the network faults. By default, the harness injects them
+    /// itself.
     pub toxiproxy: Option<String>,
-    /// What connects the nodes; if none, [`Plan::enter_network`] decides, or else there are proxies.
+    /// The network between the nodes. If `None`, proxies are used unless [`Plan::enter_network`] chooses
+    /// otherwise.
     pub network: Option<NetworkKind>,
     /// Whether all packets are written to a file.
     pub capture: bool,
@@ -70,22 +74,22 @@ pub struct Plan {
     pub cores: Option<Cores>,
     /// Whether the verdict is *unknown* if one kind of fault had no effect.
     pub strict: bool,
-    /// When the nodes' data stays in the run's folder.
+    /// The policy for keeping the nodes' data in the run directory.
     pub keep: Keep,
-    /// The folder for run folders.
+    /// The directory under which run directories are created.
     pub out: PathBuf,
     /// The command line, to record it and to repeat the run.
     pub argv: Vec<String>,
 }
 
-/// What happens to unsynced writes when a node is killed.
+/// The effect of a kill on a node's unsynced writes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, IntoStaticStr)]
 #[strum(serialize_all = "kebab-case")]
 pub enum Disk {
-    /// The kernel keeps them, so a kill never shows a missing sync.
+    /// The kernel keeps unsynced writes, so a kill never exposes a missing fsync.
     #[default]
     Real,
-    /// They are lost with the process.
+    /// Unsynced writes are lost with the process.
     Lossy,
 }
 
@@ -103,7 +107,7 @@ pub enum Reads {
     /// Reads return the latest state of the system, as the workloads require.
     #[default]
     Linearizable,
-    /// Reads return the state of the node that is asked, which may be old. Many users choose that for speed.
+    /// Reads return a node's local state, which may be stale. Many users choose this for speed.
     Local,
 }
 
@@ -114,10 +118,10 @@ impl Reads {
     }
 }
 
-/// When the nodes' data stays after a run. It takes hundreds of megabytes for some systems.
+/// The policy for keeping the nodes' data after a run. Some systems write hundreds of megabytes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum Keep {
-    /// If the run was not valid: it may help to find the cause.
+    /// Keep the data if the run was not valid, because it may help to find the cause.
     #[default]
     Doubtful,
     /// Always.
@@ -127,7 +131,7 @@ pub enum Keep {
 }
 
 impl Keep {
-    /// Whether the data of a run with this verdict stays.
+    /// True if the data of a run with this verdict should be kept.
     pub fn keeps(self, valid: bool) -> bool {
         match self {
             Keep::Doubtful => !valid,
@@ -178,7 +182,7 @@ impl Default for Plan {
 
 /// The maximum number of nodes. The limit is low because n nodes need n·(n-1) proxies.
 pub const MOST_NODES: u16 = system_file::MAX_NODES;
-/// The most clients. More show nothing new.
+/// The maximum number of clients. More clients would reveal nothing new.
 pub const MOST_CLIENTS: usize = 10_000;
 
 impl Plan {
@@ -202,7 +206,8 @@ impl Plan {
         self.schedule.as_ref().map_or_else(|| self.nemesis.clone(), Schedule::kinds)
     }
 
-    /// The settings of this node: those of all nodes, and those with its name (`n1:sync-delay`).
+    /// Returns a node's settings. Those with its name as a prefix, such as `n1:sync-delay`, override the
+    /// common settings.
     pub fn settings_of(&self, node: NodeId) -> BTreeMap<&str, &str> {
         let (own, common): (Vec<_>, Vec<_>) = self
             .settings
@@ -219,7 +224,7 @@ impl Plan {
     }
 }
 
-/// The same for any workload of the registry, and for faults with any names.
+/// Like [`Plan::title`], but accepts any registered workload and any fault names.
 pub(crate) fn title(system: &str, workload: &workload::registry::Entry, faults: &str) -> String {
     format!("{system}-{workload}-{}", faults.replace(',', "+"))
 }

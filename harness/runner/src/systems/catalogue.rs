@@ -155,7 +155,8 @@ mod tests {
         }
     }
 
-    /// It listens on all addresses. Only MySQL has it, and Debian has no package of MySQL to try this with.
+    /// The X Plugin listens on all addresses. This test only reads the scripts, because only MySQL has the
+    /// plugin, and Debian doesn't package MySQL.
     #[test]
     fn x_plugin_is_switched_off() {
         for name in ["mariadb", "mysql"] {

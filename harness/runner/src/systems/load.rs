@@ -1,4 +1,4 @@
-//! Gets the description of a system from a file, a URL or the catalogue.
+//! Loads the description of a system from a file, a URL or the catalog.
 
 use std::fmt::Display;
 use std::path::Path;
@@ -40,7 +40,7 @@ pub(super) fn text_of(path: &Path) -> Result<String, Error> {
     history::read_text(path).map_err(|error| Error::Plan(format!("{}: {error}", path.display())))
 }
 
-/// The description of a system that already runs: the smallest file that says so.
+/// Describes the external cluster at this URL by generating a minimal system file.
 pub(super) fn of_url(text: &str, password: Option<Password>) -> Result<Description, Error> {
     let refuse = |why: &dyn Display| Error::Plan(format!("this URL cannot be used: {why}"));
     let folder = std::env::current_dir().map_err(Error::file(Path::new(".")))?;
@@ -52,7 +52,7 @@ pub(super) fn of_url(text: &str, password: Option<Password>) -> Result<Descripti
         ));
     }
 
-    // The file lacks the password, so its role gets the URL that is resolved here.
+    // The generated file omits the password, so resolve the full URL here and set it on the role afterwards.
     let given = GivenLogin::new(None, password, None);
     let resolved = url.resolve(&given, &process_environment()).map_err(|error| refuse(&error))?;
     let addresses = toml::Value::from(url.without_password());
@@ -62,7 +62,7 @@ pub(super) fn of_url(text: &str, password: Option<Password>) -> Result<Descripti
     Ok(file)
 }
 
-/// Parses a file that may name all clients and places of the registry.
+/// Parses a system file, which may refer to any client or network in the registry.
 pub(super) fn parse(text: &str, files: &Files) -> Result<Description, ParseError> {
     system_file::parse(text, files, &context())
 }

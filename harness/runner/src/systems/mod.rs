@@ -1,4 +1,4 @@
-//! Finds a system by its name, file or URL, and refuses a plan that does not fit it.
+//! Finds a system by its name, file or URL, and validates a plan against it.
 
 pub mod catalogue;
 mod compose;
@@ -28,7 +28,7 @@ pub fn find(name: &str) -> Result<Arc<dyn System>, Error> {
     find_with(name, &Overrides::default())
 }
 
-/// The same, with what the user changes about its roles.
+/// Like [`find`], but applies the user's overrides.
 pub fn find_with(name: &str, overrides: &Overrides) -> Result<Arc<dyn System>, Error> {
     if let Some(system) = bundled().into_iter().find(|system| system.name() == name) {
         if let Some(role) = overrides.role_nodes.keys().chain(overrides.role_programs.keys()).next() {

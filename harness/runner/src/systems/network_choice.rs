@@ -1,7 +1,7 @@
-//! Which network a plan gets.
+//! Chooses between proxies and the private network.
 //!
-//! Proxies work on every machine, and leave the nodes within reach of other programs. So a plan gets the private
-//! network only if it needs one, or if its faults are more exact there.
+//! Proxies work on every machine, and other programs can still reach the nodes. A plan therefore gets the
+//! private network only if it needs it, or if its faults are more accurate there.
 
 use std::io::ErrorKind;
 
@@ -16,7 +16,7 @@ use crate::paths::{find_program_of, is_program};
 use crate::settings::overrides::Overrides;
 use crate::settings::plan::{NetworkKind, Plan};
 
-/// The part of a plan that is not possible with proxies.
+/// Names the part of a plan that requires the private network, if any.
 fn needs_private(plan: &Plan, system: &dyn System, overrides: &Overrides) -> Option<String> {
     let faults = overrides.requested_faults(plan);
     let mut conditions = plan.schedule.iter().flat_map(Schedule::link_conditions);
@@ -38,16 +38,19 @@ fn needs_private(plan: &Plan, system: &dyn System, overrides: &Overrides) -> Opt
     }
 }
 
-/// Proxies only imitate the faults of packets, and at a shared address they must find out who has connected. But with
-/// an address for each link they can stop the messages of one direction alone, which finds more than a cut that also
-/// drops acknowledgements. And the programs of a system file may rely on loopback.
+/// True if the plan's faults work better in the private network, and the plan is free to use it.
+///
+/// Proxies only approximate packet faults, and a proxy that several peers share must work out which one
+/// connected. However, one proxy per link can block messages in a single direction, which finds more bugs
+/// than a partition that also drops TCP acknowledgments. A system file must opt in, because its programs may
+/// rely on loopback.
 fn prefers_private(plan: &Plan, system: &dyn System) -> bool {
     let has = |kind| plan.faults().as_slice().contains(&kind);
     let is_free = plan.network.is_none() && plan.toxiproxy.is_none() && system.accepts_any_network();
     is_free && if has(Kind::Partition) { system.links() == Links::PerDestination } else { has(Kind::Packets) }
 }
 
-/// Why no network fits the plan.
+/// Returns an error message if no network supports the plan.
 pub(super) fn conflict(plan: &Plan, system: &dyn System, overrides: &Overrides) -> Option<String> {
     if Capabilities::of(overrides).has_own_network() {
         return virtual_conflict(plan, system, overrides);
@@ -68,7 +71,7 @@ pub(super) fn conflict(plan: &Plan, system: &dyn System, overrides: &Overrides) 
     ))
 }
 
-/// The part of a plan that is not possible in virtual time.
+/// Returns an error message if virtual time doesn't support part of the plan.
 fn virtual_conflict(plan: &Plan, system: &dyn System, overrides: &Overrides) -> Option<String> {
     let faults = overrides.requested_faults(plan);
     let place = Capabilities::of(overrides);
@@ -92,8 +95,9 @@ fn virtual_conflict(plan: &Plan, system: &dyn System, overrides: &Overrides) -> 
     Some(format!("--virtual-time cannot be combined with {why}"))
 }
 
-/// Refuses a `--bin` that is no program, where a script would start it.
-fn refuses_missing_program(plan: &Plan) -> Result<(), Error> {
+/// Rejects a `--bin` that is not an executable. If a script starts it, the error would otherwise appear only
+/// later.
+fn reject_missing_program(plan: &Plan) -> Result<(), Error> {
     match &plan.bin {
         Some(bin) if !is_program(&find_program_of(bin)) => {
             Err(Error::Plan(format!("--bin {}: there is no such program", bin.display())))
@@ -103,25 +107,26 @@ fn refuses_missing_program(plan: &Plan) -> Result<(), Error> {
 }
 
 impl Plan {
-    /// Decides on the [network](Plan::network), and for a private one [moves this process](private_net::enter) there.
-    /// Returns why proxies are used instead, if this machine allows no better.
+    /// Chooses the [network](Plan::network). If it is private, [moves this process](private_net::enter) into
+    /// it. Returns a note if the run falls back to proxies because this machine doesn't support a private
+    /// network.
     pub fn enter_network(&mut self) -> Result<Option<String>, Error> {
         self.enter_network_with(&Overrides::default())
     }
 
-    /// The same, with what the user changes about roles.
+    /// Like [`Plan::enter_network`], but applies the user's overrides.
     pub fn enter_network_with(&mut self, overrides: &Overrides) -> Result<Option<String>, Error> {
         let system = self.check_with(overrides)?;
         if Capabilities::of(overrides).has_own_network() {
-            // Nodes have the same addresses there.
+            // Virtual time gives nodes the same addresses as the private network.
             self.network = Some(NetworkKind::Private);
-            return refuses_missing_program(self).map(|()| None);
+            return reject_missing_program(self).map(|()| None);
         }
         let needs = needs_private(self, &*system, overrides);
         if needs.is_none() && !prefers_private(self, &*system) {
             return Ok(None);
         }
-        refuses_missing_program(self)?;
+        reject_missing_program(self)?;
         system.prepare(self)?;
         let (network, note) = match (private_net::enter(), needs) {
             (Ok(()), _) => (NetworkKind::Private, None),

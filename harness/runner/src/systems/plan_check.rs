@@ -1,4 +1,4 @@
-//! Whether a plan fits its system.
+//! Validates a plan against its system.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,11 +17,11 @@ use crate::settings::overrides::Overrides;
 use crate::settings::plan::{MOST_CLIENTS, MOST_NODES, Plan, Reads};
 use crate::systems::{find_with, network_choice};
 
-/// The most random faults of a run. More would fill the memory, and are surely a typing error.
-const MOST_FAULTS: u128 = 1_000_000;
-/// The longest run with random faults from a schedule. There may be ten a second, so the limit has the same
-/// reason.
-const LONGEST_CHANCE: Duration = Duration::from_hours(24);
+/// The maximum number of random faults in a run. More would exhaust memory, and most likely come from a typo.
+const MAX_FAULTS: u128 = 1_000_000;
+/// The maximum duration of a run whose schedule has random faults. There may be ten faults per second, so
+/// this also bounds memory use.
+const MAX_RANDOM_DURATION: Duration = Duration::from_hours(24);
 
 impl Plan {
     /// Takes the password out of the system's URL and out of the command line, since both are recorded.
@@ -39,12 +39,12 @@ impl Plan {
         Ok(())
     }
 
-    /// Refuses a plan that cannot be run, before anything is started.
+    /// Validates the plan before anything starts, and returns its system.
     pub fn check(&self) -> Result<Arc<dyn System>, Error> {
         self.check_with(&Overrides::default())
     }
 
-    /// The same, with what the user changes about roles and time limits.
+    /// Like [`Plan::check`], but applies the user's overrides.
     pub fn check_with(&self, overrides: &Overrides) -> Result<Arc<dyn System>, Error> {
         let system = find_with(&self.system, overrides)?;
         let turn = self.rhythm.on.saturating_add(self.rhythm.off);
@@ -54,16 +54,16 @@ impl Plan {
             format!("{} nodes: the cluster size must be between 1 and {MOST_NODES}", self.nodes)
         } else if self.concurrency() == 0 || self.concurrency() > MOST_CLIENTS {
             format!("{} clients: the concurrency must be between 1 and {MOST_CLIENTS}", self.concurrency())
-        } else if faults.are_drawn() && self.time_limit.as_nanos() / turn.as_nanos().max(1) > MOST_FAULTS {
+        } else if faults.are_drawn() && self.time_limit.as_nanos() / turn.as_nanos().max(1) > MAX_FAULTS {
             format!(
-                "a fault every {turn:?} for {:?}: a run is limited to {MOST_FAULTS} faults",
+                "a fault every {turn:?} for {:?}: a run is limited to {MAX_FAULTS} faults",
                 self.time_limit
             )
         } else if faults.schedule().is_some_and(|schedule| schedule.random.is_some())
-            && self.time_limit > LONGEST_CHANCE
+            && self.time_limit > MAX_RANDOM_DURATION
         {
             format!(
-                "random faults for {:?}: a run with random faults is limited to {LONGEST_CHANCE:?}",
+                "random faults for {:?}: a run with random faults is limited to {MAX_RANDOM_DURATION:?}",
                 self.time_limit
             )
         } else if let Some(why) = network_choice::conflict(self, &*system, overrides) {
@@ -97,7 +97,7 @@ impl Plan {
         Err(Error::Plan(in_the_way))
     }
 
-    /// Refuses a workload that the system cannot run, and flags that are not for this workload.
+    /// Rejects a workload that the system can't run, and flags that don't apply to the workload.
     fn check_workload(&self, system: &dyn System, workload: &Choice) -> Result<(), String> {
         let all = registry::workloads().iter();
         if let Some(why) = system.protocol().objection_to(workload.entry()) {
@@ -126,7 +126,7 @@ impl Plan {
             .is_ok_and(|system| disks::needs_mounts(self, &*system, overrides).is_some())
     }
 
-    /// Names a setting for a node or role that does not exist.
+    /// Returns an error message if a setting refers to a node or role that doesn't exist.
     fn setting_without_nodes(&self, layout: &Layout) -> Option<String> {
         let roles = layout.roles();
         let nodes = roles.nodes();
@@ -173,7 +173,7 @@ mod tests {
     }
 
     #[test]
-    fn impossible_plans_are_refused_as_wrong_input() {
+    fn impossible_plans_are_rejected_as_wrong_input() {
         let refused = |plan: Plan| {
             let error = plan.check().err().expect("this cannot be run");
             assert_eq!(error.exit_code(), 254);

@@ -1,4 +1,4 @@
-//! Benchmarks of a system with bugs: a turn has figures only if it measured something.
+//! Benchmarks a server with known bugs, to check that invalid measurements are discarded.
 
 use std::fs;
 use std::path::PathBuf;
@@ -15,7 +15,7 @@ fn contender(bin: PathBuf, defect: &str) -> Contender {
     Contender { system: "raft".to_owned(), bin: Some(bin), settings }
 }
 
-/// A short turn of reads, with one node for each system.
+/// Returns a short read benchmark, with one node per system.
 fn plan(out: &TempDir, systems: Vec<Contender>) -> Bench {
     Bench {
         systems,
@@ -32,8 +32,8 @@ fn plan(out: &TempDir, systems: Vec<Contender>) -> Bench {
 
 /// Measures systems with these defects.
 ///
-/// A turn is spoiled if a process stalls for about as long as it lasts. Then the benchmark is repeated with turns of twice
-/// the length.
+/// A measurement is unusable if a process stalls for most of it. The benchmark is then repeated with
+/// measurements that are twice as long.
 async fn measured(defects: &[&str], is_spoiled: impl Fn(&Row) -> bool) -> Table {
     let out = tempfile::tempdir().unwrap();
     let mut plan = plan(&out, defects.iter().map(|defect| contender(forgetful(), defect)).collect());
@@ -75,7 +75,7 @@ async fn system_with_errors_or_changing_leaders_has_no_figures() {
         ("silent-reads", "2 requests failed, the first with: no response within "),
         ("endless-terms", "leadership changed from n1@t"),
     ] {
-        // Three attempts are those of the defect. Any more are those of the correct system.
+        // The defect accounts for three discarded attempts. Any others come from the correct system.
         let table = measured(&["none", defect], |row| row.discarded.len() > 3).await;
         let row = &table.rows[0];
         assert!(row.medians[0].is_some() && row.medians[1].is_none() && !table.is_complete(), "{table}");
@@ -88,7 +88,8 @@ async fn system_with_errors_or_changing_leaders_has_no_figures() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "night: the number of its clusters depends on the load"]
 async fn turn_with_a_leader_change_is_repeated() {
-    // The term changes with a request for the status. If one times out, that happens before the turn.
+    // Status requests trigger the term change. If one times out, the term changes before the measurement
+    // starts.
     let table = measured(&["second-term"], |row| row.discarded.is_empty()).await;
     assert!(table.is_complete(), "{table}");
     assert_eq!(reasons(&table.rows[0]), ["leadership changed from n1@t1 to n1@t2"]);
@@ -100,7 +101,7 @@ async fn benchmark_fails_if_a_node_ends() {
     let out = tempfile::tempdir().unwrap();
     let [script, end] = ["mortal", "end"].map(|name| out.path().join(name));
     let (node, signal) = (forgetful(), end.display());
-    // The other two nodes stay and would answer everything.
+    // Only n2 exits. The other two nodes keep running, and could serve every request.
     let text = format!(
         "#!/bin/sh\ncase \"$*\" in *'--name n2 '*) ;; *) exec '{0}' \"$@\" ;; esac\n'{0}' \"$@\" &\n\
          until [ -e '{signal}' ]; do sleep 0.01; done\nkill -9 $!\necho 'out of luck' >&2\nexit 3\n",
@@ -123,7 +124,7 @@ async fn benchmark_fails_if_a_node_ends() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn impossible_benchmarks_are_refused_before_the_start() {
+async fn impossible_benchmarks_are_rejected_before_the_start() {
     let out = tempfile::tempdir().unwrap();
     let nothing = Contender { system: "nothing".to_owned(), ..contender(forgetful(), "none") };
     let unknown = plan(&out, vec![contender(forgetful(), "none"), nothing]);

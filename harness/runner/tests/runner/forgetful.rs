@@ -11,8 +11,8 @@ pub(crate) fn forgetful() -> PathBuf {
 
 /// Writes an executable script.
 ///
-/// Another process writes it. If this one opened the file, a child that another test starts meanwhile would hold it open
-/// until its `exec`, and the kernel runs no file that is open for writing.
+/// A subprocess writes the file to avoid `ETXTBSY`. If this process opened it, a child forked by another test
+/// would hold it open until its `exec`, and the kernel won't execute a file that is open for writing.
 pub(crate) fn write_script(path: &Path, text: &str) {
     let mut shell = Command::new("sh");
     shell.args(["-c", r#"printf %s "$1" >"$0" && chmod +x "$0""#]).arg(path).arg(text);

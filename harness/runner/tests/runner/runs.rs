@@ -1,8 +1,9 @@
-//! Whole runs of a system that is correct without faults, and has known bugs otherwise.
+//! End-to-end runs of a server with known bugs, which faults or settings expose.
 //!
-//! A busy machine can stall a run for its whole length. So a run that is to find a bug has no short time limit, and ends at the
-//! violation. Another run is repeated with a longer limit until enough has happened in it, whatever its verdict was. The
-//! number of such runs depends on the load, so the gate's budget cannot count them, and they are left to the night.
+//! A busy machine can stall a run for its whole duration. A run that should find a bug therefore has a long
+//! time limit, and ends at the first violation. Other runs are repeated with longer limits until they have
+//! done enough work. The number of repetitions depends on the load and can't be budgeted, so those tests run
+//! in nightly CI.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -17,7 +18,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::forgetful::{forgetful, write_script};
 
-/// Only a hang takes this long.
+/// The time after which a run is considered hung.
 const LONG: Duration = Duration::from_secs(40);
 /// Nightly CI retries a test only if its panic message starts with this.
 const BAD_LUCK: &str = "bad luck: ";
@@ -50,7 +51,7 @@ async fn detect(plan: Plan) -> Report {
     go(Plan { fail_fast: true, time_limit: LONG, ..plan }).await.unwrap()
 }
 
-/// Runs with twice the time limit, until enough has happened in a run.
+/// Repeats a run, doubling its time limit each time, until `is_enough` accepts the report.
 async fn go_until(mut plan: Plan, is_enough: impl Fn(&Report) -> bool) -> Report {
     loop {
         let report = go(plan.clone()).await.unwrap();
@@ -94,7 +95,7 @@ fn has_ops_and_effective_fault(report: &Report) -> bool {
     has_many_ops(report) && report.faults.iter().any(|fault| fault.took_effect)
 }
 
-/// Whether some fault had an effect, and so had every other one during which a client was active.
+/// True if at least one fault had an effect, and so did every fault that overlapped an op.
 fn faults_took_effect(report: &Report) -> bool {
     let faults = &report.faults;
     faults.iter().any(|fault| fault.took_effect)
@@ -203,7 +204,8 @@ async fn restart_of_a_node_that_must_be_killed_counts_only_with_a_finding() {
     let out = tempfile::tempdir().unwrap();
     let script = out.path().join("deaf");
     write_script(&script, &format!("#!/bin/sh\ntrap '' TERM\nexec '{}' \"$@\"\n", forgetful().display()));
-    // The node is killed after five seconds. Clients go on as long as that takes, and a little longer.
+    // The node ignores SIGTERM and is killed after five seconds. Keep the clients running a little longer
+    // than that.
     let text = "[[step]]\nafter = 1\nlasting = \"7s\"\nfault = \"restart\"\nnodes = \"one\"\n";
     let schedule = Schedule::parse(text, &nemesis::cluster(1)).unwrap();
     let time_limit = Duration::from_secs(8);
@@ -388,7 +390,7 @@ async fn paused_node_loses_no_data() {
     assert_ne!(after["state"], "T");
 }
 
-/// Ends the node of [`mortal`] in this folder when clients begin.
+/// Makes the [`mortal`] node in this directory exit when the clients start.
 struct EndNode(PathBuf);
 
 impl Progress for EndNode {
@@ -410,7 +412,8 @@ impl Progress for EndNode {
     }
 }
 
-/// A forgetful node that ends with exit code 3 when the file `end` appears, once.
+/// Writes a script for a node that exits with code 3 when the file `end` appears. After a restart, it runs
+/// normally.
 fn mortal(folder: &TempDir) -> PathBuf {
     let [script, end, ended, pid] = ["mortal", "end", "ended", "pid"].map(|name| folder.path().join(name));
     let (node, signal, mark) = (forgetful(), end.display(), ended.display());
@@ -423,7 +426,7 @@ fn mortal(folder: &TempDir) -> PathBuf {
     script
 }
 
-async fn assert_end_is_noticed(nemesis: Kinds) {
+async fn assert_exit_is_detected(nemesis: Kinds) {
     let out = tempfile::tempdir().unwrap();
     let script = mortal(&out);
     let rhythm = Rhythm { calm: Duration::from_secs(1), on: millis(300), off: Duration::from_secs(9) };
@@ -435,14 +438,14 @@ async fn assert_end_is_noticed(nemesis: Kinds) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn node_that_ended_by_itself_makes_the_verdict_unknown() {
-    assert_end_is_noticed(Kinds::default()).await;
+async fn crashed_node_makes_the_verdict_unknown() {
+    assert_exit_is_detected(Kinds::default()).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "night: real run"]
 async fn kill_does_not_hide_that_a_node_has_ended() {
-    assert_end_is_noticed(Kinds::of([Kind::Kill])).await;
+    assert_exit_is_detected(Kinds::of([Kind::Kill])).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

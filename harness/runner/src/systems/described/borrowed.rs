@@ -1,7 +1,7 @@
-//! Roles whose nodes are started by one of our own servers.
+//! Roles whose nodes run one of the bundled servers.
 //!
-//! Such a system expects to be the whole cluster, with the nodes n1, n2 and so on. So it gets a map and a plan in which
-//! the nodes of its role have these numbers.
+//! A bundled system expects to be the whole cluster, with nodes n1, n2 and so on. It therefore gets its own
+//! cluster map and plan, in which the role's nodes are renumbered from 1.
 
 use std::collections::BTreeMap;
 
@@ -14,12 +14,12 @@ use crate::cluster::interface::system::System;
 use crate::error::Error;
 use crate::settings::plan::Plan;
 
-/// Refuses a role that its system does not support, or a system that is not installed.
+/// Checks that the role's system is installed and supports the role's settings.
 pub(super) fn check(roster: &Roster, role: &Role, system: &dyn System, plan: &Plan) -> Result<(), Error> {
     system.check(&own_plan(roster, role.first(), system, plan))
 }
 
-/// How to start a node of such a role.
+/// Returns the command that starts a node of a bundled server.
 pub(super) fn launch(roster: &Roster, node: NodeId, map: &ClusterMap, plan: &Plan) -> Launch {
     let role = roster.role_of(node);
     let system = role.system.as_deref().expect("a role without a command has a system");

@@ -1,4 +1,4 @@
-//! Refuses a plan that a described system cannot run, before anything starts.
+//! Validates a plan against a system file before any node starts.
 
 use nemesis::Kind;
 use system_file::{CommandLine, Durability, InvariantSpec, Listing, Rule, node_number};
@@ -42,7 +42,7 @@ pub(super) fn plan(system: &Described, roster: &Roster, plan: &Plan) -> Result<(
     Ok(())
 }
 
-/// Refuses nodes and roles that the file names and this run does not have.
+/// Rejects references to nodes and roles that don't exist in this run.
 fn references(system: &Described, roster: &Roster) -> Result<(), Unfit> {
     let primary = system.file.primary;
     let client_nodes = &roster.roles[roster.client_role].nodes;
@@ -68,7 +68,7 @@ fn references(system: &Described, roster: &Roster) -> Result<(), Unfit> {
         if node_number(name).is_some_and(|number| usize::from(number) > count) {
             return Err(Unfit::NoNode { placeholder: name.to_owned(), nodes: count });
         }
-        // A line with `each` is repeated for no node, which is fine.
+        // A line with `each` may refer to an absent role. It is then repeated zero times.
         if let Some((role, field)) = name.split_once('.')
             && is_absent(role)
             && !field.starts_with("each.")
@@ -79,7 +79,8 @@ fn references(system: &Described, roster: &Roster) -> Result<(), Unfit> {
     Ok(())
 }
 
-/// Refuses a system whose programs are not installed. The file's own advice comes first.
+/// Checks that the system's programs are installed. `needs` is checked first, because it has installation
+/// instructions.
 fn programs(system: &Described, roster: &Roster, plan: &Plan) -> Result<(), Unfit> {
     let path = SearchPath::with(&roster.path);
     // The user can supply what is needed with `--bin`, or with a setting of that name.
@@ -117,7 +118,7 @@ fn programs(system: &Described, roster: &Roster, plan: &Plan) -> Result<(), Unfi
     Ok(())
 }
 
-/// Refuses wrong clocks for a program that would not notice them.
+/// Rejects clock faults for a program that they wouldn't affect.
 fn clocks(roster: &Roster) -> Result<(), Error> {
     let path = SearchPath::with(&roster.path);
     let mut roles = roster.roles.iter().filter(|role| role.allowed_faults().contains(&Kind::Clock));
@@ -127,15 +128,17 @@ fn clocks(roster: &Roster) -> Result<(), Error> {
     }
 }
 
-/// Why no run of this system can have wrong clocks. Only a plan decides about a program that needs no library.
+/// Returns the reason why no run of this system can have clock faults. Programs that bypass libc don't need
+/// libfaketime, so they are checked later, with the plan.
 pub(super) fn clock_obstacle(roster: &Roster) -> Option<String> {
     let (why, path) = (faketime::missing_library()?, SearchPath::with(&roster.path));
     let mut programs = clocked_roles(roster).filter_map(|role| role.program(&path));
     programs.any(|program| !foreign_clock::bypasses_libc(&program)).then_some(why)
 }
 
-/// Whether `all` leaves out `clock` although the file lists it, as it does wherever libfaketime cannot cause it. The key
-/// `program` expects `--bin`, so the program that it names does not count.
+/// True if `all` should omit `clock` even though the file lists it, because libfaketime is missing or a
+/// program bypasses libc. A program named by the `program` key isn't inspected, because `--bin` is expected
+/// to replace it.
 pub(super) fn clock_is_only_by_name(roster: &Roster) -> bool {
     let path = SearchPath::with(&roster.path);
     clocked_roles(roster).any(|role| {

@@ -1,4 +1,4 @@
-//! The commands of one cluster of a described system, and the files that they need.
+//! Builds a system file's commands for one cluster, and writes the files that they need.
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -16,7 +16,7 @@ use crate::cluster::own_faults::OwnFault;
 use crate::error::Error;
 use crate::systems::catalogue;
 
-/// Writes the files that commands need: those of the catalogue, and the templates of each node.
+/// Unpacks the catalog files that commands need, and renders each node's templates.
 pub(super) fn write_files(
     roster: &Roster,
     map: &ClusterMap,
@@ -71,7 +71,7 @@ pub(super) fn stage(role: &Role, launchers: &BTreeMap<NodeId, Launcher>) -> Stag
     stage
 }
 
-/// A fault of the file, with its commands for each node.
+/// Builds the commands of a custom fault for each node.
 pub(super) fn own_fault(
     (name, spec): (&String, &FaultSpec),
     map: &ClusterMap,
@@ -113,7 +113,7 @@ pub(super) fn maintenance(
     commands
 }
 
-/// How to start a node with this command, and with the settings that are passed on to it.
+/// Builds a node's start command, and appends the `passed_on` settings as arguments.
 pub(super) fn start(command: &CommandLine, role: &Role, launcher: &Launcher, passed_on: Settings) -> Launch {
     let mut launch = on_node(command, role, launcher);
     if role.replaces_start() {
@@ -128,7 +128,7 @@ pub(super) fn start(command: &CommandLine, role: &Role, launcher: &Launcher, pas
     launch
 }
 
-/// How to start a command on a node, with the environment of its role.
+/// Builds a command to run on a node, with the environment of the node's role.
 pub(super) fn on_node(command: &CommandLine, role: &Role, launcher: &Launcher) -> Launch {
     let mut launch = Launch { refuses_root: role.spec.refuses_root, ..launcher.launch(command) };
     let inherited = env::vars_os().map(|(name, _)| name);
@@ -145,7 +145,8 @@ pub(super) fn with_environment(mut launch: Launch, role: &Role, launcher: &Launc
     launch
 }
 
-/// A pattern is a name, or its beginning followed by `*`. The last one that matches decides, and `!` keeps a variable.
+/// True if the patterns remove this environment variable. A pattern is a name, or a prefix followed by `*`.
+/// The last matching pattern wins, and a leading `!` keeps the variable.
 fn is_unset(patterns: &[String], variable: &str) -> bool {
     let matches = |pattern: &str| {
         pattern.strip_suffix('*').map_or(pattern == variable, |start| variable.starts_with(start))

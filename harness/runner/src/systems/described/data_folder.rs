@@ -1,10 +1,11 @@
-//! Whether a faulty disk can take the place of a system's data folders.
+//! Checks whether a faulty disk can replace a system's data directories.
 
 use system_file::{Check, Description, Speaks};
 
 use super::roster::Roster;
 
-/// Only the processes of a node see its faulty disk. Any other command would find the files from before the start.
+/// Returns the reason why the system can't use faulty disks, if any. Only a node's own processes see its
+/// faulty disk. Any other command would see the files as they were before the node started.
 pub(super) fn obstacle(file: &Description, roster: &Roster) -> Option<String> {
     let mut commands: Vec<(&str, &[String])> = Vec::new();
     if let Speaks::Command(words) = &file.protocol {

@@ -1,4 +1,4 @@
-//! Whether the programs of a described system are installed.
+//! Checks that the programs of a system file are installed.
 
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
@@ -11,11 +11,11 @@ use system_file::{CommandLine, Files, Need};
 use super::error::Unfit;
 use crate::paths::is_program;
 
-/// How long the check of a need may take, and how often its end is polled.
+/// The timeout for a `check` command in `needs`.
 const CHECK_TIMEOUT: Duration = Duration::from_mins(1);
 const POLL: Duration = Duration::from_millis(5);
 
-/// The folders of `PATH`, followed by those that the system file adds.
+/// The directories of `PATH`, followed by those that the system file adds.
 #[derive(Clone, Debug, Default)]
 pub(super) struct SearchPath {
     added: Vec<PathBuf>,
@@ -23,7 +23,7 @@ pub(super) struct SearchPath {
 
 impl SearchPath {
     pub(super) fn with(patterns: &[String]) -> SearchPath {
-        SearchPath { added: patterns.iter().flat_map(|pattern| matching_folders(pattern)).collect() }
+        SearchPath { added: patterns.iter().flat_map(|pattern| matching_directories(pattern)).collect() }
     }
 
     fn folders(&self) -> Vec<PathBuf> {
@@ -52,7 +52,7 @@ impl SearchPath {
         self.find(program.as_ref()).is_some()
     }
 
-    /// Whether something that the file needs is installed.
+    /// True if this dependency is installed.
     pub(super) fn satisfies(&self, need: &Need) -> bool {
         match &need.check {
             Some(check) => self.succeeds(check).unwrap_or(false),
@@ -63,7 +63,7 @@ impl SearchPath {
     fn succeeds(&self, check: &CommandLine) -> io::Result<bool> {
         let mut command = Command::new(&check.words[0]);
         command.args(&check.words[1..]);
-        // Built-in files get their folder only when a run begins.
+        // Built-in files aren't unpacked until a run begins, so they have no directory yet.
         if let Files::Folder(folder) = &check.files {
             command.current_dir(folder);
         }
@@ -78,12 +78,12 @@ impl SearchPath {
         Ok(child.wait()?.success())
     }
 
-    /// Says where the program of a command was expected, if it is not there.
+    /// Checks that a command's program exists. The error says where it was expected.
     pub(super) fn find_program(&self, command: &CommandLine) -> Result<(), Unfit> {
         let program = &command.words[0];
         let is_path = Path::new(program).components().count() > 1;
         match &command.files {
-            // It is known only when the node starts.
+            // A placeholder isn't resolved until the node starts.
             _ if program.contains('{') => Ok(()),
             Files::Folder(folder) if is_path && !folder.join(program).exists() => {
                 Err(Unfit::NotInFolder { program: program.clone(), folder: folder.clone() })
@@ -94,8 +94,8 @@ impl SearchPath {
     }
 }
 
-/// The folders that match a pattern with at most one `*`, the highest version first.
-fn matching_folders(pattern: &str) -> Vec<PathBuf> {
+/// Returns the directories that match a pattern with at most one `*`, highest version first.
+fn matching_directories(pattern: &str) -> Vec<PathBuf> {
     let Some((before, after)) = pattern.split_once('*') else { return vec![pattern.into()] };
     let (parent, prefix) = before.rsplit_once('/').unwrap_or((".", before));
     let entries = fs::read_dir(format!("{parent}/")).into_iter().flatten().flatten();
@@ -121,7 +121,7 @@ mod tests {
         for folder in ["pg-9.6/bin", "pg-15/bin", "pg-16", "other/bin"] {
             fs::create_dir_all(root.path().join(folder)).unwrap();
         }
-        let found = matching_folders(&format!("{}/pg-*/bin", root.path().display()));
+        let found = matching_directories(&format!("{}/pg-*/bin", root.path().display()));
         assert_eq!(found, ["pg-15/bin", "pg-9.6/bin"].map(|folder| root.path().join(folder)));
     }
 }

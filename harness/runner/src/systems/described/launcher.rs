@@ -1,4 +1,4 @@
-//! Turns the commands of a system file into launches for one node.
+//! Turns the commands of a system file into process invocations for one node.
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -18,7 +18,7 @@ use super::roster::{Role, Roster};
 use crate::cluster::addresses::{ClusterMap, Endpoints, Links};
 use crate::settings::plan::Plan;
 
-/// All that the commands for one node depend on.
+/// The placeholder values and paths that one node's commands need.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Launcher {
     pub(super) values: Placeholders,
@@ -72,7 +72,7 @@ impl Launcher {
             values.set(&other.to_string(), view.reaches(*other));
         }
 
-        // Those of each role, such as `{db.members}`.
+        // The placeholders of each named role, such as `{db.members}`.
         let named_roles = roster.roles.iter().filter(|role| !role.spec.is_implicit);
         for (name, role) in named_roles.flat_map(|role| role.names().map(move |name| (name, role))) {
             let mut of_role = view.lists(role);
@@ -88,7 +88,7 @@ impl Launcher {
         Launcher { values, search_path, run_folder, proxy }
     }
 
-    /// The same for a client program, whose connections must pass the proxy of a node that already runs.
+    /// Adapts the launcher for a client program, which must connect to an external node through its proxy.
     pub(super) fn for_client(mut self) -> Launcher {
         if let Some(proxy) = self.proxy {
             self.values.set_address(&proxy.into());
@@ -96,7 +96,8 @@ impl Launcher {
         self
     }
 
-    /// How to start this command. A program with a path is relative to the folder of its system file.
+    /// Fills in a command's placeholders and environment. A relative program path is resolved against the
+    /// directory of the system file.
     pub(super) fn launch(&self, command: &CommandLine) -> Launch {
         let folder = command.files.folder(&self.run_folder);
         let mut words = command.words.iter().map(|word| self.values.fill(word));
@@ -118,8 +119,8 @@ impl Launcher {
     }
 }
 
-/// The launchers of the cluster that was started last. Clients and probes share them, since they are created from the
-/// address of a node alone.
+/// The launchers of the most recently started cluster. Clients and probes look them up here, because they are
+/// created from only a node's address.
 #[derive(Clone, Default)]
 pub(super) struct Launchers(Arc<Mutex<BTreeMap<NodeId, Launcher>>>);
 
@@ -128,7 +129,8 @@ impl Launchers {
         *self.0.lock().unwrap_or_else(PoisonError::into_inner) = launchers;
     }
 
-    /// Without a cluster, it has only the placeholders that follow from the address.
+    /// Returns a node's launcher. Before a cluster has started, it has only the placeholders that can be
+    /// derived from the address.
     pub(super) fn of(&self, node: NodeId, endpoints: &Endpoints) -> Launcher {
         let known = self.0.lock().unwrap_or_else(PoisonError::into_inner).get(&node).cloned();
         known.unwrap_or_else(|| Launcher {
@@ -146,7 +148,7 @@ struct View<'a> {
 }
 
 impl View<'_> {
-    /// Other nodes are reached through the proxies, if there are any.
+    /// Returns the address at which this node reaches `other`, which is a proxy's address if there is one.
     fn reaches(&self, other: NodeId) -> SocketAddr {
         match self.links {
             Links::PerDestination => self.map.advertised(other),
@@ -157,7 +159,7 @@ impl View<'_> {
         }
     }
 
-    /// Each node of a role, written as its key `member` says.
+    /// Formats each node of a role with the role's `member` template.
     fn members<'r>(&'r self, role: &'r Role) -> impl Iterator<Item = (NodeId, String)> + 'r {
         role.nodes.iter().zip(1..).map(|(other, index)| {
             let mut values = Placeholders::of_address(*other, index, self.reaches(*other));
@@ -177,7 +179,7 @@ impl View<'_> {
     }
 }
 
-/// The name and the addresses of a node.
+/// Returns the placeholders for a node's name and addresses.
 pub(super) fn own_values(role: &Role, node: NodeId, map: &ClusterMap) -> Placeholders {
     let endpoints = &map.nodes[&node];
     let index = role.nodes.range(..=node).count();
@@ -188,12 +190,13 @@ pub(super) fn own_values(role: &Role, node: NodeId, map: &ClusterMap) -> Placeho
     values
 }
 
-/// Where a node listens for clients. A node that already runs keeps the name that the file gives it.
+/// Returns a node's client address. An external node keeps the host name from the system file.
 fn address_of(role: &Role, node: NodeId, map: &ClusterMap) -> Host {
     role.host(node).cloned().unwrap_or_else(|| map.nodes[&node].client.into())
 }
 
-/// The folder for a node's templates. Its data folder will not do: some programs need that to be empty.
+/// Returns the directory for a node's rendered templates. It is separate from the data directory, which some
+/// programs require to be empty.
 pub(super) fn config_folder(endpoints: &Endpoints) -> PathBuf {
     endpoints.folder.join("config")
 }

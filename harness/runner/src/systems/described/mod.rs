@@ -1,4 +1,4 @@
-//! A system that a file describes: a file of the user, or one of the catalogue.
+//! A system that is defined by a system file, either the user's own or one from the catalog.
 //!
 //! ```text
 //! Description ─ options and flags ─▶ Roster ─ addresses ─▶ a Launcher for each node
@@ -67,9 +67,9 @@ pub(super) struct Described {
     /// The faults of all roles.
     faults: Vec<Kind>,
     faults_by_name: Vec<Kind>,
-    /// Why its disks cannot have faults.
+    /// The reason why disk faults are not supported, if any.
     no_disk: Option<String>,
-    /// Why its clocks cannot be made wrong, if the file says that they can.
+    /// The reason why clock faults are not supported even though the file lists them, if any.
     no_clock: Option<String>,
     programs: Programs,
     launchers: Launchers,
@@ -78,18 +78,18 @@ pub(super) struct Described {
     services: Option<Services>,
     secrets: Arc<Secrets>,
     latest_pages: LatestPages,
-    /// The cluster that was started last; before that, the default one.
+    /// The most recently started cluster, or the default cluster if none has started.
     current: Mutex<Arc<Current>>,
 }
 
-/// What the probes of a cluster need.
+/// The state that the probes of a cluster share.
 struct Current {
     /// The name of the cluster whose files were written.
     token: Option<String>,
     roster: Roster,
-    /// By role.
+    /// The nodes' leadership claims, by role.
     claims: BTreeMap<String, Arc<Mutex<Claims>>>,
-    /// The built-in client of each role that has one of its own. Its probes share what they know.
+    /// The built-in client of each external role that has one. Probes from the same client share state.
     clients: BTreeMap<String, Box<dyn Protocol>>,
 }
 
@@ -121,7 +121,7 @@ impl Described {
             faults.retain(|kind| *kind != Kind::Clock);
         }
 
-        // The harness causes the faults of disks even if the file makes them part of `all`.
+        // Disk faults need the harness's faulty disk, even if the file includes them in `all`.
         let no_disk = data_folder::obstacle(&file, &roster);
         let is_possible = |kind: &Kind| {
             (no_disk.is_none() || !kind.needs(Capability::Disks))
@@ -172,7 +172,7 @@ impl Described {
         roster.map_err(|why| why.of(&self.file.name))
     }
 
-    /// The roster of a plan, whose `--bin` belongs to the role that clients use.
+    /// Returns the roster for a plan. The plan's `--bin` applies to the role that clients use.
     fn roster_of(&self, plan: &Plan) -> Result<Roster, Error> {
         let mut roster = self.roster(Some(plan.nodes), &plan.settings)?;
         let program = &mut roster.roles[roster.client_role].program;
@@ -188,7 +188,7 @@ impl Described {
         Launcher::new(node, roster, map, self.links(), plan, &self.overrides.workload_of(plan))
     }
 
-    /// Whether the nodes of this role tell which of them leads.
+    /// True if the harness can ask the nodes of this role which one is the leader.
     fn observes_leader(&self, role: &Role, is_client_role: bool) -> bool {
         let speaks_protocol = is_client_role && self.file.protocol.built_in().is_some();
         role.spec.leader.is_some() || role.system.is_some() || role.spec.protocol.is_some() || speaks_protocol
@@ -219,7 +219,7 @@ impl Described {
         Ports { client: port, peer, ..usual }
     }
 
-    /// The probe that speaks the protocol of a role, or else only connects.
+    /// Returns a probe that speaks the role's protocol, or otherwise one that only opens a connection.
     fn protocol_probe(
         &self,
         roster: &Roster,
@@ -246,7 +246,7 @@ impl Described {
         }
         match (&role.system, role.spec.protocol.map(|name| client(name).protocol())) {
             (Some(system), _) => system.probe(node, endpoints),
-            // The protocol of the file has its login.
+            // Use the file's own client, because it has the login credentials.
             _ if is_client_role && speaks_known => self.protocol.probe(node, endpoints),
             _ if let Some((name, login)) = role.spec.protocol.zip(role.spec.login.clone()) => {
                 (client(name).create)(login.into()).probe(node, endpoints)
@@ -330,7 +330,7 @@ impl System for Described {
         !self.running.is_empty()
     }
 
-    /// A node that tells the others its address has only one.
+    /// A node that advertises its address can have only one, so all of its peers share a proxy.
     fn links(&self) -> Links {
         if self.file.advertises_addresses() || self.file.roles.len() > 1 {
             Links::PerDestination
@@ -359,7 +359,7 @@ impl System for Described {
         self.file.timeouts.for_start()
     }
 
-    /// Each role has settings of its own, so only those of a file without roles are settings of the run.
+    /// Returns the settings of a file without roles. A named role's settings don't apply to the whole run.
     fn settings(&self) -> Settings {
         self.file.roles.iter().filter(|role| role.is_implicit).flat_map(|role| role.set.clone()).collect()
     }
@@ -542,8 +542,9 @@ impl System for Described {
     }
 
     fn launch(&self, node: NodeId, map: &ClusterMap, plan: &Plan) -> Launch {
-        // A `System` of an earlier release that wraps this one calls only `launch`, and counts the nodes of the map. If
-        // the files cannot be written, the node does not start, and the error names its folder.
+        // A wrapper written for an earlier release calls only `launch`, so take the node count from the map
+        // and write the files here. If they can't be written, the node fails to start with an error that
+        // names the directory.
         let mut plan = Cow::Borrowed(plan);
         if self.file.roles.len() == 1 && map.nodes.len() != usize::from(plan.nodes) {
             plan.to_mut().nodes = u16::try_from(map.nodes.len()).expect("a cluster has few nodes");
@@ -561,7 +562,7 @@ impl System for Described {
                 let launch = borrowed::launch(&roster, node, map, plan);
                 return commands::with_environment(launch, role, &self.launchers.of(node, &map.nodes[&node]));
             }
-            // The harness starts nothing.
+            // External nodes and containers have no start command.
             _ => return Launch::default(),
         };
         let (_, passed_on) = roster.settings_of(node, &plan.settings);

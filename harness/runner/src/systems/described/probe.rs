@@ -1,4 +1,5 @@
-//! The probe of a node of a described system: the checks of its file, and a protocol's probe for the rest.
+//! Probes a node with the system file's `ready` and `leader` checks, falling back to the protocol's own
+//! probe.
 
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
@@ -12,12 +13,13 @@ use super::question::Question;
 use crate::cluster::claims::Claims;
 use crate::cluster::interface::protocol::{NodeStatus, Probe};
 
-/// A node is asked whether it leads at most this often.
+/// The minimum pause between two leader checks of a node.
 const MIN_INTERVAL: Duration = Duration::from_millis(200);
-/// After an answer, the next question waits this many times as long as it took: a command may start an interpreter, and
-/// must not take the processors from the nodes.
+/// The pause after a leader check, as a multiple of the check's duration. A check may start an interpreter,
+/// and must not starve the nodes of CPU time.
 const PAUSE_FACTOR: u32 = 3;
-/// A failover is noticed after this time at the latest, plus the time of one answer.
+/// The maximum pause between two leader checks. A failover is detected within this time plus the duration of
+/// one check.
 const MAX_INTERVAL: Duration = Duration::from_secs(1);
 
 pub(super) struct FileProbe {
@@ -34,7 +36,8 @@ impl Probe for FileProbe {
         }
     }
 
-    /// The `leader` check also has a result for a node that is down.
+    /// Always uses the protocol's probe, because the `leader` check returns a result even for a node that is
+    /// down.
     fn responds(&self) -> BoxFuture<'_, bool> {
         self.protocol.responds()
     }
@@ -51,7 +54,7 @@ impl Probe for FileProbe {
     }
 }
 
-/// A node that cannot be asked anything. The cluster notices if its process ends.
+/// The probe for a node that accepts no connections. The cluster still detects if its process exits.
 pub(super) struct WithoutPort(pub(super) NodeId);
 
 impl Probe for WithoutPort {
@@ -70,7 +73,7 @@ impl Probe for WithoutPort {
     }
 }
 
-/// Asks one node whether it leads.
+/// Runs the `leader` check for one node, and caches the result.
 pub(super) struct LeaderQuestion {
     node: NodeId,
     question: Arc<Question>,
@@ -82,14 +85,14 @@ pub(super) struct LeaderQuestion {
 #[derive(Default)]
 struct State {
     last: Option<Answer>,
-    /// The question that is in flight.
+    /// The check that is in progress.
     next: Option<AbortOnDropHandle<Answer>>,
 }
 
 struct Answer {
-    /// None if the node did not answer in time.
+    /// `None` if the check timed out.
     leads: Option<bool>,
-    /// None until the node has answered in its protocol.
+    /// `None` until the node has responded to the protocol's probe.
     version: Option<String>,
     expires: Instant,
 }
@@ -99,8 +102,8 @@ impl LeaderQuestion {
         LeaderQuestion { node, question: Arc::new(question), claims, state: tokio::sync::Mutex::default() }
     }
 
-    /// Returns the last answer while the next one is awaited. A paused node would otherwise hold up the answers of the
-    /// others, and hide a failover for seconds.
+    /// Returns the previous result while the next check is running. Otherwise a paused node would delay the
+    /// results of the other nodes, and hide a failover for seconds.
     async fn status(&self, protocol: &Arc<dyn Probe>) -> Option<NodeStatus> {
         let State { last, next } = &mut *self.state.lock().await;
         if next.is_none() && last.as_ref().is_none_or(|last| Instant::now() >= last.expires) {

@@ -1,4 +1,4 @@
-//! Asks a node a question of its system file: whether it is ready, or whether it leads.
+//! Runs a system file's `ready` or `leader` check against a node.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -17,11 +17,11 @@ use crate::cluster::addresses::Endpoints;
 use crate::cluster::probe::listens;
 use crate::cluster::programs::Programs;
 
-/// How long a command may take to answer.
+/// The timeout for a check command.
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(5);
-/// How many bytes of an answer are searched for a text.
+/// The maximum number of response bytes to search for the expected string.
 const MAX_ANSWER: u64 = 1 << 20;
-/// How many characters of an answer without that text are quoted.
+/// The maximum number of characters to quote from a response that lacks the expected string.
 const MAX_QUOTE: usize = 200;
 
 /// A check of a system file, for one node.
@@ -32,7 +32,8 @@ pub(super) enum Question {
 }
 
 impl Question {
-    /// The output of a command, or why a request has failed, goes to the file with this name in the node's folder.
+    /// Binds a check to a node. A command's output, or a request's error, is written to the file `name` in
+    /// the node's directory.
     pub(super) fn new(
         check: &Check,
         name: &str,
@@ -58,7 +59,7 @@ impl Question {
         }
     }
 
-    /// The answer; none if it did not come in time.
+    /// Runs the check. Returns `None` if it times out.
     pub(super) async fn ask(&self) -> Option<bool> {
         match self {
             Question::Tcp(address) => Some(listens(*address).await),
@@ -74,7 +75,7 @@ impl Question {
                     (Ok((status, _)), _) => format!("status {status}"),
                     (Err(error), _) => error.to_string(),
                 };
-                // It only explains a start that fails, so the run can do without it.
+                // Ignore write errors, because this file only helps to diagnose a failed startup.
                 drop(fs::write(output, format!("GET http://{address}{path}: {outcome}\n")));
                 Some(false)
             }
@@ -86,12 +87,12 @@ impl Question {
     }
 }
 
-/// The HTTP status of a GET request, and the body if it is needed.
+/// Sends a GET request. Returns the status, and the body if `needs_body` is set.
 async fn get(address: &str, path: &str, needs_body: bool) -> io::Result<(u16, String)> {
     let has_port = address.contains(':');
     let mut stream =
         TcpStream::connect(if has_port { address.to_owned() } else { format!("{address}:80") }).await?;
-    // In version 1.0, a body is never sent in chunks.
+    // HTTP/1.0 has no chunked encoding, so the body needs no decoding.
     let version = if needs_body { "1.0" } else { "1.1" };
     let request = format!("GET {path} HTTP/{version}\r\nHost: {address}\r\nConnection: close\r\n\r\n");
     stream.write_all(request.as_bytes()).await?;
@@ -104,7 +105,7 @@ async fn get(address: &str, path: &str, needs_body: bool) -> io::Result<(u16, St
     if needs_body {
         (&mut stream).take(MAX_ANSWER).read_to_end(&mut rest).await?;
     }
-    // Servers log an error if the connection is reset while they write the rest.
+    // Drain the response, because servers log an error if the connection is reset while they are writing.
     tokio::spawn(timeout(PROBE_TIMEOUT, async move {
         tokio::io::copy(&mut stream, &mut tokio::io::sink()).await
     }));
@@ -122,7 +123,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn text_must_be_in_the_body_of_the_answer() {
+    async fn expected_string_must_be_in_the_response_body() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap().to_string();
         tokio::spawn(async move {
@@ -140,7 +141,7 @@ mod tests {
                 contains: Some(text.to_owned()),
                 output: output.path().to_owned(),
             };
-            // A busy machine can make a question time out.
+            // The check can time out on a busy machine.
             let answer = loop {
                 if let Some(answer) = question.ask().await {
                     break answer;

@@ -1,7 +1,7 @@
-//! The nodes of one run of a described system: which roles exist with the given options, and which nodes each has.
+//! Determines which roles of a system file exist with the given options, and assigns nodes to them.
 //!
-//! The role that clients use gets the first numbers, so `n1` is always a node that clients talk to. A role that runs
-//! another system file is replaced by the roles of that file.
+//! The role that clients use gets the lowest node IDs, so `n1` is always a node that clients talk to. A role
+//! that runs another system file is replaced by the roles of that file.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -23,26 +23,26 @@ use crate::settings::overrides::Overrides;
 use crate::settings::plan::{MOST_NODES, NetworkKind};
 use crate::systems::{catalogue, load};
 
-/// How deeply system files can include each other. More is surely a file that includes itself.
+/// The maximum nesting depth of system files. Deeper nesting is treated as an include cycle.
 const MAX_DEPTH: usize = 4;
 
 /// The values of `--set`. A name may begin with a role or a node, as in `db:sync`.
 pub(super) type Settings = BTreeMap<String, String>;
 
-/// The roles of a run, in the order of their start.
+/// The roles of a run, in startup order.
 pub(super) struct Roster {
     pub(super) roles: Vec<Role>,
     /// The index of the role that clients use.
     pub(super) client_role: usize,
     pub(super) follows_leader: bool,
-    /// These come from all files of the system.
+    /// The options. Like `needs`, `path` and `files`, they are merged from all files of the system.
     pub(super) options: BTreeMap<String, OptionSpec>,
     pub(super) needs: Vec<Need>,
     pub(super) path: Vec<String>,
     pub(super) files: Vec<Files>,
     /// Whether the nodes of any role lose their data when they are killed.
     pub(super) forgets: bool,
-    /// These come from an included file or system only if the including file lacks them.
+    /// The `agree` command. Like `timeouts`, it is inherited only if the including file doesn't set it.
     pub(super) agree: Option<CommandLine>,
     /// The role whose placeholders `agree` gets, if it is from an included file.
     pub(super) agree_role: Option<String>,
@@ -54,7 +54,7 @@ pub(super) struct Roster {
 /// A role with its nodes.
 pub(super) struct Role {
     pub(super) spec: RoleSpec,
-    /// Its names in the files that it was taken from, for their placeholders.
+    /// The role's names in included files, whose placeholders still use those names.
     pub(super) aliases: Vec<String>,
     pub(super) nodes: Nodes,
     /// The system that starts its nodes, if they run one of our servers.
@@ -63,7 +63,7 @@ pub(super) struct Role {
     pub(super) login_before_setup: Option<Account>,
     /// Replaces the program of its nodes.
     pub(super) program: Option<PathBuf>,
-    /// The login of the file that it was taken from, or of its Compose services.
+    /// The login from the included file that defines the role, or from the role's Compose services.
     pub(super) login: Option<Account>,
     /// The network faults that an imported single node gains once there are other roles to cut it off from.
     link_faults: Vec<Kind>,
@@ -78,7 +78,8 @@ impl Role {
         self.spec.faults.as_deref().unwrap_or_default()
     }
 
-    /// Its faults, with those that must be chosen by name. A node that can be killed can have those of disks.
+    /// Returns the role's faults, including those that must be requested by name. A role that allows `kill`
+    /// also allows disk faults.
     pub(super) fn allowed_faults(&self) -> Vec<Kind> {
         let mut kinds = [self.faults(), &self.spec.faults_by_name].concat();
         if kinds.contains(&Kind::Kill) {
@@ -90,17 +91,19 @@ impl Role {
         kinds.into_iter().unique().collect()
     }
 
-    /// The program under test, as the file names it. None if one of our servers runs on its nodes.
+    /// Returns the program under test, as the file names it. `None` if the role has no start command.
     pub(super) fn program_name(&self) -> Option<&str> {
         let start = self.spec.start()?;
         Some(self.spec.program.as_ref().unwrap_or(&start.words[0]))
     }
 
-    /// The path of that program, or of the one that replaces it. A program that is not installed has only its name.
+    /// Returns the path of the program under test, or of its replacement. Returns the bare name if the
+    /// program is not installed.
     pub(super) fn program(&self, search_path: &SearchPath) -> Option<PathBuf> {
         let start = self.spec.start()?;
         let path = match (&self.program, Path::new(self.program_name()?)) {
-            // The catalogue takes a bare name for a program in `PATH`. A user's file prefers the current folder.
+            // For a bare name, a user's system file prefers the current directory, and a catalog system
+            // prefers `PATH`.
             (Some(given), _) if is_program(given) && matches!(start.files, Files::Folder(_)) => given.clone(),
             (Some(given), _) => search_path.find(given).unwrap_or_else(|| given.clone()),
             (None, name) if name.components().count() > 1 => start.files.folder("".as_ref()).join(name),
@@ -123,7 +126,8 @@ impl Role {
 }
 
 impl Roster {
-    /// Returns the files beside the start command of each node that has one.
+    /// For each node with a start command, returns the files next to the system file that defines the
+    /// command.
     pub(super) fn start_files(&self) -> BTreeMap<NodeId, Files> {
         let nodes = self.roles.iter().flat_map(|role| role.nodes.iter().map(move |node| (*node, role)));
         nodes.filter_map(|(node, role)| Some((node, role.spec.start()?.files.clone()))).collect()
@@ -151,7 +155,7 @@ impl Roster {
         Ok(roster)
     }
 
-    /// The roles of a file, still without nodes.
+    /// Collects the roles of a file, without assigning nodes yet.
     fn of_file(file: &Description, settings: &Settings, depth: usize) -> Result<Roster, Unfit> {
         let mut roster = Roster {
             roles: Vec::new(),
@@ -212,7 +216,8 @@ impl Roster {
         self.timeouts.start.get_or_insert(system.start_time());
         self.forgets |= system.loses_data();
         spec.nodes.get_or_insert(system.usual_nodes());
-        // The other faults need the cooperation of the system, which only a whole cluster gets.
+        // The other faults need the server's cooperation, which is only available if it makes up the whole
+        // cluster.
         let is_external = |kind: &&Kind| matches!(kind, Kind::Kill | Kind::Pause | Kind::Restart);
         let of_processes = system.faults().iter().filter(is_external).copied();
         spec.faults.get_or_insert([Kind::Partition, Kind::Packets].into_iter().chain(of_processes).collect());
@@ -243,7 +248,7 @@ impl Roster {
             self.needs_private = Some(file.name.clone());
         }
 
-        // Take over what concerns the whole system. The including file wins.
+        // Merge the system-wide settings. The including file takes precedence.
         for (name, mut option) in inner.options {
             option.default = outer.set.get(&name).cloned().unwrap_or(option.default);
             self.options.entry(name).or_insert(option);
@@ -273,7 +278,7 @@ impl Roster {
             only.link_faults = Kind::needing(Capability::Links).filter(is_missing).collect();
         }
 
-        // The role that its clients use gets the name and the keys of `outer`.
+        // The included file's client role takes the name and the settings of `outer`.
         let Role { spec, aliases, login, login_before_setup, .. } = &mut inner.roles[inner.client_role];
         // A built-in system serves on its own, unless `outer` changes how it starts. A user's file may need the
         // `setup` of `outer`, for example to form a cluster.
@@ -370,7 +375,7 @@ impl Roster {
         Err(Unfit::UnknownRole { role: name.to_owned(), known })
     }
 
-    /// Refuses a value that an option does not have, and a name that is probably a misspelt option.
+    /// Rejects invalid option values, and names that look like misspelled options.
     fn check_settings(&self, settings: &Settings) -> Result<(), Unfit> {
         let declared = self.options.keys().map(String::as_str).collect_vec();
         for (whole_name, value) in settings {
@@ -403,7 +408,8 @@ impl Roster {
         self.roles.iter().position(|role| role.spec.name == name)
     }
 
-    /// The role whose leader is the leader of the run. A proxy or an application in front of a cluster has none.
+    /// Returns the index of the role whose leader the run tracks. This may not be the client role, because a
+    /// proxy or an application in front of a cluster has no leader.
     pub(super) fn default_role(&self) -> usize {
         let mut candidates = [self.client_role].into_iter().chain(0..self.roles.len());
         candidates.find(|index| self.roles[*index].spec.leader.is_some()).unwrap_or(self.client_role)
@@ -423,7 +429,7 @@ impl Roster {
             self.options.iter().map(|(name, option)| (name.clone(), option.default.clone())).collect();
         all.extend(role.spec.set.clone());
 
-        // From the most general to the most specific.
+        // Apply the most specific settings last, so that they take precedence.
         let general = settings.iter().filter(|(name, _)| !name.contains(':'));
         let general = general.filter(|(name, _)| is_client_role || self.options.contains_key(*name));
         all.extend(general.map(|(name, value)| (name.clone(), value.clone())));
@@ -515,7 +521,7 @@ mod tests {
     }
 
     #[test]
-    fn impossible_choice_is_refused() {
+    fn impossible_choice_is_rejected() {
         let error = |text: &str, nodes, set: &[_]| {
             roster(text, nodes, set, &Overrides::default()).err().unwrap().to_string()
         };

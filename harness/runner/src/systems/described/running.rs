@@ -1,4 +1,5 @@
-//! The roles of a file whose nodes already run: how clients reach them, and what a run cannot do to them.
+//! External roles, whose nodes the harness doesn't start. Defines how clients reach them, and which faults
+//! and flags they support.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -19,11 +20,11 @@ use crate::registry;
 use crate::settings::overrides::Overrides;
 use crate::settings::plan::Plan;
 
-/// Why there is no other built-in fault.
-const NOT_OURS: &str = "the harness did not start these nodes; to inject faults with your own commands, add a [fault.NAME] \
+/// The explanation for a built-in fault that external nodes don't support.
+const EXTERNAL_FAULT_HINT: &str = "the harness did not start these nodes; to inject faults with your own commands, add a [fault.NAME] \
      table to a system file";
 
-/// These roles, by name. They are always those of the file itself: an included file cannot have any.
+/// The external roles, by name. Only the top-level file can define them, not an included file.
 pub(super) struct RunningRoles(BTreeMap<String, RunningRole>);
 
 struct RunningRole {
@@ -49,7 +50,8 @@ impl RunningRoles {
         self.0.is_empty()
     }
 
-    /// Only the links from the clients to these nodes have proxies, so faults of links must be chosen by name.
+    /// Removes network faults from `all` if there are external roles. They must be requested by name, because
+    /// only the links from clients to external nodes have proxies.
     pub(super) fn restrict(&self, faults: &mut Vec<Kind>, faults_by_name: &mut Vec<Kind>) {
         if !self.is_empty() {
             faults.retain(|kind| !kind.needs(Capability::Links));
@@ -57,12 +59,12 @@ impl RunningRoles {
         }
     }
 
-    /// Why a fault that no role allows is not possible, if these roles are the reason.
+    /// Returns the explanation for an unsupported fault, if there are external roles.
     pub(super) fn obstacle(&self) -> Option<String> {
-        (!self.is_empty()).then(|| NOT_OURS.to_owned())
+        (!self.is_empty()).then(|| EXTERNAL_FAULT_HINT.to_owned())
     }
 
-    /// The login at the nodes of this role, if it is one of them.
+    /// Returns the login for this role, if it is external.
     pub(super) fn login(&self, role: &str) -> Option<&Login> {
         Some(&self.0.get(role)?.remote.login)
     }
@@ -75,7 +77,7 @@ impl RunningRoles {
             .collect()
     }
 
-    /// The nodes of each role in a run, in the order of their start.
+    /// Returns the nodes and connection settings of each external role, in startup order.
     pub(super) fn nodes(&self, roster: &Roster) -> Vec<(Nodes, Remote)> {
         let roles = roster.roles.iter();
         roles
@@ -83,7 +85,8 @@ impl RunningRoles {
             .collect()
     }
 
-    /// What the built-in client of a run creates there. The ops of a file and client programs use the user's own data.
+    /// Returns the test data that the built-in client creates in the external cluster. `None` for custom ops
+    /// and client programs, which use the user's own data.
     pub(super) fn foreign_data(&self, file: &Description) -> Option<ForeignData> {
         if file.protocol.built_in().is_none() || !file.application.ops.is_empty() {
             return None;
@@ -91,7 +94,8 @@ impl RunningRoles {
         self.0.get(&file.default_client_role().name)?.data.clone()
     }
 
-    /// The ops of the file for a run that begins now.
+    /// Returns the file's custom ops. With external roles, their unique arguments start at a time-based
+    /// offset.
     pub(super) fn ops(&self, file: &Description) -> Arc<Ops> {
         let mut ops = Arc::clone(&file.application.ops);
         if !self.is_empty() {
@@ -113,14 +117,15 @@ impl RunningRoles {
 }
 
 impl Role {
-    /// The host of this node, if the file names one. Otherwise the place of the nodes gives it an address.
+    /// Returns the host of an external node. Other nodes get their address from the network environment.
     pub(super) fn host(&self, node: NodeId) -> Option<&Host> {
         let index = self.nodes.range(..node).count();
         Some(&self.spec.running()?.url.hosts[index])
     }
 }
 
-/// Beside nodes that already run, all others connect directly, so their links cannot have faults.
+/// Removes the network faults of all roles if any role is external, because nodes then connect to each other
+/// directly.
 pub(super) fn restrict_others(roster: &mut Roster) -> Result<(), Unfit> {
     if roster.roles.iter().all(|role| role.spec.running().is_none()) {
         return Ok(());
@@ -136,7 +141,7 @@ pub(super) fn restrict_others(roster: &mut Roster) -> Result<(), Unfit> {
     Ok(())
 }
 
-/// Refuses such roles in the roster of an included file.
+/// Rejects external roles in an included file.
 pub(super) fn check_included(roster: &Roster, file: &Description) -> Result<(), Unfit> {
     if roster.roles.iter().any(|role| role.spec.running().is_some()) {
         return Err(Unfit::IncludesRunning { system: file.name.clone() });
@@ -144,15 +149,17 @@ pub(super) fn check_included(roster: &Roster, file: &Description) -> Result<(), 
     Ok(())
 }
 
-/// Where the unique arguments of a user's ops begin. Rows of an earlier run must not pass for writes of this one.
+/// Returns the starting value for the unique arguments of custom ops, so that rows from an earlier run aren't
+/// mistaken for this run's writes.
 ///
-/// It grows by 1,000 a second, which is more than a modest run uses. It wraps after 23 days, to fit a 32-bit column.
+/// The value grows by 1,000 per second, which is more than a modest run uses. It wraps after 23 days, to fit
+/// a 32-bit column.
 fn unique_offset(now: SystemTime) -> u64 {
     let since_epoch = now.duration_since(UNIX_EPOCH).unwrap_or_default();
     (since_epoch.as_millis() % 2_000_000_000) as u64
 }
 
-/// Refuses flags and faults that need control of such nodes.
+/// Rejects flags and faults that would need control over external nodes.
 pub(super) fn check(roster: &Roster, plan: &Plan, overrides: &Overrides) -> Result<(), Error> {
     let roles = || roster.roles.iter().filter(|role| role.spec.running().is_some());
     if roles().next().is_none() {
@@ -181,10 +188,12 @@ pub(super) fn check(roster: &Roster, plan: &Plan, overrides: &Overrides) -> Resu
     for kind in faults.kinds().as_slice() {
         if !kind.needs(Capability::Links) {
             if let Some(node) = faults.named_nodes(*kind).intersection(&nodes).next() {
-                return Err(Error::Plan(format!("fault `{kind}` is not supported on {node}: {NOT_OURS}")));
+                return Err(Error::Plan(format!(
+                    "fault `{kind}` is not supported on {node}: {EXTERNAL_FAULT_HINT}"
+                )));
             }
         } else if !faults.links(*kind).is_some_and(|links| links.iter().all(is_proxied)) {
-            // A cut between the clients and a role that they do not use would hit only the probes.
+            // A partition between the clients and a role that they don't use would affect only the probes.
             let role = &roster.roles[roster.client_role].spec.name;
             let possible = if has_clients {
                 format!(
