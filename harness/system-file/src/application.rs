@@ -21,7 +21,7 @@ pub const HTTP: &str = "http";
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct Application {
-    /// Empty if the file is not about an application.
+    /// The custom ops. Empty if the file defines none.
     pub ops: Arc<Ops>,
     /// The requests of the ops, for the protocol `http`.
     pub http: Arc<HttpApi>,
@@ -29,39 +29,39 @@ pub struct Application {
     pub secrets: BTreeSet<String>,
     /// The statements of each op, for a SQL protocol.
     pub statements: Arc<BTreeMap<String, Vec<String>>>,
-    /// In the order of the file.
+    /// The invariants, in file order.
     pub invariants: Vec<InvariantSpec>,
 }
 
-/// An invariant as the file has it.
+/// An invariant as the system file defines it.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct InvariantSpec {
-    /// Its name in reports.
+    /// The name used in reports.
     pub name: String,
-    /// What decides whether it holds.
+    /// The check that decides whether the invariant holds.
     pub rule: Rule,
-    /// How long after the last op it may take to become true.
+    /// The time after the last op within which the invariant must become true.
     pub eventually: Option<Duration>,
 }
 
-/// What decides whether an invariant holds.
+/// The check that decides whether an invariant holds.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub enum Rule {
     /// A query that must return no row.
     #[non_exhaustive]
     Query {
-        /// Its text.
+        /// The text of the query.
         sql: String,
-        /// The role whose nodes run it.
+        /// The role whose nodes run the query.
         on: Option<String>,
-        /// Its interval during the run.
+        /// The interval at which the query is repeated during the run.
         every: Option<Duration>,
     },
     /// A program that reads the history.
     Program(CommandLine),
-    /// A program that decides single steps.
+    /// A program that models the application, and validates one step at a time.
     #[non_exhaustive]
     Model {
         /// Starts the program.
@@ -120,7 +120,7 @@ impl fmt::Display for OpField {
     }
 }
 
-/// What a model checks.
+/// The ops that a model checks, and how they are partitioned.
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct Scope {
@@ -131,7 +131,7 @@ pub struct Scope {
 }
 
 impl Rule {
-    /// The key of the file that has a command, and that command.
+    /// Returns the rule's command and its key in the system file, if the rule runs a program.
     pub fn command(&self) -> Option<(&'static str, &CommandLine)> {
         match self {
             Rule::Query { .. } | Rule::Durability(_) => None,
@@ -141,7 +141,7 @@ impl Rule {
     }
 }
 
-/// The text with each `{name}` of an argument replaced by its value, encoded for that place.
+/// Replaces each `{name}` in `text` with the value of that argument, as formatted by `encode`.
 pub fn fill_arguments(text: &str, arguments: &Value, encode: impl Fn(&Value) -> String) -> String {
     let mut values = Placeholders::default();
     for (name, value) in arguments.as_object().into_iter().flatten() {

@@ -20,57 +20,57 @@ use crate::variation::Variation;
 pub const DISK_FAULTS: &[Kind] =
     &[Kind::Power, Kind::SlowDisk, Kind::FullDisk, Kind::FailedSync, Kind::BitFlip];
 
-/// A system file that was read and checked.
+/// A parsed and validated system file.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Description {
-    /// The name in titles and folders.
+    /// The name used in titles and directory names.
     pub name: String,
-    /// What it is, in one line.
+    /// A one-line description of the system.
     pub about: String,
-    /// The protocol of clients.
+    /// The protocol that clients use.
     pub protocol: Speaks,
-    /// The login of clients, if their protocol has one.
+    /// The account that clients log in with, if their protocol needs one.
     pub login: Option<Account>,
-    /// The queries of invariants log in with this, too.
+    /// The login settings from the file, without defaults. Invariant queries use them too.
     pub given_login: GivenLogin,
-    /// The ops and invariants that it defines.
+    /// The custom ops and invariants.
     pub application: Application,
-    /// The faults that it defines, by name.
+    /// The custom faults, by name.
     pub own_faults: BTreeMap<String, FaultSpec>,
-    /// None if the system runs in either network.
+    /// The network to use. `None` if the system runs in either network.
     pub network: Option<NetworkKind>,
-    /// Why the system cannot have these faults.
+    /// The unsupported faults, each with the reason.
     pub unsupported: BTreeMap<Kind, String>,
-    /// Each role comes after those that it waits for.
+    /// The roles in startup order. Each role comes after the roles that it waits for.
     pub roles: Vec<RoleSpec>,
-    /// Clients use the first of these whose role has nodes. The last one always has.
+    /// Clients use the first of these destinations whose role has nodes. The last role always has nodes.
     pub connect_to: Vec<Destination>,
-    /// The target of faults at the leader, if that cannot be observed.
+    /// The node that is assumed to be the leader if the real leader can't be observed.
     pub primary: NodeId,
     /// Whether a killed node loses its data.
     pub forgets: bool,
-    /// The settings that it declares, by name.
+    /// The declared options, by name.
     pub options: BTreeMap<String, OptionSpec>,
-    /// The time limits that it gives.
+    /// The timeouts that the file sets.
     pub timeouts: Timeouts,
-    /// Values for flags of `harness run`.
+    /// Defaults for flags of `harness run`.
     pub defaults: BTreeMap<String, String>,
-    /// What a search varies.
+    /// The settings that a search varies.
     pub variations: Vec<Variation>,
     /// Exits with 0 if the nodes hold the same data.
     pub agree: Option<CommandLine>,
     /// Prints the version of the system.
     pub version: Option<CommandLine>,
-    /// What must be installed.
+    /// The dependencies that must be installed.
     pub needs: Vec<Need>,
-    /// More folders with programs. Each may contain one `*`.
+    /// Extra directories to search for programs. Each may contain one `*`.
     pub path: Vec<String>,
     /// The Compose files whose services are its nodes, if it has any.
     pub compose: Option<ComposeSource>,
-    /// The files beside it.
+    /// The files next to the system file.
     pub files: Files,
-    /// What is probably a mistake, with its line.
+    /// Warnings about likely mistakes, with line numbers.
     pub warnings: Vec<String>,
 }
 
@@ -87,12 +87,12 @@ impl Description {
         Some(CommandLine::new(words.clone(), self.files.clone()))
     }
 
-    /// Whether nodes tell each other one address by which all know them.
+    /// True if each node advertises a single address to all of its peers.
     pub fn advertises_addresses(&self) -> bool {
         self.roles.iter().flat_map(RoleSpec::placeholders).any(placeholders::is_advertised)
     }
 
-    /// Whether they do so for their second port.
+    /// True if nodes advertise their second port to their peers.
     pub fn advertises_second_ports(&self) -> bool {
         self.roles.iter().flat_map(RoleSpec::placeholders).any(|name| name == ADVERTISED_SECOND_PORT)
     }
@@ -133,7 +133,7 @@ impl ComposeSource {
 pub enum Speaks {
     /// The name of a built-in client, or `http`.
     Known(&'static str),
-    /// That of a client program, which is started for each client.
+    /// The command of a client program, which is started for each client.
     Command(Vec<String>),
 }
 
@@ -147,14 +147,14 @@ impl Speaks {
     }
 }
 
-/// What connects the nodes.
+/// The kind of network that connects the nodes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, IntoStaticStr, EnumString)]
 #[strum(serialize_all = "kebab-case")]
 #[expect(clippy::exhaustive_enums, reason = "it was released like this")]
 pub enum NetworkKind {
     /// All nodes are on loopback, and each link is a TCP proxy.
     Proxy,
-    /// Each node has a host of its own, and all packets pass a switch.
+    /// Each node has its own host, and all packets pass through a switch.
     Private,
 }
 
@@ -165,34 +165,34 @@ impl NetworkKind {
     }
 }
 
-/// One kind of node.
+/// A role: a group of nodes with the same configuration.
 #[derive(Clone, Debug)]
 #[expect(clippy::struct_excessive_bools, reason = "they are independent keys of a file")]
 #[non_exhaustive]
 pub struct RoleSpec {
-    /// Its name in flags and placeholders.
+    /// The name used in flags and placeholders.
     pub name: String,
-    /// Whether it is the top level of a file without roles.
+    /// True if the role is the top level of a file without `[role.NAME]` tables.
     pub is_implicit: bool,
-    /// The line at which it begins.
+    /// The line at which the role's definition begins.
     pub line: usize,
-    /// What its nodes run.
+    /// The command, system or services that the nodes run.
     pub runs: Runs,
     /// The program under test, if it is not the first word of `start`.
     pub program: Option<String>,
-    /// More arguments for a node that replaces a member.
+    /// Extra arguments for a node that replaces a member.
     pub join: Vec<String>,
-    /// The signal for an orderly shutdown, such as `SIGINT`.
+    /// The signal for a graceful shutdown, such as `SIGINT`.
     pub stop_signal: Option<String>,
     /// Whether its program refuses to run as root.
     pub refuses_root: bool,
     /// Whether a killed node leaves shared memory behind.
     pub leaves_shared_memory: bool,
-    /// The default number of nodes. None only if another system decides.
+    /// The default number of nodes. `None` only if it is inherited from an included system.
     pub nodes: Option<u16>,
-    /// The numbers of nodes that it can have.
+    /// The allowed node counts.
     pub node_limits: NodeLimits,
-    /// The faults that `all` stands for. None only if another system decides.
+    /// The faults that `all` selects. `None` only if they are inherited from an included system.
     pub faults: Option<Vec<Kind>>,
     /// Faults that are not part of `all`.
     pub faults_by_name: Vec<Kind>,
@@ -200,19 +200,19 @@ pub struct RoleSpec {
     pub only_if: Option<(String, String)>,
     /// The protocol in which its nodes are probed.
     pub protocol: Option<&'static str>,
-    /// The login at its nodes, if their Compose services define one.
+    /// The account for logging in to the nodes, if their Compose services define one.
     pub login: Option<Account>,
     /// Runs on each node before its first start.
     pub prepare: Option<CommandLine>,
-    /// Runs on the first node, when all accept connections.
+    /// Runs on the first node, once all of the role's nodes accept connections.
     pub setup: Option<CommandLine>,
     /// The commands that the fault `maintenance` runs for a node, by name.
     pub maintenance: BTreeMap<String, CommandLine>,
-    /// Whether a node serves.
+    /// Checks whether a node is ready.
     pub ready: Option<Check>,
-    /// Whether a node leads.
+    /// Checks whether a node is the leader.
     pub leader: Option<Check>,
-    /// The lines of its nodes' output that are reported.
+    /// The patterns for log lines that are reported as findings or notes.
     pub output: OutputPatterns,
     /// The configuration files of each node.
     pub templates: Vec<Template>,
@@ -220,28 +220,28 @@ pub struct RoleSpec {
     pub member: String,
     /// Whether its nodes accept connections. A worker does not.
     pub listens: bool,
-    /// Whether a node that ends by itself is started again.
+    /// Whether a node is restarted when it exits unexpectedly.
     pub is_supervised: bool,
     /// The port for clients in a private network.
     pub port: Option<u16>,
-    /// The same for the other nodes.
+    /// The port for other nodes in a private network.
     pub peer_port: Option<u16>,
     /// Whether nodes use the same port for clients and for each other.
     pub one_port: bool,
-    /// Variables for its commands.
+    /// Environment variables for the role's commands.
     pub environment: BTreeMap<String, String>,
-    /// Patterns for the variables of the harness that nodes do not get.
+    /// Patterns for the environment variables that nodes don't inherit from the harness.
     pub unset: Vec<String>,
     /// Defaults for `--set`.
     pub set: BTreeMap<String, String>,
-    /// The arguments for a setting that is no option, with `{name}` and `{value}`.
+    /// The argument templates for a setting that is not a declared option. They use `{name}` and `{value}`.
     pub set_as: Vec<String>,
-    /// What must be installed if the role exists.
+    /// The dependencies that must be installed if the role is enabled.
     pub needs: Vec<Need>,
 }
 
 impl RoleSpec {
-    /// The URL of its nodes, if they already run.
+    /// Returns the URL of the role's nodes, if they are external.
     pub fn running(&self) -> Option<&Resolved> {
         if let Runs::Already(running) = &self.runs { Some(running) } else { None }
     }
@@ -251,12 +251,12 @@ impl RoleSpec {
         if let Runs::Services(services) = &self.runs { services } else { &[] }
     }
 
-    /// The command that starts a node, unless another system does that or the nodes already run.
+    /// Returns the command that starts a node. `None` for included systems, external nodes and containers.
     pub fn start(&self) -> Option<&CommandLine> {
         if let Runs::Command(start) = &self.runs { Some(start) } else { None }
     }
 
-    /// Its commands, each with its key.
+    /// Returns the role's startup and check commands, each with its key in the system file.
     pub fn commands(&self) -> Vec<(&'static str, &CommandLine)> {
         let mut commands = Vec::new();
         commands.extend(self.start().map(|command| ("start", command)));
@@ -278,35 +278,35 @@ impl RoleSpec {
     }
 }
 
-/// What the nodes of a role run.
+/// The source of a role's nodes.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub enum Runs {
-    /// The key `start`.
+    /// The `start` command.
     Command(CommandLine),
-    /// A system of the catalogue, or the path of another system file.
+    /// The name of a bundled or catalog system, or the path of another system file.
     System(String),
-    /// Nothing that the harness starts.
+    /// An external cluster, which the harness doesn't start.
     Already(Box<Resolved>),
     /// The services of a Compose project. Each replica is a node.
     Services(Vec<String>),
 }
 
-/// A table `[fault.NAME]`.
+/// A custom fault, defined by a `[fault.NAME]` table.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct FaultSpec {
-    /// They run once for each node of the fault.
+    /// The commands, which run once for each target node.
     pub commands: FaultCommands<CommandLine>,
-    /// Its default target, such as `db.one`.
+    /// The default target, such as `db.one`.
     pub nodes: Option<String>,
-    /// Whether it takes a leader away, so that a run waits for a failover.
+    /// True if the fault makes a leader unavailable, so that the run should wait for a failover.
     pub causes_failover: bool,
-    /// The line at which it begins.
+    /// The line at which the fault's definition begins.
     pub line: usize,
 }
 
-/// The commands of such a fault.
+/// The commands of a custom fault.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct FaultCommands<C> {
@@ -335,13 +335,13 @@ impl<C> FaultCommands<C> {
     }
 }
 
-/// Where clients connect.
+/// A role that clients connect to.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Destination {
     /// The name of the role.
     pub role: String,
-    /// Whether they connect only to its leader.
+    /// Whether clients connect only to the role's leader.
     pub follows_leader: bool,
 }
 
@@ -349,40 +349,41 @@ pub struct Destination {
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct OptionSpec {
-    /// Its value without `--set`.
+    /// The value to use unless `--set` overrides it.
     pub default: String,
-    /// What it does.
+    /// A description of the option.
     pub about: String,
-    /// Empty if any value is allowed.
+    /// The allowed values. Empty if any value is allowed.
     pub values: Vec<String>,
 }
 
-/// Something that must be installed.
+/// A dependency that must be installed.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Need {
-    /// Its name in messages.
+    /// The name used in messages.
     pub name: String,
-    /// Exits with 0 if it is installed. Without a command, the name is that of a program.
+    /// A command that exits with 0 if the dependency is installed. If `None`, `name` is looked up as a
+    /// program.
     pub check: Option<CommandLine>,
-    /// How to install it.
+    /// Installation instructions.
     pub install: String,
 }
 
-/// A question to a node, with the answer yes or no.
+/// A check that a node passes or fails.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub enum Check {
-    /// Whether it accepts connections.
+    /// Passes if the node accepts connections.
     Tcp,
-    /// Whether this URL answers with a status from 200 to 299.
+    /// Passes if the URL responds with a status from 200 to 299.
     #[non_exhaustive]
     Http {
-        /// It begins with `http://`.
+        /// The URL, which begins with `http://`.
         url: String,
-        /// A text that the body of the answer must contain.
+        /// A string that the response body must contain.
         contains: Option<String>,
     },
-    /// Whether this command exits with 0.
+    /// Passes if this command exits with 0.
     Command(CommandLine),
 }

@@ -1,4 +1,4 @@
-//! The files beside a system file, and the commands that run in their folder.
+//! The files next to a system file, and the commands that run in their directory.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -7,14 +7,14 @@ use std::path::{Path, PathBuf};
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct CommandLine {
-    /// There is at least one.
+    /// The program, followed by its arguments. Never empty.
     pub words: Vec<String>,
-    /// The files beside the system file that has this command. It runs in their folder.
+    /// The files next to the system file that defines this command. The command runs in their directory.
     pub files: Files,
 }
 
 impl CommandLine {
-    /// A command that runs beside these files.
+    /// Creates a command that runs in the directory of `files`.
     pub fn new(words: Vec<String>, files: Files) -> CommandLine {
         CommandLine { words, files }
     }
@@ -24,9 +24,9 @@ impl CommandLine {
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub enum Files {
-    /// They are in this folder of the user.
+    /// Files in a user's directory.
     Folder(PathBuf),
-    /// They are part of the program.
+    /// Files that are embedded in the binary.
     BuiltIn {
         /// The name of the system.
         name: &'static str,
@@ -36,7 +36,7 @@ pub enum Files {
 }
 
 impl Files {
-    /// The text of one of them.
+    /// Reads the file with this name.
     pub fn read(&self, name: &str) -> io::Result<String> {
         match self {
             Files::Folder(folder) => history::read_text(&folder.join(name)).map_err(io::Error::other),
@@ -48,7 +48,7 @@ impl Files {
         }
     }
 
-    /// A path that the system file gives relative to itself.
+    /// Resolves a path relative to the system file. For built-in files, returns the path unchanged.
     pub(crate) fn resolve(&self, path: &str) -> String {
         match self {
             Files::Folder(folder) => folder.join(path).to_string_lossy().into_owned(),
@@ -56,7 +56,7 @@ impl Files {
         }
     }
 
-    /// Their folder during the run that has this folder. Built-in files are unpacked there.
+    /// Returns the directory that holds the files. Built-in files are unpacked under the run directory `run`.
     pub fn folder(&self, run: &Path) -> PathBuf {
         match self {
             Files::Folder(folder) => folder.clone(),
@@ -64,8 +64,8 @@ impl Files {
         }
     }
 
-    /// Whether commands run in that folder. A built-in system with no file but `system.toml` stays in the user's
-    /// folder, so that paths in `--set` mean what the user expects.
+    /// True if commands run in the directory of these files. A built-in system that has only `system.toml`
+    /// runs in the user's working directory instead, so that relative paths in `--set` work as expected.
     pub fn needs_folder(&self) -> bool {
         match self {
             Files::Folder(_) => true,

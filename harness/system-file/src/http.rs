@@ -1,4 +1,4 @@
-//! The ops of an application as HTTP requests, and the values that these can contain.
+//! The HTTP requests for an application's ops, and their placeholders.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,7 +9,7 @@ use serde_json::Value;
 /// The name of the op that the table `[login]` describes.
 pub const LOGIN: &str = "login";
 
-/// How the ops of a file are sent.
+/// The HTTP requests and session settings of a system file.
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct HttpApi {
@@ -17,29 +17,29 @@ pub struct HttpApi {
     pub ops: BTreeMap<String, Vec<HttpRequest>>,
     /// Whether each client keeps its cookies.
     pub keeps_cookies: bool,
-    /// The statuses which say that a login has ended. None if clients do not log in.
+    /// The statuses that indicate an expired session. `None` if clients don't log in.
     pub login_ends: Option<Vec<u16>>,
-    /// The paths to which the service redirects when a login has ended, if the file names them.
+    /// The paths to which the service redirects when a session has expired, if the file lists them.
     pub login_pages: Option<Vec<String>>,
 }
 
-/// One request. Its texts have placeholders.
+/// A request template. Its strings may contain placeholders.
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct HttpRequest {
-    /// Such as `POST`.
+    /// The method, such as `POST`.
     pub method: Method,
     /// The path, with the query.
     pub path: String,
-    /// The headers for all ops, and then its own.
+    /// The headers that all ops share, followed by this request's own headers.
     pub headers: Vec<HttpHeader>,
-    /// What it sends.
+    /// The request body.
     pub body: Option<HttpBody>,
     /// The origin of each placeholder.
     pub placeholders: BTreeMap<String, Origin>,
-    /// The placeholders outside of the headers for all ops.
+    /// The placeholders that the request itself uses, not counting the shared headers.
     pub required: BTreeSet<String>,
-    /// What is taken from the response, by name.
+    /// The values to extract from the response, by name.
     pub take: Vec<(String, Take)>,
     /// The statuses that mean `ok`.
     pub ok: Vec<u16>,
@@ -51,9 +51,9 @@ pub struct HttpRequest {
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct HttpHeader {
-    /// Its name.
+    /// The header name.
     pub name: HeaderName,
-    /// Its value, with placeholders.
+    /// The header value, with placeholders.
     pub text: String,
 }
 
@@ -61,11 +61,11 @@ pub struct HttpHeader {
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub enum HttpBody {
-    /// It is sent as JSON.
+    /// A value that is sent as JSON.
     Json(Value),
     /// The fields of a form. A list repeats its field.
     Form(Vec<(String, Value)>),
-    /// It is sent as it is.
+    /// A string that is sent without encoding.
     Text(String),
 }
 
@@ -73,7 +73,7 @@ pub enum HttpBody {
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub enum Origin {
-    /// An argument of the op, or what an earlier request of the op has taken.
+    /// An argument of the op, or a value extracted from the response to one of its earlier requests.
     Op,
     /// An option of the file.
     Option,
@@ -81,26 +81,27 @@ pub enum Origin {
     Environment(String),
     /// The client's cookie with this name.
     Cookie(String),
-    /// This part of the answer to the client's login.
+    /// The value at this path in the client's login response.
     Login(Vec<String>),
     /// The client's cookie with this name, after percent-decoding.
     DecodedCookie(String),
 }
 
-/// A part of a response.
+/// A value to extract from a response.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub enum Take {
-    /// The fields and list indexes that lead to it in a JSON body.
+    /// A path of field names and list indexes in a JSON body.
     Field(Vec<String>),
     /// A header.
     Header(HeaderName),
-    /// What the first group of this expression matches in the body.
+    /// The first capture group of this regular expression, matched against the body.
     Pattern(Regex),
 }
 
 impl HttpApi {
-    /// The parts of the answer to the login that end up in `Authorization` and the like.
+    /// Returns the paths in the login response whose values are sent in credential headers such as
+    /// `Authorization`.
     pub fn credentials_of_login(&self) -> BTreeSet<&[String]> {
         let mut paths = BTreeSet::new();
         for request in self.ops.values().flatten() {
@@ -127,7 +128,7 @@ impl HttpApi {
 }
 
 impl HttpHeader {
-    /// Whether its value lets a client in.
+    /// True if this header carries credentials.
     pub fn has_credentials(&self) -> bool {
         use http::header::{AUTHORIZATION, COOKIE, PROXY_AUTHORIZATION};
         [AUTHORIZATION, COOKIE, PROXY_AUTHORIZATION].contains(&self.name)

@@ -1,4 +1,4 @@
-//! The numbers of nodes that a role can have.
+//! The allowed node counts of a role.
 
 use std::ops::RangeInclusive;
 
@@ -9,7 +9,7 @@ pub const MAX_NODES: u16 = 15;
 #[derive(Clone, Debug)]
 pub struct NodeLimits {
     allowed: Vec<RangeInclusive<u16>>,
-    /// Why other numbers are refused; may be empty.
+    /// The reason why other counts are rejected. May be empty.
     why: String,
 }
 
@@ -49,12 +49,12 @@ impl NodeLimits {
         Ok(NodeLimits { allowed, why })
     }
 
-    /// `preferred` if it is allowed, or else the first number that is.
+    /// Returns `preferred` if it is allowed, or otherwise the first allowed count.
     pub(crate) fn or_first(&self, preferred: u16) -> u16 {
         if self.check(preferred).is_ok() { preferred } else { *self.allowed[0].start() }
     }
 
-    /// Refuses a number that is not allowed.
+    /// Rejects a node count that is not allowed.
     pub fn check(&self, count: u16) -> Result<(), BadNodeCount> {
         if self.allowed.iter().any(|range| range.contains(&count)) {
             return Ok(());

@@ -1,6 +1,6 @@
 //! Placeholders in the commands and templates of a system file, such as `{port}` and `{etcd.addresses}`.
 //!
-//! A brace that does not begin a name in braces is left as it is, so an argument can contain JSON.
+//! Braces that don't enclose a name are left unchanged, so an argument can contain JSON.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -12,11 +12,11 @@ use system_url::Host;
 
 /// The placeholders that need only a node and an address. `member` can have these.
 const OF_ADDRESS: [&str; 6] = ["address", "host", "index", "node", "number", "port"];
-/// Where all other nodes reach this one.
+/// The placeholders for the address that a node advertises to its peers.
 const ADVERTISED: [&str; 4] =
     ["advertised-address", "advertised-host", "advertised-port", ADVERTISED_SECOND_PORT];
 pub(crate) const ADVERTISED_SECOND_PORT: &str = "advertised-second-port";
-/// The other placeholders of a node, beside `{n1}`, `{n2}` and so on.
+/// The remaining placeholders of a node, apart from `{n1}`, `{n2}` and so on.
 const OF_NODE: [&str; 15] = [
     "addresses",
     "clients",
@@ -34,9 +34,9 @@ const OF_NODE: [&str; 15] = [
     "second-port",
     "workload",
 ];
-/// What can follow the name of a role.
+/// The fields of a role, as in `{db.host}`.
 const OF_ROLE: [&str; 6] = ["address", "addresses", "host", "members", "nodes", "port"];
-/// What can follow `each.` in a template.
+/// The fields that can follow `each.` in a template.
 const OF_EACH: [&str; 8] =
     ["address", "host", "index", "node", "number", "peer-address", "peer-port", "port"];
 
@@ -45,7 +45,8 @@ const OF_EACH: [&str; 8] =
 pub struct Placeholders(BTreeMap<String, String>);
 
 impl Placeholders {
-    /// The values for a node at this address. `index` counts the nodes of its role, from 1.
+    /// Returns the values for a node at this address. `index` is the node's position in its role, starting at
+    /// 1.
     pub fn of_address(node: NodeId, index: usize, address: SocketAddr) -> Placeholders {
         let mut values = Placeholders::default();
         values.set_address(&address.into());
@@ -67,7 +68,7 @@ impl Placeholders {
         self.0.insert(name.to_owned(), value.to_string());
     }
 
-    /// One value.
+    /// Returns the value of a placeholder.
     pub fn get(&self, name: &str) -> Option<&str> {
         self.0.get(name).map(String::as_str)
     }
@@ -77,7 +78,7 @@ impl Placeholders {
         self.0.extend(other.0.iter().map(|(name, value)| (format!("{prefix}{name}"), value.clone())));
     }
 
-    /// The text with all placeholders replaced. Values are not searched for placeholders again.
+    /// Replaces each placeholder that has a value. Substitution is not recursive.
     pub fn fill(&self, text: &str) -> String {
         let mut out = String::with_capacity(text.len());
         let mut rest = text;
@@ -92,7 +93,8 @@ impl Placeholders {
         out + rest
     }
 
-    /// All values as environment variables, such as `HARNESS_PEER_PORT`. A shell can quote these.
+    /// Returns all values as environment variables, such as `HARNESS_PEER_PORT`. Unlike placeholders,
+    /// variables can be quoted safely in a shell command.
     pub fn variables(&self) -> impl Iterator<Item = (String, &str)> {
         self.0.iter().map(|(name, value)| {
             let name = name.to_ascii_uppercase().replace(['-', '.'], "_");
@@ -101,7 +103,7 @@ impl Placeholders {
     }
 }
 
-/// Why a name or a placeholder is refused.
+/// An error in a name or a placeholder.
 #[derive(PartialEq, Eq, Debug, thiserror::Error)]
 pub(crate) enum BadName {
     #[error("the name `{0}` may contain only lower-case letters, digits, - and _")]
@@ -118,12 +120,12 @@ pub(crate) enum BadName {
     EachOfSeveralRoles,
     #[error("unknown role in `{{{placeholder}}}` (known: {known})")]
     UnknownRole { placeholder: String, known: String },
-    /// `hint` is empty, or names the nearest match.
+    /// `hint` suggests the nearest match, or lists the known placeholders.
     #[error("unknown placeholder `{{{placeholder}}}`{hint}")]
     UnknownPlaceholder { placeholder: String, hint: String },
 }
 
-/// The names that a file adds to the placeholders.
+/// The roles and options of a file, which placeholders can refer to.
 #[derive(Default)]
 pub(crate) struct Known {
     roles: Vec<String>,
@@ -139,7 +141,7 @@ impl Known {
         self.options.iter().map(String::as_str)
     }
 
-    /// Refuses a name that cannot be written in a placeholder.
+    /// Rejects a name that can't be written in a placeholder.
     pub(crate) fn check_spelling(name: &str) -> Result<(), BadName> {
         if !name.is_empty() && name.chars().all(|letter| is_of_name(letter) && letter != '.') {
             return Ok(());
@@ -147,12 +149,12 @@ impl Known {
         Err(BadName::Spelling(name.to_owned()))
     }
 
-    /// The same for an op or its argument. These may have capitals, as the names of many APIs do.
+    /// Checks the name of an op or an argument. Capital letters are allowed, because many APIs use them.
     pub(crate) fn check_spelling_in_op(name: &str) -> Result<(), BadName> {
         Known::check_spelling(&name.to_ascii_lowercase()).map_err(|_| BadName::SpellingInOp(name.to_owned()))
     }
 
-    /// Refuses a name that cannot be written in a placeholder, or that is a placeholder already.
+    /// Rejects a name that can't be written in a placeholder, or that a placeholder or a flag already uses.
     pub(crate) fn check_new_name(name: &str) -> Result<(), BadName> {
         if built_in().contains(&name) || node_number(name).is_some() {
             return Err(BadName::Taken(name.to_owned()));
@@ -168,7 +170,7 @@ impl Known {
         unknown.map_or(Ok(()), |name| Err(unknown_placeholder(name, "", &OF_ADDRESS)))
     }
 
-    /// Refuses a text with a placeholder that has no value.
+    /// Rejects unknown placeholders, and `each` placeholders, which only templates support.
     pub(crate) fn check(&self, text: &str) -> Result<(), BadName> {
         for name in names(text) {
             if each_role(name).is_some() {
@@ -179,7 +181,8 @@ impl Known {
         Ok(())
     }
 
-    /// The same for a line of a template. `${name}` is common in configuration files, so it may be unknown.
+    /// Checks the placeholders in one line of a template. Skips `${name}`, which is common in configuration
+    /// files.
     pub(crate) fn check_template(&self, line: &str) -> Result<(), BadName> {
         for name in names(line).filter(|name| !line.contains(&format!("${{{name}}}"))) {
             match each_role(name) {
@@ -206,7 +209,7 @@ impl Known {
                 true if OF_ROLE.contains(&field) => Ok(()),
                 true => Err(unknown_placeholder(field, &format!("{role}."), &OF_ROLE)),
                 false if !self.roles.is_empty() && OF_ROLE.contains(&field) => Err(self.unknown_role(name)),
-                // Such as `{self.name}` in a line of Python.
+                // This is probably another language's syntax, such as `{self.name}` in Python.
                 false => Ok(()),
             };
         }
@@ -251,7 +254,8 @@ pub(crate) fn each_role(name: &str) -> Option<(&str, &str)> {
     }
 }
 
-/// The names of the placeholders in a command or a template. `${HOME}` is none.
+/// Returns the placeholder names in a command or a template. Names with capitals, as in `${HOME}`, don't
+/// count.
 pub(crate) fn names(text: &str) -> impl Iterator<Item = &str> {
     names_in_op(text).filter(|name| name.chars().all(is_of_name))
 }
@@ -270,7 +274,7 @@ pub fn node_number(name: &str) -> Option<u16> {
     name.strip_prefix('n')?.parse().ok()
 }
 
-/// Whether this placeholder is the address by which all nodes know this one.
+/// True if this placeholder refers to the address that a node advertises to its peers.
 pub(crate) fn is_advertised(name: &str) -> bool {
     ADVERTISED.contains(&name)
 }
@@ -312,7 +316,7 @@ mod tests {
     }
 
     #[test]
-    fn unknown_placeholder_is_refused_with_the_nearest_match() {
+    fn unknown_placeholder_is_rejected_with_the_nearest_match() {
         for (text, expected) in [
             ("--data={dta}", "unknown placeholder `{dta}`; did you mean `{data}`?"),
             ("{sync_mod}", "unknown placeholder `{sync_mod}`; did you mean `{sync_mode}`?"),

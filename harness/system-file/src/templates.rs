@@ -11,7 +11,7 @@ use crate::placeholders::{Known, Placeholders, each_role, names};
 /// A file with placeholders.
 #[derive(Clone, Debug)]
 pub struct Template {
-    /// Its name in the folder `{config}`.
+    /// The file's name in the `{config}` directory.
     pub name: String,
     pub(crate) text: String,
 }
@@ -26,7 +26,8 @@ impl Template {
         Ok(Template { name, text })
     }
 
-    /// The file for one node. `nodes_of` returns the values of each node of a role, or for "" of the node's own role.
+    /// Renders the template for one node. `nodes_of` returns the placeholder values of each node in a role.
+    /// An empty role name means the node's own role.
     pub fn fill(&self, values: &Placeholders, nodes_of: impl Fn(&str) -> Vec<Placeholders>) -> String {
         let mut out = String::new();
         for line in self.text.lines() {

@@ -6,27 +6,27 @@ use workload::PATIENCE;
 
 /// How long a cluster may take to start, unless its system or the user says otherwise.
 const START_TIMEOUT: Duration = Duration::from_secs(30);
-/// How much longer the first op of a client program may take: it has to start and to connect.
+/// The extra time allowed for the first op of a client program, which must start and connect.
 const CLIENT_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Time limits. Each one that is not given has a default.
+/// The timeouts of a system. `None` selects the default.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 #[non_exhaustive]
 pub struct Timeouts {
-    /// Until the nodes of a role serve clients: at the start, and again after the last fault.
+    /// The time for a role's nodes to become ready, at startup and again after the last fault.
     pub start: Option<Duration>,
-    /// For each command that prepares or sets up nodes. By default, the same as `start`.
+    /// The timeout for each `prepare` or `setup` command. Defaults to `start`.
     pub setup: Option<Duration>,
-    /// For each op.
+    /// The timeout for each op.
     pub op: Option<Duration>,
-    /// For the start of a client program.
+    /// The time for a client program to start.
     pub client: Option<Duration>,
-    /// Until another node has replaced the leader. If it is given, a run waits for a failover.
+    /// The time for another node to replace the leader. If it is set, a run waits for a failover.
     pub failover: Option<Duration>,
 }
 
 impl Timeouts {
-    /// These limits, and for the missing ones those of `defaults`.
+    /// Fills in the missing timeouts from `defaults`.
     #[must_use]
     pub fn or(self, defaults: Timeouts) -> Timeouts {
         Timeouts {
@@ -48,7 +48,8 @@ impl Timeouts {
         self.setup.unwrap_or(self.for_start())
     }
 
-    /// A node that recovers has more to do than one that starts empty, so a short `start` does not apply.
+    /// The limit for recovery. It is never below the default startup timeout, because recovering takes more
+    /// work than starting empty.
     pub fn for_recovery(self) -> Duration {
         self.for_start().max(START_TIMEOUT)
     }

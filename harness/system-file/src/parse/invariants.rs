@@ -116,7 +116,8 @@ impl Reader<'_> {
         Ok(InvariantSpec { name: entry.name.into_inner(), rule, eventually })
     }
 
-    /// An op without the key could change what the model does not see, so it must be left out on purpose.
+    /// Reads the ops and the key of a model. An op without the key argument could change state that the model
+    /// doesn't see, so the user must exclude it explicitly.
     fn scope(
         &self,
         chosen: Option<Vec<Spanned<String>>>,

@@ -1,4 +1,4 @@
-//! Reads a system file. Settings that cannot work are refused here, with their line.
+//! Parses and validates a system file. Errors include the line number.
 
 mod compose;
 mod durability;
@@ -73,12 +73,13 @@ const FILE_KEYS: [&str; 32] = [
     "version",
 ];
 
-/// The flags of `harness run` for which a file can give a default, beside those of workloads.
+/// The flags of `harness run` for which a file can set a default, in addition to workload flags.
 const FLAGS: [&str; 7] =
     ["concurrency", "expect", "isolation", "link-delay", "rate", "stay-open", "workload"];
 
-/// A system that already runs may have other users, and a transaction that stays open holds up their cleanup of old rows.
-const MODEST_DEFAULTS: [(&str, &str); 2] = [("rate", "100"), ("stay-open", "0")];
+/// Low-impact defaults for an external cluster, which may have other users. A long-running transaction would
+/// block the cleanup of their old row versions.
+const EXTERNAL_DEFAULTS: [(&str, &str); 2] = [("rate", "100"), ("stay-open", "0")];
 
 #[derive(Deserialize)]
 #[serde(rename_all = "kebab-case")]
@@ -152,7 +153,7 @@ struct OptionEntry {
     values: Vec<Scalar>,
 }
 
-/// What a system file can refer to outside of itself.
+/// The clients, networks, environment and Compose services that a system file can refer to.
 pub struct ParseContext {
     clients: Vec<(&'static str, Option<Account>)>,
     networks: Vec<&'static str>,
@@ -161,8 +162,8 @@ pub struct ParseContext {
 }
 
 impl ParseContext {
-    /// `clients` has the name of each built-in client, and the account that a new installation has if the client logs
-    /// in. `environment` is called only to complete a URL.
+    /// Creates a context. `clients` lists the name of each built-in client, with its default account if it
+    /// logs in. `environment` is called only to complete a URL.
     pub fn new(
         clients: Vec<(&'static str, Option<Account>)>,
         networks: Vec<&'static str>,
@@ -191,7 +192,7 @@ impl ParseContext {
     }
 }
 
-/// Parses the text of a system file, beside which these files are.
+/// Parses the text of a system file. `files` are the files next to it.
 pub fn parse(text: &str, files: &Files, context: &ParseContext) -> Result<Description, ParseError> {
     let mut reader = Reader { text, files, context, known: Known::default(), warnings: RefCell::default() };
     reader.check_keys()?;
@@ -224,7 +225,7 @@ pub fn parse(text: &str, files: &Files, context: &ParseContext) -> Result<Descri
     let given_login = reader.login(logs_in, [document.user, document.password, document.database])?;
     let login = usual_login.map(|usual| given_login.over(usual));
 
-    // A file with ops of its own runs these by default.
+    // A file that defines custom ops uses them as its default workload.
     let mut application = reader.ops(&protocol, document.protocol.span())?;
     application.invariants = reader.invariants(document.invariant, &application)?;
     let mut defaults = reader.defaults(document.defaults)?;
@@ -232,7 +233,7 @@ pub fn parse(text: &str, files: &Files, context: &ParseContext) -> Result<Descri
         defaults.insert("workload".to_owned(), workload::application::NAME.to_owned());
     }
 
-    // Nodes that already run limit the network, the load, and the roles that clients can use.
+    // External nodes restrict the network, the load, and the roles that clients can use.
     let network = match document.network.as_ref() {
         Some(name) if has_running_nodes => {
             return Err(reader.error(name.span(), "`network` is not supported with external nodes"));
@@ -241,7 +242,7 @@ pub fn parse(text: &str, files: &Files, context: &ParseContext) -> Result<Descri
         name => reader.network(name, !document.role.is_empty())?,
     };
     if has_running_nodes {
-        for (flag, value) in MODEST_DEFAULTS {
+        for (flag, value) in EXTERNAL_DEFAULTS {
             defaults.entry(flag.to_owned()).or_insert(value.to_owned());
         }
     }
@@ -322,7 +323,7 @@ impl Reader<'_> {
         Ok(Variation(settings))
     }
 
-    /// Refuses unknown keys, and keys in the wrong table.
+    /// Rejects unknown keys, and keys in the wrong table.
     fn check_keys(&self) -> Result<(), ParseError> {
         let RoleKeys { role: roles } = self.toml()?;
         let top_level = self.toml::<Keys>()?;
@@ -368,7 +369,7 @@ impl Reader<'_> {
         Ok(())
     }
 
-    /// The roles in the order of their start.
+    /// Reads the roles, and returns them in startup order.
     fn roles(
         &self,
         mut entries: BTreeMap<Spanned<String>, RoleEntry>,
@@ -412,7 +413,8 @@ impl Reader<'_> {
         })
     }
 
-    /// In TOML, every key below `[environment]` belongs to that table, which is easy to overlook.
+    /// Warns about environment variables that look like settings. In TOML, every key below `[environment]`
+    /// belongs to that table, which is easy to overlook.
     fn misplaced_keys(&self, entry: &RoleEntry) -> Vec<String> {
         let mut warnings = Vec::new();
         for variable in entry.environment.keys() {
@@ -525,7 +527,7 @@ impl Reader<'_> {
         })
     }
 
-    /// By default, the name of the file's folder.
+    /// Reads the system's name, which defaults to the name of the file's directory.
     fn name(&self, name: Option<Spanned<String>>) -> Result<String, ParseError> {
         let is_plain = |letter: char| letter.is_alphanumeric() || "-_.".contains(letter);
         let Some(name) = name else {
@@ -564,7 +566,7 @@ impl Reader<'_> {
         }
     }
 
-    /// The user, the password and the database.
+    /// Reads the login settings. `given` holds the user, the password and the database.
     fn login(&self, is_used: bool, given: [Option<Spanned<String>>; 3]) -> Result<GivenLogin, ParseError> {
         if let Some(one) = given.iter().flatten().next().filter(|_| !is_used) {
             return Err(
@@ -575,7 +577,7 @@ impl Reader<'_> {
         Ok(GivenLogin::new(user, password.map(Password::from), database))
     }
 
-    /// None for `any`.
+    /// Reads the `network` key. Returns `None` for `any`.
     fn network(
         &self,
         name: Option<&Spanned<String>>,

@@ -80,14 +80,14 @@ enum ArgumentEntry {
 }
 
 impl Reader<'_> {
-    /// The ops of the file, without its invariants. `span` is the place of its protocol.
+    /// Reads the file's ops, but not its invariants. `span` is the location of the `protocol` value.
     pub(super) fn ops(&self, protocol: &Speaks, span: Range<usize>) -> Result<Application, ParseError> {
         if !self.check_keys_of_ops(protocol, span.clone())? {
             return Ok(Application::default());
         }
         let has_login = self.toml::<Tables<Keys>>()?.login.is_some();
 
-        // Read what clients choose from.
+        // Read the weights and arguments that the generator needs.
         let entries = self.op_tables::<OpEntry>()?;
         let known = entries.keys().map(|name| name.get_ref().as_str()).collect_vec();
         let mut ops = Ops::new();
@@ -108,7 +108,7 @@ impl Reader<'_> {
 
         // Read how each op is sent.
         let shared: SharedEntry = self.toml()?;
-        self.refuse_drawn_secrets(&entries, &shared.secrets)?;
+        self.reject_generated_secrets(&entries, &shared.secrets)?;
         let mut http = HttpApi::default();
         let mut statements = BTreeMap::new();
         match protocol {
@@ -130,8 +130,8 @@ impl Reader<'_> {
         })
     }
 
-    /// What follows from the seed cannot be kept secret.
-    fn refuse_drawn_secrets(
+    /// Rejects secrets whose values are generated, because anyone with the seed can reproduce them.
+    fn reject_generated_secrets(
         &self,
         entries: &BTreeMap<Spanned<String>, OpEntry>,
         secrets: &BTreeSet<String>,
@@ -151,7 +151,7 @@ impl Reader<'_> {
         Ok(())
     }
 
-    /// The table of each op, with that of the login.
+    /// Returns the table of each op, including `[login]`.
     fn op_tables<T: DeserializeOwned>(&self) -> Result<BTreeMap<Spanned<String>, T>, ParseError> {
         let Tables { op: mut tables, login } = self.toml::<Tables<T>>()?;
         if let Some(login) = login {
@@ -163,7 +163,7 @@ impl Reader<'_> {
         Ok(tables)
     }
 
-    /// Refuses the keys that this protocol does not have. Returns whether the file has any op.
+    /// Rejects keys that this protocol doesn't support. Returns true if the file defines any ops.
     fn check_keys_of_ops(&self, protocol: &Speaks, span: Range<usize>) -> Result<bool, ParseError> {
         let Tables { op: ops, login } = self.toml::<Tables<Keys>>()?;
         let is_http = *protocol == Speaks::Known(HTTP);
@@ -208,7 +208,7 @@ impl Reader<'_> {
         spec.weight = entry.weight.unwrap_or((!entry.is_final && !is_login).into());
         spec.is_final = entry.is_final;
         spec.is_login = is_login;
-        // A login does not show that the application takes writes.
+        // A login counts as a read, because it doesn't show that the application accepts writes.
         spec.only_reads = entry.only_reads.unwrap_or(entry.is_final || is_login);
         if let Some(idempotent) = &entry.idempotent {
             spec.idempotency = match idempotent.get_ref() {
@@ -240,7 +240,7 @@ impl Reader<'_> {
         Ok(spec)
     }
 
-    /// `drawn` are the arguments of the op that a text can contain.
+    /// Reads one argument. `drawn` lists the op's arguments that a `text` template can refer to.
     fn argument(
         &self,
         entry: &ArgumentEntry,
@@ -277,7 +277,7 @@ impl Reader<'_> {
         Err(self.error(span, why))
     }
 
-    /// Also decides which of the `ops` only read.
+    /// Reads the HTTP requests of all ops. Also updates `only_reads` and `idempotency` in `ops`.
     fn http_api(
         &self,
         entries: &BTreeMap<Spanned<String>, OpEntry>,
@@ -352,7 +352,8 @@ impl Reader<'_> {
             if code.trim_end_matches([';', ' ', '\n']).contains(';') {
                 return refuse("write several statements as a list".to_owned());
             }
-            // After a commit, an error would be taken for an op that has not happened.
+            // If a statement committed early, a later error would be recorded as `fail` even though the op
+            // took effect.
             let verb = code.split(|letter: char| !letter.is_alphabetic()).find(|word| !word.is_empty());
             let verb = verb.unwrap_or_default().to_uppercase();
             if ENDS_TRANSACTION.contains(&&*verb) || (!is_postgres && COMMITS_IN_MYSQL.contains(&&*verb)) {
@@ -364,7 +365,7 @@ impl Reader<'_> {
         Ok(sql.get_ref().as_slice().to_vec())
     }
 
-    /// Refuses a placeholder that is not one of these arguments.
+    /// Rejects any placeholder that is not one of the `known` arguments.
     fn check_arguments(&self, known: &[&str], text: &str, span: &Range<usize>) -> Result<(), ParseError> {
         names_in_braces(text).try_for_each(|name| self.check_name("argument", name, span.clone(), known))
     }
@@ -385,8 +386,8 @@ fn can_run(ops: &Ops, name: &str, depth: usize) -> bool {
     depth > 0 && (is_chosen(op) || op.is_final) && sources.all(has_answers)
 }
 
-/// The names of all values that end up in `Authorization` and the like, and of the fields that they come from. They are
-/// secret from the first answer that has them.
+/// Returns the names of the values that are sent in credential headers such as `Authorization`, and of the
+/// response fields that they come from. A value is then secret from the first response that contains it.
 fn credentials(api: &HttpApi, ops: &Ops) -> BTreeSet<String> {
     let mut names = BTreeSet::new();
     for (f, requests) in &api.ops {
@@ -395,7 +396,7 @@ fn credentials(api: &HttpApi, ops: &Ops) -> BTreeSet<String> {
             for name in headers.flat_map(HttpHeader::placeholders) {
                 let source = ops[f].arguments.get(name).and_then(Argument::source);
                 match request.placeholders.get(name) {
-                    // What the harness draws, such as the name of a user, is no secret.
+                    // A generated value, such as a user name, is not a secret. A value listed in `one-of` is.
                     Some(Origin::Op) if source.is_none() && ops[f].arguments.contains_key(name) => {
                         let is_given = matches!(ops[f].arguments[name], Argument::OneOf(_));
                         names.extend(is_given.then(|| name.to_owned()));

@@ -1,10 +1,10 @@
-//! Sorts roles so that each one comes after those that it waits for.
+//! Sorts roles topologically by their startup dependencies.
 
 use itertools::Itertools as _;
 
-/// The indexes of the roles in the order of their start. `after` has, for each role, the roles that it waits for.
+/// Returns the role indexes in startup order. `after[i]` lists the roles that role `i` waits for.
 ///
-/// The error has roles that wait for each other, each for the next.
+/// If there is a cycle, the error lists its roles, each of which waits for the next.
 pub(super) fn start_order(after: &[Vec<usize>]) -> Result<Vec<usize>, Vec<usize>> {
     let mut order = Vec::new();
     while let Some(waiting) = (0..after.len()).find(|role| !order.contains(role)) {

@@ -18,10 +18,10 @@ use crate::error::ParseError;
 use crate::files::{CommandLine, Files};
 use crate::placeholders::Known;
 
-/// The keys of a table, with their places in the file.
+/// The keys of a table, with their source locations.
 pub(super) type Keys = BTreeMap<Spanned<String>, toml::Value>;
 
-/// The longest time limit. A longer one is surely a typing error.
+/// The maximum timeout. A longer one is most likely a typo.
 const MAX_TIMEOUT: Duration = Duration::from_hours(24);
 
 #[derive(Deserialize)]
@@ -90,13 +90,13 @@ impl Scalar {
     }
 }
 
-/// The text of a file, and what its values may refer to.
+/// The text of a system file, and the context needed to validate its values.
 pub(super) struct Reader<'a> {
     pub(super) text: &'a str,
     pub(super) files: &'a Files,
     pub(super) context: &'a ParseContext,
     pub(super) known: Known,
-    /// What is probably a mistake, with its line.
+    /// Warnings about likely mistakes, with line numbers.
     pub(super) warnings: RefCell<Vec<String>>,
 }
 
@@ -113,7 +113,7 @@ impl Reader<'_> {
     pub(super) fn toml<T: serde::de::DeserializeOwned>(&self) -> Result<T, ParseError> {
         toml::from_str(self.text).map_err(|error| {
             let span = error.span().unwrap_or_default();
-            // The message would repeat the value.
+            // Replace the TOML error for a password, because it would quote the value.
             let before = self.text.get(..span.start).unwrap_or_default();
             let up_to_key = before.trim_end_matches([' ', '=']);
             if up_to_key.ends_with("password") {
@@ -137,7 +137,7 @@ impl Reader<'_> {
         })
     }
 
-    /// Refuses a name that is not one of the known ones. `what` is "key", "role" or the like.
+    /// Rejects a name that is not in `known`. `what` is a noun for the message, such as "key" or "role".
     pub(super) fn check_name(
         &self,
         what: &str,
@@ -155,7 +155,7 @@ impl Reader<'_> {
         Err(self.error(span, format!("unknown {what} `{name}` (known: {known})")))
     }
 
-    /// Checks the placeholders of a text.
+    /// Validates the placeholders in a string.
     pub(super) fn text(&self, text: Spanned<String>) -> Result<String, ParseError> {
         self.known.check(text.get_ref()).map_err(|why| self.error(text.span(), why))?;
         Ok(text.into_inner())

@@ -47,7 +47,7 @@ enum TakeEntry {
     Pattern { pattern: String },
 }
 
-/// What the requests of one op can refer to.
+/// The headers, arguments and session state that an op's requests can refer to.
 pub(super) struct Surroundings<'a> {
     pub(super) shared_headers: &'a Headers,
     pub(super) arguments: Vec<&'a str>,
@@ -83,7 +83,7 @@ impl Reader<'_> {
         Ok(requests)
     }
 
-    /// `names` are the arguments of the op, and what its earlier requests take.
+    /// Reads one request. `names` lists the op's arguments and the values that its earlier requests extract.
     fn request(
         &self,
         entry: &RequestEntry,
@@ -93,7 +93,7 @@ impl Reader<'_> {
     ) -> Result<HttpRequest, ParseError> {
         let (method, path) = self.request_line(entry.request.as_ref(), span.clone())?;
 
-        // Collect each text that may have placeholders, with its place in the file.
+        // Collect the placeholders in the path, the headers and the body, and resolve their origins.
         let mut placeholders = BTreeMap::new();
         let mut required = BTreeSet::new();
         let mut add = |text: &str, span: Range<usize>, is_shared: bool| {
@@ -150,7 +150,7 @@ impl Reader<'_> {
             return Err(self.error(span, format!("missing field `request`: {EXAMPLE}")));
         };
         let (method, path) = line.get_ref().split_once(' ').unwrap_or_default();
-        // A placeholder alone is a whole path, such as the `Location` of an earlier response.
+        // A single placeholder can be the whole path, such as the `Location` of an earlier response.
         let is_path = path.starts_with('/') && path.replace(['{', '}'], "").parse::<Uri>().is_ok();
         let is_placeholder = names_in_braces(path).any(|name| path == format!("{{{name}}}"));
         match method.to_uppercase().parse::<Method>() {
@@ -258,7 +258,7 @@ impl Reader<'_> {
     }
 }
 
-/// All that looks like a placeholder, also with letters that no name may have.
+/// Returns everything that looks like a placeholder, including names with characters that aren't allowed.
 pub(super) fn names_in_braces(text: &str) -> impl Iterator<Item = &str> {
     let is_name = |name: &&str| {
         !name.is_empty() && name.chars().all(|letter| letter.is_alphanumeric() || "-_.".contains(letter))

@@ -52,7 +52,7 @@ pub(super) const NODE_KEYS: [&str; 27] = [
 ];
 /// The other keys of a role.
 pub(super) const ROLE_KEYS: [&str; 6] = ["after", "needs", "only-if", "protocol", "services", "system"];
-/// The keys of a role that runs another system, which has the rest.
+/// The keys allowed in a role that includes another system. That system supplies the other settings.
 pub(super) const SYSTEM_KEYS: [&str; 11] = [
     "after",
     "faults",
@@ -158,16 +158,16 @@ impl RoleEntry {
         self.addresses.is_some() || self.system.as_ref().is_some_and(|system| is_url(system.get_ref()))
     }
 
-    /// Drops the keys that have another meaning at the top level of a file.
+    /// Drops the keys that have a different meaning at the top level of a file.
     pub(super) fn at_top_level(self) -> RoleEntry {
         RoleEntry { protocol: None, needs: BTreeMap::new(), ..self }
     }
 }
 
-/// What a role depends on in the rest of its file.
+/// The file-level settings that a role depends on.
 pub(super) struct FileFacts<'a> {
     pub(super) protocol: &'a str,
-    /// None if the file has only one role.
+    /// The role that clients use. `None` if the file has no roles or no `connect-to`.
     pub(super) client_role: Option<&'a str>,
     pub(super) login: &'a GivenLogin,
     pub(super) network: Option<NetworkKind>,
@@ -209,7 +209,7 @@ impl Reader<'_> {
             }
         };
 
-        // Another system has defaults of its own.
+        // Apply defaults, except to an included system, which has its own.
         let mut nodes = entry.nodes.map(|nodes| self.nodes(&nodes)).transpose()?;
         let mut faults = entry
             .faults
@@ -309,14 +309,15 @@ impl Reader<'_> {
         NodeLimits::parse(&allowed.to_text(), why).map_err(|why| self.error(span, why))
     }
 
-    /// `INT` or `SIGINT`.
+    /// Reads a signal name, with or without its prefix: `INT` or `SIGINT`.
     fn signal(&self, name: &Spanned<String>) -> Result<String, ParseError> {
         let short = name.get_ref().trim_start_matches("SIG");
         self.check_name("signal", short, name.span(), &["HUP", "INT", "QUIT", "TERM", "USR1", "USR2"])?;
         Ok(format!("SIG{short}"))
     }
 
-    /// Not every program notices a wrong clock, so that fault is no default.
+    /// Reads the name of a fault. `clock` is allowed but is not a default, because it doesn't work on every
+    /// program.
     fn fault(&self, name: &Spanned<String>, file: &FileFacts<'_>) -> Result<Kind, ParseError> {
         let kind: Kind = name.get_ref().parse().map_err(|why| self.error(name.span(), why))?;
         if kind == Kind::Membership && !file.has_membership {
@@ -336,7 +337,7 @@ impl Reader<'_> {
         ))
     }
 
-    /// `haproxy=on`.
+    /// Reads an `only-if` condition, such as `haproxy=on`.
     fn condition(
         &self,
         text: &Spanned<String>,

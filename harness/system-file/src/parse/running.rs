@@ -1,4 +1,4 @@
-//! Reads the parts of a system file that reach beyond the harness: nodes that already run, and faults of the user.
+//! Reads the external nodes and the custom faults of a system file.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -14,8 +14,8 @@ use crate::description::{FaultCommands, FaultSpec};
 use crate::error::ParseError;
 use crate::placeholders::Known;
 
-/// The keys of a role whose nodes already run.
-const RUNNING_KEYS: [&str; 10] = [
+/// The keys allowed in an external role.
+const EXTERNAL_KEYS: [&str; 10] = [
     "addresses",
     "after",
     "environment",
@@ -28,7 +28,7 @@ const RUNNING_KEYS: [&str; 10] = [
     "setup",
 ];
 
-/// Names that `--nemesis` or the lines of a history use already, beside those of faults.
+/// Names other than fault kinds that `--nemesis` or history lines already use.
 const RESERVED_NAMES: [&str; 7] =
     ["all", "invariants", "none", "observed-calls", "restart-all", "roles", "upgrade"];
 
@@ -44,7 +44,8 @@ pub(super) struct FaultEntry {
 }
 
 impl Reader<'_> {
-    /// Returns whether the nodes of this table already run. If so, it refuses keys about their start, except `allowed`.
+    /// Returns true if this table describes external nodes. In that case, rejects the keys about starting
+    /// nodes, except those in `allowed`.
     pub(super) fn check_keys_of_running(&self, keys: &Keys, allowed: &[&str]) -> Result<bool, ParseError> {
         let has_url = keys.get("system").and_then(toml::Value::as_str).is_some_and(is_url);
         if !keys.contains_key("addresses") && !has_url {
@@ -52,19 +53,19 @@ impl Reader<'_> {
         }
         let is_about_start = |name: &str| {
             let is_allowed =
-                RUNNING_KEYS.contains(&name) || allowed.contains(&name) || (has_url && name == "system");
+                EXTERNAL_KEYS.contains(&name) || allowed.contains(&name) || (has_url && name == "system");
             !is_allowed && (NODE_KEYS.contains(&name) || ROLE_KEYS.contains(&name))
         };
         match keys.keys().find(|key| is_about_start(key.get_ref())) {
             Some(key) => {
-                let (name, known) = (key.get_ref(), RUNNING_KEYS.join(", "));
+                let (name, known) = (key.get_ref(), EXTERNAL_KEYS.join(", "));
                 Err(self.error(key.span(), format!("external nodes cannot have `{name}` (allowed: {known})")))
             }
             None => Ok(true),
         }
     }
 
-    /// The nodes of `addresses`, which is a URL or a list. `protocol` is that of their role, if it has one.
+    /// Resolves `addresses`, which is a URL or a list. `protocol` is the role's protocol, if it has one.
     pub(super) fn running(
         &self,
         addresses: &Names,
@@ -80,12 +81,13 @@ impl Reader<'_> {
         };
         let url =
             url.map_err(|why| self.error(span.clone(), why))?.relative_to(&self.files.folder("".as_ref()));
-        // A client program speaks whatever it likes.
+        // A client program may speak any protocol, so it accepts any URL.
         if let Some(protocol) = protocol.filter(|protocol| ![url.protocol(), "command"].contains(protocol)) {
             return Err(self.error(span, format!("this URL does not match the protocol `{protocol}`")));
         }
 
-        // The file's login is that of its protocol, or else that of the database for its invariants.
+        // The file's login applies to its built-in client. Without such a client, it applies to the SQL
+        // database that invariants query.
         let has_own_client = ["http", "command"].contains(&file.protocol);
         let has_login = if has_own_client { url.is_sql() } else { url.protocol() == file.protocol };
         let given = if has_login { file.login.clone() } else { GivenLogin::default() };
@@ -94,7 +96,7 @@ impl Reader<'_> {
                 .error(span, "`database` is only for SQL; for Redis, end the URL with the database number"));
         }
 
-        // The default login of a list is that of nodes which the harness starts.
+        // An address list uses the same default account as nodes that the harness starts.
         let environment = (self.context.environment)();
         let resolved = if is_list {
             let default = self.context.default_account(url.protocol()).unwrap_or_default();

@@ -1,6 +1,7 @@
-//! Tells the code of a SQL statement from its strings, quoted names and comments.
+//! Separates the code of a SQL statement from its strings, quoted names and comments.
 //!
-//! A value is a safe literal only in code. Within quotes or a comment, it could end them.
+//! A value can be safely substituted as a literal only in code. Inside quotes or a comment, it could
+//! terminate them.
 
 /// A part of a statement.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -10,7 +11,7 @@ pub(super) enum Part<'a> {
     Quoted(&'a str),
 }
 
-/// The parts of a statement for PostgreSQL, or else for MySQL.
+/// Splits a statement into parts, using PostgreSQL or MySQL syntax.
 pub(super) fn parts(mut sql: &str, is_postgres: bool) -> Vec<Part<'_>> {
     let mut parts = Vec::new();
     loop {
@@ -64,7 +65,7 @@ mod tests {
     }
 
     #[test]
-    fn strings_names_and_comments_are_no_code() {
+    fn strings_names_and_comments_are_not_code() {
         assert_eq!(
             code("a 'it''s' b -- it's\nc /* ' */ \"d\" $x$ $$ $x$ $1 a$b$ # é", true),
             "a _ b _c _ _ _ $1 a$b$ # é"

@@ -1,4 +1,4 @@
-//! What is read from system files, and what is refused.
+//! Tests the parser with valid and invalid system files.
 
 use std::path::Path;
 
@@ -77,7 +77,7 @@ fn values_that_reach_authorization_are_secret() {
 }
 
 #[test]
-fn op_that_cannot_be_sent_is_refused() {
+fn op_that_cannot_be_sent_is_rejected() {
     for (ops, said) in [
         ("op.a.request = 'GET /{cookie.id}'", "only with a [login] table, or with `cookies = true`"),
         ("op.a.request = 'GET /{login.id}'", "the file has no [login] table"),
@@ -211,7 +211,7 @@ start = ['db']
 ";
 
 #[test]
-fn roles_are_in_the_order_of_their_start() {
+fn roles_are_in_startup_order() {
     let file = parse(ROLES).unwrap();
     assert_eq!(file.roles.iter().map(|role| role.name.as_str()).collect_vec(), ["db", "app"]);
     assert_eq!(file.network, Some(NetworkKind::Private));
@@ -323,7 +323,7 @@ fn durability_rule_that_could_miss_a_loss_is_rejected() {
 }
 
 #[test]
-fn mistakes_in_ops_and_invariants_are_refused() {
+fn mistakes_in_ops_and_invariants_are_rejected() {
     let file =
         |protocol: &str, rest: &str| parse(&format!("protocol = '{protocol}'\nstart = ['app']\n{rest}"));
     let get = |rest: &str| file("http", &format!("[op.a]\nrequest = 'GET /'\n{rest}"));
