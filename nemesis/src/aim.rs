@@ -1,7 +1,7 @@
-//! Faults as they are chosen: by role, by shape, or exactly.
+//! Aims, which select a fault's targets by role, by partition shape, or explicitly.
 //!
-//! "Kill the leader" means another node each time. It is resolved to a [`Fault`] *before* anything is
-//! touched, since carrying it out may change the answer. The fault is what gets recorded.
+//! "Kill the leader" can mean a different node each time. An aim is resolved to a [`Fault`] *before*
+//! injection, because the injection may change which nodes match. The resolved fault is what gets recorded.
 
 pub(crate) mod random;
 pub mod route;
@@ -27,7 +27,7 @@ pub enum Who {
     One,
     /// A random minority, as large as possible; at least one node.
     Minority,
-    /// One node more, so that no majority is left.
+    /// One node more than the largest minority, so that the remaining nodes have no quorum.
     Majority,
     /// All nodes.
     All,
@@ -36,7 +36,7 @@ pub enum Who {
 }
 
 impl Who {
-    /// The roles, which have names in schedules.
+    /// The selectors that schedules can refer to by name.
     pub const ROLES: [Who; 5] = [Who::Leader, Who::One, Who::Minority, Who::Majority, Who::All];
 
     /// The nodes that currently match.
@@ -76,28 +76,28 @@ impl fmt::Display for Who {
     }
 }
 
-/// A fault as it is chosen.
+/// A fault whose targets may not be resolved yet.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub enum Aim {
     /// A partition.
     Partition {
-        /// Its shape.
+        /// The shape of the partition.
         shape: Shape,
         /// Whether traffic is held or refused.
         sever: Sever,
     },
-    /// Bad conditions on links.
+    /// Degraded network links.
     Packets {
         /// The links.
         route: Route,
         /// The conditions.
         weather: LinkConditions,
     },
-    /// A fault of nodes.
+    /// A fault that acts on nodes.
     Harm {
         /// The nodes.
         who: Who,
-        /// What happens to them.
+        /// The fault to apply to the nodes.
         harm: Harm,
     },
     /// Replaces one member. If several nodes match, one of them is chosen at random.
@@ -113,11 +113,11 @@ pub enum Aim {
 pub type Unresolved = Impossible;
 
 impl Aim {
-    /// The roles that a member to be replaced can have: only one member is replaced at a time.
+    /// The selectors for a membership fault, which replaces only one member at a time.
     pub(crate) const REPLACEABLE: [Who; 2] = [Who::Leader, Who::One];
 
-    /// The form of this kind that finds most bugs: it hits the leader, since a deposed leader that does not
-    /// know about it is what breaks guarantees.
+    /// Returns the aim that is most likely to find bugs for this kind. It targets the leader, because a
+    /// leader that doesn't know it was deposed is a common cause of violations.
     pub fn telling(kind: Kind) -> Aim {
         match kind {
             Kind::Partition => Aim::Partition { shape: Shape::IsolateLeader, sever: Sever::Hold },
@@ -144,7 +144,7 @@ impl Aim {
         Aim::Packets { route, weather }
     }
 
-    /// A random form of this kind that is possible with this many nodes.
+    /// Returns a random aim of this kind for a cluster of this size.
     pub fn random(kind: Kind, nodes: usize, rng: &mut impl Rng) -> Aim {
         let harm = match kind {
             Kind::Partition => {
@@ -183,7 +183,7 @@ impl Aim {
         }
     }
 
-    /// Whether it depends on the current leader.
+    /// True if the targets depend on the current leader.
     pub fn follows_leader(&self) -> bool {
         match self {
             Aim::Partition { shape, .. } => matches!(shape, Shape::IsolateLeader | Shape::Majority),
@@ -193,7 +193,7 @@ impl Aim {
         }
     }
 
-    /// The fault that this aim currently means.
+    /// Resolves the aim to a concrete fault, given the current nodes and leader.
     pub fn resolve(
         &self,
         nodes: &Nodes,

@@ -3,11 +3,12 @@
 //! The [table] describes each kind of fault. A [`Fault`] can inject and heal itself on a [`Target`], an
 //! interface to real processes and proxies, or to a simulated cluster.
 //!
-//! Several faults may last at the same time, and heals must not undo each other: the heal of a kill must not
-//! start a node that is without power. So each fault [claims](Fault::claims) what it works on, and concurrent
-//! faults never have the same claim; whatever reads, draws or plays schedules ensures that. Faults with
-//! different claims may hit the same node: one that is cut off, on a slow disk, and then loses power, is a
-//! good test of recovery.
+//! Faults can overlap, so healing one must not undo another. For example, healing a kill must not start a
+//! node that has no power. Each fault therefore [claims](Fault::claims) the resources that it acts on. The
+//! code that parses, generates and executes schedules ensures that concurrent faults never share a claim.
+//!
+//! Faults with different claims may hit the same node. A node that is partitioned, has a slow disk and then
+//! loses power is a good test of recovery.
 
 pub(crate) mod at_request;
 pub mod claim;
@@ -40,7 +41,7 @@ pub use grudge::{Grudge, Sever};
 pub use harm::{Harm, Pace, Skew};
 pub use quorum::{leave_quorum, leave_quorums};
 pub use target::{Target, Trouble};
-/// The path of earlier releases.
+/// The module path from earlier releases.
 #[doc(hidden)]
 pub mod weather {
     pub use super::conditions::LinkConditions as Weather;
@@ -48,11 +49,11 @@ pub mod weather {
 #[doc(hidden)]
 pub use weather::Weather;
 
-/// A fault with its targets resolved. Carried out again, it affects the same nodes and links.
+/// A fault with resolved targets. Injecting it again affects the same nodes and links.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 #[serde(tag = "fault", rename_all = "kebab-case")]
 pub enum Fault {
-    /// Some nodes do not hear some others.
+    /// Some nodes can't reach some other nodes.
     Partition {
         /// The links that are cut.
         #[serde(flatten)]
@@ -66,14 +67,14 @@ pub enum Fault {
         /// The nodes.
         nodes: Nodes,
     },
-    /// The processes of these nodes are stopped, and continued by the heal at any point of their work. Their
-    /// knowledge of leadership and leases is then outdated, and only their clocks show it.
+    /// The processes of these nodes are suspended at an arbitrary point, and resumed by the heal. Their view
+    /// of leadership and leases may then be stale, and only their clocks show that time has passed.
     Pause {
         /// The nodes.
         nodes: Nodes,
     },
-    /// These nodes lose power: they stop at once, and data that was not synced is lost, wholly or in part.
-    /// The heal restarts them. Reveals nodes that acknowledge before they sync.
+    /// These nodes lose power. They stop immediately, and some or all of their unsynced data is lost. The
+    /// heal restarts them. Exposes nodes that acknowledge a write before they sync it.
     Power {
         /// The nodes.
         nodes: Nodes,
@@ -90,25 +91,25 @@ pub enum Fault {
     Clock {
         /// The nodes.
         nodes: Nodes,
-        /// How the clocks are wrong.
+        /// The clock skew.
         skew: Skew,
     },
     /// The disks of these nodes are slow.
     SlowDisk {
         /// The nodes.
         nodes: Nodes,
-        /// How slow.
+        /// The slowdown.
         pace: Pace,
     },
-    /// The disks of these nodes are full. A node that cannot write must halt. The heal frees space, and
-    /// restarts nodes that ended.
+    /// The disks of these nodes are full. A node that can't write must halt. The heal frees space, and
+    /// restarts the nodes that exited.
     FullDisk {
         /// The nodes.
         nodes: Nodes,
     },
-    /// The next sync of each of these nodes fails, once, and the data that it should have made durable is
-    /// lost. A node must not retry and trust the second result: it must halt. The heal restarts nodes that
-    /// ended.
+    /// The next sync of each of these nodes fails, and the data that it should have made durable is lost. A
+    /// node must halt, instead of retrying and trusting the second result. The heal restarts the nodes that
+    /// exited.
     FailedSync {
         /// The nodes.
         nodes: Nodes,
@@ -119,15 +120,15 @@ pub enum Fault {
         /// The nodes.
         nodes: Nodes,
     },
-    /// These nodes are killed, and restarted with empty disks. Protocols in which a node votes once, and
-    /// remembers it on disk, do not survive this: the node can vote again. So `all` leaves it out, and it
-    /// must be chosen by name.
+    /// These nodes are killed, and restarted with empty disks. A protocol that persists its votes can't
+    /// tolerate this, because a node can then vote twice. `all` therefore omits this fault, and it must be
+    /// requested by name.
     Wipe {
         /// The nodes.
         nodes: Nodes,
     },
-    /// These nodes are asked to stop, shut down in an orderly way, and are restarted by the heal. Tests what
-    /// a node does only during shutdown, and what it assumes after a clean one.
+    /// These nodes shut down gracefully, and the heal restarts them. Tests the shutdown code, and the
+    /// assumptions that a node makes after a clean shutdown.
     Restart {
         /// The nodes.
         nodes: Nodes,
@@ -139,9 +140,9 @@ pub enum Fault {
         /// The node whose member is replaced.
         node: NodeId,
     },
-    /// Those of these nodes that lead are asked to transfer their leadership, as an operator does before
-    /// maintenance. Nothing is broken, so there is nothing to heal. Reveals late messages of the transfer
-    /// that have an effect, and two nodes that both believe to lead.
+    /// Any leader among these nodes is asked to transfer its leadership, as an operator would do before
+    /// maintenance. There is nothing to heal. Exposes delayed transfer messages that still take effect, and
+    /// two nodes that both believe they are the leader.
     Transfer {
         /// The nodes.
         nodes: Nodes,
@@ -169,7 +170,7 @@ impl Fault {
         }
     }
 
-    /// What happens to which nodes. None for faults of links, and for those of the whole cluster.
+    /// Splits a node fault into its action and its targets. Returns `None` for network and membership faults.
     pub fn harm(&self) -> Option<(Harm, &Nodes)> {
         Some(match self {
             Fault::Partition { .. } | Fault::Packets { .. } | Fault::Membership { .. } => return None,
@@ -202,7 +203,7 @@ impl Fault {
         if nodes.len() == 1 { nodes.first().copied() } else { None }
     }
 
-    /// All nodes that it involves.
+    /// Returns all nodes that the fault involves.
     pub fn nodes(&self) -> Nodes {
         match self {
             Fault::Partition { grudge, .. } => grudge.nodes(),
@@ -212,7 +213,7 @@ impl Fault {
         }
     }
 
-    /// Carries it out.
+    /// Injects the fault into `target`, and returns the evidence.
     pub fn inject(&self, target: &mut dyn Target) -> io::Result<Evidence> {
         let mut found = Evidence::default();
         match self {
@@ -244,7 +245,7 @@ impl Fault {
         Ok(found)
     }
 
-    /// Ends it, and restores what it broke.
+    /// Heals the fault, and returns the evidence.
     pub fn heal(&self, target: &mut dyn Target) -> io::Result<Evidence> {
         let mut found = Evidence::default();
         match self {

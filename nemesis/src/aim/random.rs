@@ -1,7 +1,8 @@
-//! Random parameters of faults: link conditions, wrong clocks, slow disks.
+//! Random fault parameters: link conditions, clock skew and disk latency.
 //!
-//! Sizes are drawn by order of magnitude, since bugs show at thresholds that the harness does not know: a
-//! delay just longer than the heartbeat interval, a clock jump just longer than a lease.
+//! Durations and sizes are sampled on a logarithmic scale, because bugs appear at thresholds that the harness
+//! doesn't know. Examples are a delay just above the heartbeat interval, or a clock jump just longer than a
+//! lease.
 
 use rand::seq::IndexedRandom as _;
 use rand::{Rng, RngExt as _};
@@ -21,12 +22,13 @@ pub(crate) fn telling_conditions() -> LinkConditions {
     }
 }
 
-/// The same for the connections of real processes.
+/// Like [`telling_conditions`], but for TCP connections. Fragments data instead of duplicating or reordering
+/// it.
 pub(crate) fn telling_conditions_of_connections() -> LinkConditions {
     LinkConditions { duplicate: 0, reorder: 0, slice: 100, ..telling_conditions() }
 }
 
-/// One or more bad conditions of connections.
+/// Generates random conditions for TCP connections. At least one condition is set.
 pub(crate) fn conditions_of_connections(rng: &mut impl Rng) -> LinkConditions {
     let mut conditions = LinkConditions::default();
     while conditions.is_fine() {
@@ -46,7 +48,7 @@ pub(crate) fn conditions_of_connections(rng: &mut impl Rng) -> LinkConditions {
             conditions.reset = Some(Span::millis(magnitude(1, 2_000, rng)));
         }
     }
-    // These show little alone.
+    // These conditions rarely expose a bug by themselves, so they are only added on top of the others.
     if rng.random_ratio(1, 4) {
         conditions.slice = u32::try_from(magnitude(1, 100, rng)).unwrap_or(1);
     }
@@ -59,7 +61,7 @@ pub(crate) fn conditions_of_connections(rng: &mut impl Rng) -> LinkConditions {
     conditions
 }
 
-/// One or more bad conditions.
+/// Generates random conditions for messages or packets. At least one condition is set.
 pub(crate) fn conditions(rng: &mut impl Rng) -> LinkConditions {
     let mut conditions = LinkConditions::default();
     while conditions.is_fine() {
@@ -95,7 +97,7 @@ pub(crate) fn skew(rng: &mut impl Rng) -> Skew {
     }
 }
 
-/// Each sync takes a little or much longer, or hangs.
+/// Generates a disk slowdown: each sync takes 2 ms to 1 s longer, or hangs.
 pub(crate) fn pace(rng: &mut impl Rng) -> Pace {
     let stuck = rng.random_ratio(1, 3);
     if stuck { Pace::Stuck } else { Pace::Sync(Span::millis(magnitude(2, 1_000, rng))) }

@@ -1,13 +1,12 @@
 //! The shapes of partitions.
 //!
-//! Each shape reveals bugs that real systems had:
-//! - An isolated leader may keep answering reads.
-//! - With two halves, both sides may believe to be the majority.
-//! - In a ring each node hears a majority, but no two nodes the same one. A protocol that counts reachable
-//!   nodes instead of votes elects two leaders.
+//! Each shape exposes bugs that real systems have had:
+//! - An isolated leader may keep serving reads.
+//! - With two halves, each side may believe that it has a majority.
+//! - In a ring, each node can reach a different majority. A protocol that counts reachable nodes instead of
+//!   votes elects two leaders.
 //! - With a bridge, a single node decides which side wins.
-//! - A node that is heard but does not hear, or the other way round, is neither up nor down to a failure
-//!   detector.
+//! - A node that can send but not receive, or the reverse, looks neither up nor down to a failure detector.
 
 use std::str::FromStr;
 
@@ -20,7 +19,7 @@ use rand::{Rng, RngExt};
 use crate::fault::Grudge;
 use crate::ids::{Link, NodeId, Nodes};
 
-/// A shape, without the nodes.
+/// The shape of a partition, before nodes are assigned to it.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Display, IntoStaticStr, VariantArray)]
 #[strum(serialize_all = "kebab-case")]
 pub enum Shape {
@@ -32,11 +31,11 @@ pub enum Shape {
     Halves,
     /// The leader is in the largest possible minority; the others are a majority and can elect a new leader.
     Majority,
-    /// Every node hears a majority, and no two nodes the same one.
+    /// Every node receives messages from a different majority.
     Ring,
-    /// Two sides that do not hear each other, and one node that is connected to both.
+    /// Two sides that can't reach each other, and one node that is connected to both.
     Bridge,
-    /// One node is heard by all and hears none, or hears all and is heard by none.
+    /// One node can send but not receive, or receive but not send.
     OneWay,
 }
 
@@ -54,7 +53,7 @@ pub enum Impossible {
     /// There is currently no known leader. This may change.
     #[error("no leader is known")]
     NoLeader,
-    /// The others could not do without the member.
+    /// The cluster is too small to keep a quorum while a member is replaced.
     #[error("replacing a member needs 3 nodes, but there are {nodes}")]
     TooFewMembers {
         /// The number of nodes.
@@ -74,7 +73,7 @@ impl Shape {
         self.into()
     }
 
-    /// The fewest nodes that it needs.
+    /// Returns the minimum number of nodes for this shape.
     pub fn least(self) -> usize {
         match self {
             Shape::Ring | Shape::Bridge => 3,
@@ -82,8 +81,8 @@ impl Shape {
         }
     }
 
-    /// Assigns nodes to the shape. If it needs a leader and none is known, a random node takes its place; not
-    /// for [`Shape::IsolateLeader`], which would lose its purpose.
+    /// Assigns nodes to the shape. If no leader is known, a random node takes its place, except that
+    /// [`Shape::IsolateLeader`] returns an error.
     pub fn grudge(
         self,
         nodes: &Nodes,
@@ -131,14 +130,15 @@ impl FromStr for Shape {
     }
 }
 
-/// The first `few` nodes against the rest.
+/// Separates the first `few` nodes from the rest.
 fn sides(order: &[NodeId], few: usize) -> Grudge {
     let (here, there) = order.split_at(few);
     Grudge::Blocks(vec![here.iter().copied().collect(), there.iter().copied().collect()])
 }
 
-/// Places the nodes on a circle. Each hears the smallest majority around itself: as many nodes to the left as
-/// to the right, or one more to the right. No two majorities are equal, since none covers the whole circle.
+/// Places the nodes on a circle, where each receives only from the smallest majority centered on itself. If
+/// that majority has an even size, the extra node is on the right. No two majorities are equal, because none
+/// covers the whole circle.
 fn ring(circle: &[NodeId]) -> Grudge {
     let (count, majority) = (circle.len(), circle.len() / 2 + 1);
     let right = majority / 2;
@@ -171,7 +171,7 @@ mod tests {
     use super::*;
     use crate::ids::cluster;
 
-    /// The nodes that `node` still hears, including itself.
+    /// Returns the nodes that can still send to `node`, including itself.
     fn heard(nodes: &Nodes, cut: &BTreeSet<Link>, node: NodeId) -> Nodes {
         nodes.iter().copied().filter(|from| !cut.contains(&Link::new(*from, node))).collect()
     }
@@ -269,7 +269,7 @@ mod tests {
     }
 
     #[test]
-    fn impossible_shape_is_refused_with_the_reason() {
+    fn impossible_shape_is_rejected_with_the_reason() {
         let mut rng = ChaCha8Rng::seed_from_u64(1);
         let message = |shape: Shape, count, rng: &mut ChaCha8Rng| {
             shape.grudge(&cluster(count), None, rng).unwrap_err().to_string()

@@ -1,30 +1,30 @@
-//! Claims: what a fault works on, exclusively while it lasts.
+//! Claims: the resources that a fault holds exclusively while it is active.
 
 use std::collections::BTreeSet;
 
 use crate::fault::{Fault, Harm};
 use crate::ids::{Link, NodeId};
 
-/// Something that only one fault at a time may work on.
+/// A resource that only one fault at a time may act on.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum Claim {
-    /// Whether a node runs. Claimed by faults that end or stop it, or may make it halt, and while its member
-    /// is replaced.
+    /// A node's process. Claimed by faults that terminate it, pause it, may make it halt, or replace its
+    /// member.
     Life(NodeId),
     /// The clocks of a node.
     Clocks(NodeId),
-    /// Whether a node may lead.
+    /// A node's leadership.
     Leadership(NodeId),
     /// The speed of a node's disk.
     Pace(NodeId),
-    /// Whether a link carries anything.
+    /// The connectivity of a link.
     Link(Link),
     /// The conditions on a link.
     Weather(Link),
 }
 
 impl Fault {
-    /// Everything that this fault works on.
+    /// Returns the resources that this fault acts on.
     pub fn claims(&self) -> BTreeSet<Claim> {
         match self {
             Fault::Partition { grudge, .. } => grudge.links().into_iter().map(Claim::Link).collect(),
@@ -37,7 +37,7 @@ impl Fault {
         }
     }
 
-    /// Whether the two faults must not last at the same time.
+    /// True if the two faults share a claim, and so must not overlap.
     pub fn clashes_with(&self, other: &Fault) -> bool {
         !self.claims().is_disjoint(&other.claims())
     }

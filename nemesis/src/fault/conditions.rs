@@ -1,8 +1,9 @@
-//! Link conditions: delay, loss, duplicates, reordering; and what else happens to TCP connections.
+//! Link conditions: delay, loss, duplication, reordering, and faults specific to TCP connections.
 //!
-//! The simulator's messages and the packets of a private network may be lost, repeated and reordered. Proxies carry
-//! connections, which show none of that: TCP sends lost packets again and restores the order, so a loss appears as a
-//! delay of everything behind it. But connections can be slow, deliver data in small pieces, and break.
+//! Simulated messages and the packets of a private network can be lost, duplicated and reordered. Proxies
+//! forward TCP streams, which hide all three. TCP retransmits lost packets and restores their order, so a
+//! loss only delays the data behind it. However, a connection can be slow, deliver data in small pieces, or
+//! break.
 
 use std::fmt;
 
@@ -12,38 +13,38 @@ use crate::span::Span;
 
 /// The conditions on a link. The default has no effect.
 ///
-/// Shares are percentages of the messages; each message is decided separately.
+/// Loss, duplication and reordering are decided independently for each message.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct LinkConditions {
-    /// Each message takes this much longer.
+    /// The fixed delay added to each message.
     #[serde(skip_serializing_if = "Span::is_zero")]
     pub delay: Span,
-    /// Each message takes up to this much longer in addition, chosen at random; so messages may be reordered.
+    /// The maximum random delay added to each message. It can reorder messages.
     #[serde(skip_serializing_if = "Span::is_zero")]
     pub jitter: Span,
-    /// The share of messages that are lost.
+    /// The percentage of messages that are lost.
     #[serde(skip_serializing_if = "is_none")]
     pub loss: u8,
-    /// The share of messages that arrive twice.
+    /// The percentage of messages that arrive twice.
     #[serde(skip_serializing_if = "is_none")]
     pub duplicate: u8,
-    /// The share of messages that are overtaken by later ones.
+    /// The percentage of messages that are overtaken by later ones.
     #[serde(skip_serializing_if = "is_none")]
     pub reorder: u8,
-    /// Only on connections: how many kilobytes pass in a second; with 0, none until the heal.
+    /// TCP only: the bandwidth limit in kilobytes per second. 0 blocks all data until the heal.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub rate: Option<u32>,
-    /// Only on connections: data arrives in pieces of about this many bytes; 0 is no limit.
+    /// TCP only: data arrives in pieces of about this many bytes. 0 means no limit.
     #[serde(skip_serializing_if = "is_whole")]
     pub slice: u32,
-    /// Only on connections: they are reset this long after the next data on them.
+    /// TCP only: a connection is reset this long after it next carries data.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub reset: Option<Span>,
-    /// Only on connections: their end arrives this much later.
+    /// TCP only: the delay before a close reaches the other end.
     #[serde(skip_serializing_if = "Span::is_zero")]
     pub close: Span,
-    /// Only on connections: the percentage of them that is affected.
+    /// TCP only: the percentage of connections that are affected.
     #[serde(skip_serializing_if = "is_all")]
     pub connections: u8,
 }
@@ -88,12 +89,12 @@ impl LinkConditions {
         LinkConditions { connections: ALL, ..*self } == LinkConditions::default()
     }
 
-    /// Whether nothing of it can be seen on a TCP connection.
+    /// True if these conditions have no visible effect on a TCP connection.
     pub fn is_fine_on_connections(&self) -> bool {
         LinkConditions { duplicate: 0, reorder: 0, ..*self }.is_fine()
     }
 
-    /// The first condition that only connections can have, by its name in schedules.
+    /// Returns the name of the first TCP-only condition that is set, as written in schedules.
     pub fn needs_connections(&self) -> Option<&'static str> {
         let has = [
             ("rate", self.rate.is_some()),

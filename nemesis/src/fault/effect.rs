@@ -1,4 +1,4 @@
-//! Whether a fault had an effect, and the fact that shows it.
+//! Decides from the evidence whether a fault had an effect.
 
 use std::time::Duration;
 
@@ -13,24 +13,26 @@ use crate::fault::{Fault, Grudge, Skew};
 use crate::ids::NodeId;
 use crate::schedule::turn::AnyFault;
 
-/// What clients experienced during a fault: from the moment it had taken effect until its heal was requested.
+/// The client activity during a fault, from when it took effect until its heal was requested.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Met {
-    /// The number of ops that were open or began.
+    /// The number of ops that overlapped the fault.
     pub ops: u64,
-    /// How many ops on the nodes of the fault were still open when it ended, or have an unknown end.
+    /// The number of ops at the target nodes that were still open when the fault ended, or had an unknown
+    /// outcome.
     pub outlived: u64,
     /// How long the fault lasted.
     pub lasted: Duration,
 }
 
-/// A busy machine can delay a process this long without any fault.
-const SHORTEST_PAUSE: Duration = Duration::from_millis(100);
+/// The shortest pause that counts as an effect. A busy machine can stall a process this long without any
+/// fault.
+const MIN_PAUSE: Duration = Duration::from_millis(100);
 
 /// Whether a fault had an effect, with the reason.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Effect {
-    /// It had an effect; this fact shows it.
+    /// The fault had an effect, which the string describes.
     Observed(String),
     /// There is no evidence of an effect.
     NotObserved(String),
@@ -43,7 +45,8 @@ impl Effect {
     }
 }
 
-/// Decides by the evidence of injection and heal, and by what clients experienced in between.
+/// Decides whether a fault had an effect, from the evidence of its injection and its heal, and from the
+/// client activity in between.
 ///
 /// Most faults test nothing without an active client: a partition that only affected heartbeats does not count. A fault
 /// that replaces a process is different. Every later op goes to the new process, however short the outage was.
@@ -167,7 +170,7 @@ fn refusal(healed: &Evidence, node: NodeId) -> Option<&str> {
     healed.refusals.iter().find(|refusal| refusal.node == node).map(|refusal| refusal.words.as_str())
 }
 
-/// `, and refused to start again: …`, if it did.
+/// Returns a suffix such as `, and refused to start again: …`, or an empty string if the node didn't refuse.
 fn refused_start(healed: &Evidence, node: NodeId) -> String {
     refusal(healed, node).map(|words| format!(", and refused to start again: {words}")).unwrap_or_default()
 }
@@ -201,7 +204,7 @@ pub(super) fn restart(&Observation { injected, healed, .. }: &Observation<'_>) -
     ))
 }
 
-/// One member must have been removed, and a new one must have a vote.
+/// A replacement counts only if the old member was removed and the new member became a voter.
 pub(super) fn membership(&Observation { fault, injected, healed, .. }: &Observation<'_>) -> Effect {
     let node = fault.nodes().pop_first().expect("a replacement has one node");
     let Some(Removal { member, led, refused, .. }) = injected.removals.get(&node) else {
@@ -241,7 +244,7 @@ pub(super) fn wipe(&Observation { injected, healed, .. }: &Observation<'_>) -> E
     loss_effect(injected, healed, "when its disk was wiped", "the disks were empty: no data was lost")
 }
 
-/// A power failure that loses no data is only a kill, which is a fault of its own.
+/// Requires actual data loss. Without it, a power failure or a wipe tests no more than a kill does.
 fn loss_effect(injected: &Evidence, healed: &Evidence, how: &str, nothing: &str) -> Effect {
     if let Err(missed) = killed_process(injected, healed) {
         return missed;
@@ -283,9 +286,9 @@ pub(super) fn bit_flip(&Observation { injected, healed, .. }: &Observation<'_>) 
     ))
 }
 
-/// A clock must have moved by at least half of the intended offset, in the right direction; the rest may be
-/// the time between the readings. And its node must have used it meanwhile: a wrong clock has no effect on a
-/// node that is down, nor a wall clock that is not read.
+/// A clock fault counts only if the clock moved in the right direction by at least half of the intended
+/// offset. The tolerance allows for the time between readings. The node must also have used the clock,
+/// because skew has no effect on a node that is down or never reads the time.
 pub(super) fn clock(&Observation { fault, injected, healed, met }: &Observation<'_>) -> Effect {
     let moved = |node: &NodeId, begun: &ClockReading| -> Option<String> {
         let &Fault::Clock { skew, .. } = fault.built_in()? else { return None };
@@ -379,7 +382,7 @@ pub(super) fn pause(&Observation { injected, healed, met, .. }: &Observation<'_>
             Effect::NotObserved("no process was still stopped when the pause ended".to_owned())
         }
         None => Effect::NotObserved("no stopped process continued".to_owned()),
-        Some(_) if met.lasted < SHORTEST_PAUSE => {
+        Some(_) if met.lasted < MIN_PAUSE => {
             Effect::NotObserved(format!("{:?} is too short to tell from a busy machine", met.lasted))
         }
         Some(_) if met.outlived == 0 => {
@@ -396,6 +399,6 @@ fn ops(count: u64) -> String {
     if count == 1 { "1 client op".to_owned() } else { format!("{count} client ops") }
 }
 
-/// Names of earlier releases.
+/// Aliases from earlier releases.
 #[doc(hidden)]
 pub use crate::released::{Bite, bite};

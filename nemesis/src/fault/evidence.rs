@@ -1,9 +1,9 @@
 //! The evidence that a fault had an effect.
 //!
-//! A test can pass because the system is correct, or because the fault never happened: a rule did not match,
-//! the process was already dead, or the cut link carried no traffic. Only evidence can tell the two apart. So
-//! whatever carries out a fault also collects evidence, and [`effect_of`](crate::fault::effect::effect_of) evaluates
-//! it. If faults were requested and none had an effect, the verdict is `unknown`, not `valid`.
+//! A test can pass because the system is correct, or because the fault never happened: a rule didn't match,
+//! the process was already dead, or the cut link carried no traffic. To tell these cases apart, the code that
+//! injects a fault also collects evidence, and [`effect_of`](crate::fault::effect::effect_of) evaluates it.
+//! If faults were requested and none had an effect, the verdict is `unknown`, not `valid`.
 
 use std::collections::BTreeMap;
 
@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use crate::ids::{Link, NodeId};
 use crate::span::Span;
 
-/// What a cut link kept from arriving, since it was cut.
+/// The traffic that a link has blocked since it was cut.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct LinkCounts {
@@ -20,7 +20,7 @@ pub struct LinkCounts {
     pub refused: u64,
     /// Connections that were open, or opened, while the link held their traffic.
     pub held: u64,
-    /// Bytes that were held on them.
+    /// Bytes that were held on those connections.
     pub bytes: u64,
     /// Connections to the same node from an unknown process. They were not cut, and may have belonged to this
     /// link.
@@ -34,13 +34,13 @@ fn is_none(count: &u64) -> bool {
 }
 
 impl LinkCounts {
-    /// Whether the cut kept anything from arriving. Held connections without traffic do not count.
+    /// True if the cut blocked any traffic. Idle connections don't count.
     pub fn had_effect(&self) -> bool {
         self.refused > 0 || self.bytes > 0
     }
 }
 
-/// A process that ended, as observed by its parent.
+/// The exit of a process, as observed by its parent.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ProcessExit {
@@ -50,8 +50,8 @@ pub struct ProcessExit {
     pub pid: u32,
     /// The wait status: `signal 9`, or `exit 3` if it had ended before the signal came.
     pub status: String,
-    /// Whether it ended because of this fault, and as intended: a process that was asked to stop and had to
-    /// be killed does not count.
+    /// True if this fault terminated the process as intended. False for a process that had to be killed after
+    /// a graceful shutdown timed out.
     pub killed: bool,
 }
 
@@ -97,7 +97,7 @@ pub struct Refusal {
     pub words: String,
 }
 
-/// The request to remove a member.
+/// The result of a request to remove a member.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Removal {
@@ -119,12 +119,12 @@ pub struct Removal {
 pub struct Joining {
     /// The id of the new member in the system's notation.
     pub member: String,
-    /// The time from the request until it was a member.
+    /// The time from the request until the member had joined.
     pub took: Span,
-    /// How long it was then a learner; none if it joined as a voter.
+    /// The time that the member then spent as a learner. `None` if it joined as a voter.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub learned: Option<Span>,
-    /// Whether it has a vote now.
+    /// True if the member is now a voter.
     pub votes: bool,
 }
 
@@ -150,7 +150,7 @@ pub struct Rot {
     pub bit: u8,
 }
 
-/// What happened to messages on a link during the fault.
+/// The messages on a link that the fault affected.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct PacketCounts {
@@ -164,14 +164,14 @@ pub struct PacketCounts {
     pub overtaken: u64,
 }
 
-/// What happened to the data on the connections of a link during the fault.
+/// The TCP traffic on a link that the fault affected.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct ConnectionCounts {
     /// Pieces of data that arrived late, or were cut from a larger one.
     #[serde(skip_serializing_if = "is_none")]
     pub pieces: u64,
-    /// Their bytes.
+    /// The total size of those pieces, in bytes.
     #[serde(skip_serializing_if = "is_none")]
     pub bytes: u64,
     /// Bytes that had not arrived when the fault was healed.
@@ -199,9 +199,9 @@ pub struct Offsets {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ClockReading {
-    /// Before.
+    /// The offsets before the change.
     pub before: Offsets,
-    /// After.
+    /// The offsets after the change.
     pub after: Offsets,
     /// How often the wall clock has jumped since the fault began.
     #[serde(default, skip_serializing_if = "is_none")]
@@ -214,14 +214,14 @@ pub struct ClockReading {
     pub timers: u64,
 }
 
-/// What a disk did during the fault.
+/// The disk operations that the fault affected.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct DiskCounts {
     /// Syncs that took longer than usual, or were not done before the heal.
     #[serde(skip_serializing_if = "is_none")]
     pub slowed: u64,
-    /// Errors that it returned.
+    /// Errors that the disk returned.
     #[serde(skip_serializing_if = "is_none")]
     pub errors: u64,
     /// Bytes that a failed sync should have made durable, and that are lost.
@@ -229,23 +229,23 @@ pub struct DiskCounts {
     pub lost: u64,
 }
 
-/// The evidence of one half of a fault, its injection or its heal. It is written to the history.
+/// The evidence from either the injection or the heal of a fault. It is written to the history.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Evidence {
-    /// What each cut link kept from arriving.
+    /// The blocked traffic, by link.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub links: BTreeMap<Link, LinkCounts>,
-    /// Processes that ended.
+    /// Processes that exited.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub deaths: Vec<ProcessExit>,
     /// Processes that were started again.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub births: Vec<ProcessStart>,
-    /// The states of processes just before they were continued.
+    /// The states of processes just before they were resumed.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub found: Vec<ProcessState>,
-    /// The states of processes after they were stopped, or continued.
+    /// The states of processes after they were paused or resumed.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub states: Vec<ProcessState>,
     /// Nodes that refused to start again.
@@ -260,26 +260,26 @@ pub struct Evidence {
     /// Nodes that transferred their leadership, and the new leader.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub successors: BTreeMap<NodeId, String>,
-    /// What disks lost in a power failure, or when wiped.
+    /// The data lost in a power failure or a wipe, by node.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub lost: BTreeMap<NodeId, Loss>,
     /// Flipped bits by node; in the heal's evidence, those that have been read since.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub rotten: BTreeMap<NodeId, Rot>,
-    /// What happened to messages, by link.
+    /// The affected messages, by link.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub packets: BTreeMap<Link, PacketCounts>,
-    /// What happened to the data on connections, by link.
+    /// The affected TCP traffic, by link.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub connections: BTreeMap<Link, ConnectionCounts>,
     /// The clocks of affected nodes, before and after.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub clocks: BTreeMap<NodeId, ClockReading>,
-    /// What the affected disks did.
+    /// The affected disk operations, by node.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub disks: BTreeMap<NodeId, DiskCounts>,
 }
 
-/// Names of earlier releases.
+/// Aliases from earlier releases.
 #[doc(hidden)]
 pub use {ProcessExit as Death, ProcessStart as Birth};

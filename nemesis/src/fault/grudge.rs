@@ -1,4 +1,4 @@
-//! Which nodes do not hear which others, and what happens to their traffic.
+//! The links that a partition cuts, and how their traffic is treated.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -33,7 +33,7 @@ impl fmt::Display for Sever {
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Grudge {
-    /// Nodes in different blocks do not hear each other. A node in no block hears all nodes.
+    /// Nodes in different blocks can't reach each other. A node that is in no block can reach all nodes.
     Blocks(Vec<Nodes>),
     /// Exactly these directions are cut.
     Links(BTreeSet<Link>),

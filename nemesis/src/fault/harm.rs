@@ -1,4 +1,4 @@
-//! Faults of single nodes, without the nodes.
+//! Node faults and their parameters, independent of which nodes they target.
 
 use std::fmt;
 use std::str::FromStr;
@@ -11,12 +11,12 @@ use crate::fault::spec::Outage;
 use crate::ids::{Malformed, Nodes, as_text};
 use crate::span::{Shift, Span};
 
-/// How clocks are wrong. A node has two: the wall clock, which can be set to any time, and the monotonic
-/// clock, which only measures how much time has passed.
+/// A kind of clock skew. A node has two clocks: the wall clock, which can be set to any time, and the
+/// monotonic clock, which only measures elapsed time.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 #[serde(untagged, deny_unknown_fields)]
 pub enum Skew {
-    /// The wall clock is set wrong, once.
+    /// The wall clock jumps once.
     Jump {
         /// The offset.
         #[serde(rename = "jump")]
@@ -39,7 +39,7 @@ pub enum Skew {
 }
 
 impl Skew {
-    /// The greatest drift, in percent.
+    /// The maximum drift, in percent.
     pub const MOST_DRIFT: i8 = 50;
 }
 
@@ -54,12 +54,12 @@ impl fmt::Display for Skew {
     }
 }
 
-/// How slow a disk is. Written `40ms`, or `stuck`.
+/// The slowdown of a disk, written as `40ms` or `stuck`.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum Pace {
     /// Each sync takes this much longer.
     Sync(Span),
-    /// Requests are not completed before the heal: they neither fail nor succeed.
+    /// Requests hang until the heal.
     Stuck,
 }
 
@@ -88,7 +88,7 @@ impl FromStr for Pace {
 
 as_text!(Pace);
 
-/// A fault of nodes, without the nodes.
+/// A node fault without its targets.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum Harm {
     /// See [`Fault::Kill`].
@@ -133,7 +133,7 @@ impl Harm {
         }
     }
 
-    /// Whether nodes end, or may end, because of it, so that its heal must restart them.
+    /// True if the fault terminates nodes or may make them exit, so that its heal must restart them.
     pub fn ends_nodes(self) -> bool {
         matches!(self.kind().spec().outage, Outage::MayExit | Outage::Restarted)
     }
@@ -144,7 +144,7 @@ impl Harm {
         spec.outage != Outage::None && !spec.may_need_repair
     }
 
-    /// This fault, on these nodes.
+    /// Returns the fault that applies this harm to `nodes`.
     pub fn on(self, nodes: Nodes) -> Fault {
         match self {
             Harm::Kill => Fault::Kill { nodes },
@@ -163,7 +163,8 @@ impl Harm {
 }
 
 impl fmt::Display for Harm {
-    /// What follows the nodes when a fault is written: ` (jump +2.5s)`, or nothing.
+    /// Formats the parameters that follow the nodes in a fault's description, such as ` (jump +2.5s)`, if
+    /// there are any.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Harm::Clock(skew) => write!(f, " ({skew})"),

@@ -21,7 +21,7 @@ pub enum Kind {
     Kill,
     /// Processes are stopped for a while.
     Pause,
-    /// Nodes lose power, and data that was not synced.
+    /// Nodes lose power, which discards unsynced data.
     Power,
     /// Messages are delayed, lost, duplicated, or reordered.
     Packets,
@@ -46,7 +46,7 @@ pub enum Kind {
 }
 
 impl Kind {
-    /// All kinds, in the order of listings.
+    /// All kinds, in display order.
     pub const ALL: [Kind; 14] = *Kind::VARIANTS.as_array().unwrap();
 
     /// The kinds that are possible with real processes, through signals, proxies and requests.
@@ -90,9 +90,9 @@ impl Kind {
         self != Kind::Wipe
     }
 
-    /// The fewest nodes for which it can have an effect. A single node has no links, and no other node to
-    /// transfer leadership to. A node with a flipped bit may stay down, so the others must form a majority
-    /// without it, as they must while a member is replaced.
+    /// Returns the minimum cluster size for this kind. A single node has no links, and no peer to transfer
+    /// leadership to. A bit flip or a member replacement can take a node out, so the others must form a
+    /// majority without it.
     pub fn needs_nodes(self) -> usize {
         self.spec().min_nodes
     }
@@ -108,12 +108,12 @@ impl Kind {
         &NAMES[self as usize]
     }
 
-    /// What it does, in one sentence.
+    /// Returns a one-sentence description of the fault.
     pub fn description(self) -> &'static str {
         self.spec().description
     }
 
-    /// The name of earlier releases.
+    /// The name of [`Kind::description`] in earlier releases.
     #[doc(hidden)]
     pub fn story(self) -> &'static str {
         self.description()
@@ -192,12 +192,13 @@ impl FromStr for Kind {
     }
 }
 
-/// The faults of a run, each once, in the requested order. Written as typed: `partition,kill`, or `none`.
+/// The distinct fault kinds of a run, in the requested order. Displayed as on the command line:
+/// `partition,kill` or `none`.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub struct Kinds(Vec<Kind>);
 
 impl Kinds {
-    /// These kinds, each once.
+    /// Collects these kinds, and removes duplicates.
     pub fn of(kinds: impl IntoIterator<Item = Kind>) -> Kinds {
         Kinds(itertools::Itertools::unique(kinds.into_iter()).collect())
     }
@@ -227,8 +228,8 @@ impl Kinds {
         }
     }
 
-    /// Like [`parse`](Kinds::parse), for a cluster of this size. A kind chosen by name must be able to have
-    /// an effect there. `all` omits the others, which are returned second.
+    /// Like [`parse`](Kinds::parse), for a cluster of this size. Naming a kind that needs more nodes is an
+    /// error. `all` omits such kinds, and returns them as the second value.
     pub fn parse_for(text: &str, supported: &[Kind], nodes: usize) -> Result<(Kinds, Kinds), UnknownFault> {
         let Ok(list) = text.parse();
         Kinds::select(&list, supported, nodes)
@@ -247,13 +248,13 @@ impl Kinds {
         }
     }
 
-    /// Splits them into those that can have an effect on this many nodes, and the others.
+    /// Splits the kinds into those that work on this many nodes, and those that need more.
     pub fn on(self, nodes: usize) -> (Kinds, Kinds) {
         let (can, cannot) = self.0.into_iter().partition(|kind| kind.needs_nodes() <= nodes);
         (Kinds(can), Kinds(cannot))
     }
 
-    /// Whether there are none.
+    /// True if the list has no kinds.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
@@ -297,7 +298,7 @@ mod tests {
     }
 
     #[test]
-    fn kind_without_effect_is_refused_or_omitted_from_all() {
+    fn kind_without_effect_is_rejected_or_omitted_from_all() {
         let of = |text: &str, nodes| Kinds::parse_for(text, &Kind::ALL, nodes);
         let (kinds, left_out) = of("all", 1).unwrap();
         assert_eq!(left_out.to_string(), "partition,packets,bit-flip,membership,transfer");
