@@ -67,7 +67,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_value_has_a_number_of_its_own() {
+    fn distinct_values_get_distinct_ids() {
         let values = [
             json!(0),
             json!(u64::MAX),
@@ -98,7 +98,7 @@ mod tests {
     }
 
     #[test]
-    fn control_characters_of_a_text_are_written_out() {
+    fn control_characters_are_escaped() {
         assert_eq!(Shown(number(&json!("a\u{1b}\u{9b}")).unwrap()).to_string(), r#""a\u001b\u009b""#);
     }
 }

@@ -566,7 +566,7 @@ mod tests {
     }
 
     #[test]
-    fn what_an_answer_has_shown_stays() {
+    fn reads_must_be_monotonic() {
         let older = "the balance at position 4 (index 5) is older than position 5, which an earlier response had shown (index 3)";
         let of = |position| {
             let mut recorder = Recorder::new();
@@ -584,7 +584,7 @@ mod tests {
     }
 
     #[test]
-    fn answer_includes_the_position_that_was_asked_for() {
+    fn response_includes_the_position_that_was_asked_for() {
         let mut recorder = Recorder::new();
         let query = Op::Query { after: Some(9) };
         recorder.op("b", query, Some(Ret::Balance { balance: 0, position: 8 }));

@@ -383,19 +383,19 @@ fn are_noticed(engine: Choice, mutants: &[Mutant]) {
 }
 
 #[test]
-fn bugs_in_outcomes_are_noticed() {
+fn bugs_in_outcomes_are_detected() {
     let mutants = [Mutant::DropsRealTime, Mutant::TakesInfoAsOk, Mutant::TakesFailAsOk];
     are_noticed(Choice::Wgl, &mutants);
     are_noticed(Choice::Frontier, &mutants);
 }
 
 #[test]
-fn bugs_in_plain_search_are_noticed() {
+fn bugs_in_plain_search_are_detected() {
     are_noticed(Choice::Wgl, &[Mutant::MemoIgnoresState, Mutant::MemoIgnoresOpenOps]);
 }
 
 #[test]
-fn bugs_in_frontier_are_noticed() {
+fn bugs_in_frontier_are_detected() {
     are_noticed(
         Choice::Frontier,
         &[

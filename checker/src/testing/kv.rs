@@ -137,14 +137,14 @@ fn compare(other: impl Fn(&History<Op, Ret>) -> Kv) -> [usize; 3] {
 }
 
 #[test]
-fn texts_that_were_never_got_make_no_difference() {
+fn merging_unread_strings_preserves_verdicts() {
     let [valid, invalid, differently] = compare(Kv::of);
     assert!(valid > 300 && invalid > 300, "{valid} valid, {invalid} invalid");
     assert_eq!(differently, 0);
 }
 
 #[test]
-fn ignoring_a_text_that_was_got_is_noticed() {
+fn merging_an_observed_string_is_detected() {
     let [_, _, differently] = compare(|history| {
         let mut model = Kv::of(history);
         let got = model.got.as_mut().expect("Kv::of sets it");

@@ -64,7 +64,7 @@ fn watch_agrees_with_check() {
 }
 
 #[test]
-fn checking_a_line_before_its_op_ended_is_noticed() {
+fn checking_a_line_before_its_op_ended_is_detected() {
     let setup = Setup { mutant: Mutant::ChecksTooSoon, ..Setup::default() };
     let outcome = runner(8_000).run(&histories(Values::Few), |history| {
         let complete = register().check(&history, &Budget::default());

@@ -255,12 +255,12 @@ fn offsets_agree_with_plain_search() {
 }
 
 #[test]
-fn bugs_in_zones_are_noticed() {
+fn bugs_in_zones_are_detected() {
     ZONES.notices(&[Mutant::OverlapOffByOne, Mutant::AllowsBackwardInForward, Mutant::EndsOpenWrites]);
 }
 
 #[test]
-fn bugs_in_chains_are_noticed() {
+fn bugs_in_chains_are_detected() {
     CHAINS.notices(&[
         Mutant::OverlapOffByOne,
         Mutant::AllowsBackwardInForward,
@@ -270,11 +270,11 @@ fn bugs_in_chains_are_noticed() {
 }
 
 #[test]
-fn bugs_in_tokens_are_noticed() {
+fn bugs_in_tokens_are_detected() {
     TOKENS.notices(&[Mutant::ComparesOnlyLengths, Mutant::TrustsBlockOrder, Mutant::AllowsBackwardInForward]);
 }
 
 #[test]
-fn bugs_in_offsets_are_noticed() {
+fn bugs_in_offsets_are_detected() {
     OFFSETS.notices(&[Mutant::IgnoresRealTime]);
 }

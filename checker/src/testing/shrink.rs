@@ -336,7 +336,7 @@ fn by_plain_search() -> Setup {
 }
 
 #[test]
-fn needed_ops_are_minimal_for_texts() {
+fn needed_ops_are_minimal_for_strings() {
     let plain = Linearizable::new("kv", Kv::plain()).with(by_plain_search());
     check_minimal(&kv(), &plain, Plan::kv);
 }
@@ -355,17 +355,17 @@ fn noticed_after(mutant: Mutant) -> Option<u64> {
 }
 
 #[test]
-fn dropping_ops_instead_of_answers_is_noticed() {
+fn dropping_ops_instead_of_responses_is_detected() {
     assert!(noticed_after(Mutant::ShrinkDropsOps).is_some());
 }
 
 #[test]
-fn dropping_ops_in_flight_is_noticed() {
+fn dropping_ops_in_flight_is_detected() {
     assert!(noticed_after(Mutant::ShrinkDropsOpsInFlight).is_some());
 }
 
 #[test]
-fn starting_from_the_initial_state_is_noticed() {
+fn starting_from_the_initial_state_is_detected() {
     assert!(noticed_after(Mutant::ShrinkStartsEmpty).is_some());
 }
 

@@ -1,4 +1,4 @@
-//! What no database with a certain isolation level would show.
+//! Isolation anomalies, their evidence, and the levels that forbid them.
 
 use history::Process;
 
@@ -6,46 +6,46 @@ use crate::graph::{Node, Why};
 use crate::isolation::Isolation;
 use crate::search::Argument;
 
-/// The kinds of anomalies, by the names of Adya and Elle.
+/// The kinds of anomalies, named as in Adya's work and in Elle.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum Kind {
-    /// A transaction read what none wrote.
+    /// A transaction read a value that no transaction wrote.
     Unwritten,
-    /// An element is twice in a list.
+    /// A list contains an element more often than it was appended.
     Duplicate,
     /// Two reads of a list contradict each other about the order of its elements.
     IncompatibleOrder,
-    /// A transaction read what another one wrote that has failed (G1a).
+    /// A transaction read a write of an aborted transaction (G1a).
     AbortedRead,
-    /// A transaction read what another one has overwritten itself (G1b).
+    /// A transaction read a write that was not its writer's final write to that key (G1b).
     IntermediateRead,
-    /// A transaction read what it wrote only later.
+    /// A transaction read a value that it wrote later.
     FutureRead,
-    /// A transaction did not read what it had written itself.
+    /// A transaction didn't see its own earlier write.
     LostOwnWrite,
-    /// Writes form a cycle.
+    /// A cycle of write-write dependencies.
     G0,
-    /// Writes and reads form a cycle.
+    /// A cycle of write-read dependencies, possibly with write-write dependencies.
     G1c,
     /// Two reads of a transaction contradict each other.
     Internal,
     /// Two transactions read the same version of a key, and both wrote the next one.
     LostUpdate,
-    /// A cycle with one read of a replaced version.
+    /// A cycle with exactly one anti-dependency (read-write edge).
     GSingle,
-    /// A cycle with several reads of replaced versions, of which no two follow each other.
+    /// A cycle with several anti-dependencies, no two of which are adjacent.
     GNonadjacent,
     /// Two transactions wrote the same key, and neither can have ended before the other began (G-SI).
     GSi,
-    /// A cycle in which reads of replaced versions follow each other.
+    /// A cycle with adjacent anti-dependencies, such as write skew.
     G2Item,
-    /// A cycle that needs the order in which the transactions of a process ran.
+    /// A cycle that depends on the order of transactions within a process.
     Process(Cycle),
-    /// A cycle that needs the order in real time.
+    /// A cycle that depends on real-time order.
     RealTime(Cycle),
 }
 
-/// What a cycle has besides the order in time, by the kind that it would be without that.
+/// The class of a cycle according to its data dependencies, not counting process and real-time edges.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 #[expect(missing_docs, reason = "`Kind` has the same names")]
 pub enum Cycle {
@@ -66,13 +66,13 @@ pub(crate) struct Anomaly {
 /// The transactions that show an anomaly.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Evidence {
-    /// Each comes before the next, and the last before the first.
+    /// A dependency cycle: each transaction precedes the next, and the last precedes the first.
     Cycle(Vec<Step>),
     /// Every possible order of some writes leads to a cycle. The first argument is the contradiction.
     Cases(Vec<Argument>),
-    /// A list has this element without one before it that the same transaction appended earlier.
+    /// A read contains `element`, but not preceded by the writer's previous append to the same list.
     Partial { key: u32, element: i64, reader: Node, writer: Node },
-    /// Reads of this key. The first is the one that must not be.
+    /// Transactions that accessed this key. The first one made the invalid read.
     Reads {
         key: u32,
         /// An element that the sentence names.
@@ -90,7 +90,7 @@ pub(crate) struct Step {
 }
 
 impl Kind {
-    /// The weakest isolation level that this refutes.
+    /// Returns the weakest isolation level that forbids this anomaly.
     pub fn refutes(self) -> Isolation {
         match self {
             Kind::Unwritten
@@ -103,7 +103,7 @@ impl Kind {
             | Kind::G0
             | Kind::G1c => Isolation::ReadCommitted,
             Kind::Internal | Kind::LostUpdate | Kind::GSingle | Kind::GNonadjacent | Kind::GSi => {
-                // The same as snapshot isolation, and the first of the two.
+                // Repeatable read is equivalent to snapshot isolation here, and sorts first.
                 Isolation::RepeatableRead
             }
             Kind::G2Item => Isolation::Serializable,
@@ -111,7 +111,7 @@ impl Kind {
         }
     }
 
-    /// Its name in the literature, where it has one.
+    /// The anomaly's name, taken from the literature where possible.
     pub fn name(self) -> &'static str {
         match self {
             Kind::Unwritten => "garbage read",
@@ -156,7 +156,7 @@ impl Kind {
         )
     }
 
-    /// The kind of a cycle. `process` is that of a transaction.
+    /// Classifies a cycle. `process` maps a transaction to the process that ran it.
     pub(crate) fn of(cycle: &[Step], process: impl Fn(Node) -> Process) -> Kind {
         let step = |place: usize| cycle[place % cycle.len()];
         let replaced = |place: &usize| step(*place).why == Why::Replaced;
@@ -178,13 +178,13 @@ impl Kind {
         kind.into()
     }
 
-    /// What it has besides the order in time, if it is a cycle.
+    /// Returns the class of the cycle, or `None` if this anomaly is not a cycle.
     pub(crate) fn cycle(self) -> Option<Cycle> {
         let all = [Cycle::G0, Cycle::G1c, Cycle::GSingle, Cycle::GNonadjacent, Cycle::G2Item];
         all.into_iter().find(|cycle| Kind::from(*cycle) == self.without_time())
     }
 
-    /// The same kind of cycle that needs no order in time.
+    /// Removes the process or real-time qualifier. For example, `G0-realtime` becomes `G0`.
     pub(crate) fn without_time(self) -> Kind {
         if let Kind::Process(cycle) | Kind::RealTime(cycle) = self { cycle.into() } else { self }
     }
@@ -206,7 +206,7 @@ impl From<Cycle> for Kind {
 mod tests {
     use super::*;
 
-    /// The kind of a cycle: the process of each transaction, and why it comes before the next.
+    /// Classifies a cycle, given each transaction's process and outgoing edge.
     fn kind(steps: &[(u64, Why)]) -> &'static str {
         let step = |(transaction, (_, why)): (Node, &(u64, Why))| Step { transaction, why: *why, key: 0 };
         let cycle: Vec<Step> = (0..).zip(steps).map(step).collect();

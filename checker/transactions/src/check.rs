@@ -1,4 +1,4 @@
-//! The course of a check: from the history to a verdict with its evidence.
+//! Runs the phases of a check, from a history to a verdict with evidence.
 
 use std::collections::BTreeMap;
 
@@ -16,14 +16,14 @@ use crate::packed::Packed;
 use crate::replay::Stored;
 use crate::{Findings, Transaction, deletions, greedy, registers, replay, watch};
 
-/// An estimate of the memory for each step of a transaction, to find and verify an order at once.
+/// The estimated memory per micro-op for finding and verifying an order on the greedy fast path.
 const BYTES_PER_STEP_GREEDY: usize = 32;
 
-/// The same for a packed copy of the history.
+/// The estimated memory per micro-op for a packed copy of the history.
 const BYTES_PER_STEP_PACKED: usize = 32;
 
-/// Checks whether transactions had an isolation level. Transactions with different `key`s are checked separately, as if
-/// each key were a database of its own.
+/// Checks whether a history satisfies an isolation level. Transactions with different `key`s are checked
+/// separately, as if each key were a separate database.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Check {
     level: Level,
@@ -39,18 +39,19 @@ struct Violations {
 }
 
 impl Check {
-    /// Checks this level, for keys that are absent at first.
+    /// Creates a check for this level. All keys are initially absent.
     pub fn new(level: impl Into<Level>) -> Check {
         Check { level: level.into(), initial: Seen::Nothing }
     }
 
-    /// The same for keys that all have this content at first.
+    /// Sets the initial value of every key.
     #[must_use]
     pub fn starting_from(self, initial: Seen) -> Check {
         Check { initial, ..self }
     }
 
-    /// Why this history cannot be checked, if a key is used both as a list and as a register. Its verdict is *unknown*.
+    /// Returns the reason if the history can't be checked, for example because a key is used as both a list
+    /// and a register. The verdict for such a history is *unknown*.
     pub fn unfit(&self, history: &History<Txn, TxnRead>) -> Option<String> {
         let is_list = |seen: &Seen| {
             (*seen != Seen::Nothing && *seen != Seen::List(Vec::new())).then(|| value(seen).is_none())
@@ -76,7 +77,8 @@ impl Check {
         is_mixed.then(|| "a write of null is possible only in a history without lists".to_owned())
     }
 
-    /// The only value that reads of registers show although no transaction wrote it. Registers may have begun with it.
+    /// Guesses the registers' initial value. Succeeds if exactly one value was read without having been
+    /// written.
     pub fn likely_initial(history: &History<Txn, TxnRead>) -> Option<i64> {
         let steps = || history.attempts.iter().flat_map(answered);
         let mut written = FxHashSet::default();
@@ -91,8 +93,9 @@ impl Check {
         unwritten.all(|other| other == first).then_some(first)
     }
 
-    /// The verdict *valid* for a history of lists that is plainly strict serializable, as most are. For others, the
-    /// history has to be [unpacked](Packed::unpack) and [checked](Check::find).
+    /// Tries to prove a list-append history strict serializable without a search, which works for most
+    /// histories. If this returns `None`, [unpack](Packed::unpack) the history and run the [full
+    /// check](Check::find).
     pub fn prove(&self, packed: &Packed, budget: &Budget) -> Option<Verdict> {
         if self.initial != Seen::Nothing {
             return None;
@@ -139,7 +142,7 @@ impl Check {
         (findings, violations)
     }
 
-    /// Fills in the findings.
+    /// Checks each database separately, and merges the results into `findings`.
     fn decide_each_database(
         &self,
         history: &History<Txn, TxnRead>,
@@ -194,7 +197,7 @@ impl Check {
         let steps: usize = transactions.iter().map(|transaction| 1 + transaction.op.0.len()).sum();
         let registers = registers::of(transactions, &self.initial);
 
-        // Most histories of lists are strict serializable, which is shown without a graph.
+        // Fast path: most list-append histories can be proved strict serializable without building a graph.
         if registers.is_empty() && self.initial == Seen::Nothing {
             let strict = Isolation::StrictSerializable.into();
             let order = meter.scope(|meter| {
@@ -236,7 +239,7 @@ impl Check {
     }
 }
 
-/// The witness for one database, with each transaction as the line that invokes it.
+/// Builds the witness for one database, identifying transactions by their invocation lines.
 fn key_order(
     key: Option<&Key>,
     level: Level,

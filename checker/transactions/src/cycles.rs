@@ -1,7 +1,7 @@
-//! Finds cycles in the graph, and among them short ones of each kind.
+//! Finds dependency cycles, with a short example of each kind.
 //!
-//! Whether there is a cycle is decided for all transactions together, in linear time. To name its kind, short ones are
-//! searched for, as long as the budget lasts.
+//! Strongly connected components show in linear time whether a cycle exists. To classify the anomalies, a
+//! breadth-first search then looks for short cycles within a fixed budget.
 
 use std::collections::VecDeque;
 use std::collections::hash_map::Entry;
@@ -12,19 +12,22 @@ use crate::Transaction;
 use crate::anomaly::{Anomaly, Evidence, Kind, Step};
 use crate::graph::{Edge, Graph, Node, Paths, State, Why};
 
-/// How many edges the search for short cycles of one kind follows.
+/// The maximum number of edges to visit when searching for one kind of cycle.
 const BUDGET: usize = 5_000_000;
 
-/// A search for cycles of one kind: a path from the end of its first edge back to its beginning.
+/// A search for one kind of cycle. It starts with an edge of type `first` and looks for a path back to that
+/// edge's source. A small state machine, whose states are called layers, restricts the edge types on the
+/// path.
 struct Search {
     first: Why,
-    /// The layer in which the path begins, and the one in which it may end.
+    /// The initial layer and the accepting layer.
     layers: [u8; 2],
-    /// The layer after an edge, if it may be used.
+    /// Returns the layer after an edge, or `None` if the edge is not allowed.
     step: fn(u8, Why) -> Option<u8>,
 }
 
-/// The paths of which a cycle refutes an isolation level, the weakest first; and the searches for these cycles.
+/// For each isolation level, weakest first: the paths that must not form a cycle, and the searches for such
+/// cycles.
 const CLASSES: [(Paths, &[Search]); 5] = [
     (Paths::Upto(Why::Read), &[G0, G1C]),
     (Paths::Apart(Why::Replaced), &[G_SINGLE, G_NONADJACENT]),
@@ -36,7 +39,8 @@ const CLASSES: [(Paths, &[Search]); 5] = [
 const G0: Search = Search { first: Why::Write, layers: [0; 2], step: |_, why| upto(Why::Write, why) };
 const G1C: Search = Search { first: Why::Read, layers: [0; 2], step: |_, why| upto(Why::Read, why) };
 const G_SINGLE: Search = Search { first: Why::Replaced, layers: [0; 2], step: |_, why| upto(Why::Read, why) };
-/// In layers 1 and 3, the last edge was a `Replaced`. In layers 2 and 3, there was another one.
+/// Bit 0 of the layer is set if the last edge was `Replaced`. Bit 1 is set once the path has a second such
+/// edge.
 const G_NONADJACENT: Search = Search {
     first: Why::Replaced,
     layers: [1, 2],
@@ -53,7 +57,7 @@ const G2_ITEM: Search = Search {
         if layer == 0 { (why == Why::Replaced).then_some(1) } else { upto(Why::Replaced, why).map(|_| 1) }
     },
 };
-/// Any kind that needs the order within a process, and any that needs the order in real time.
+/// Finds any cycle with a session edge. `IN_TIME` finds any cycle with a real-time edge.
 const IN_SESSION: Search =
     Search { first: Why::Session, layers: [0; 2], step: |_, why| upto(Why::Session, why) };
 const IN_TIME: Search = Search { first: Why::Time, layers: [0; 2], step: |_, why| upto(Why::Time, why) };
@@ -69,7 +73,7 @@ pub(crate) fn find(graph: &Graph, transactions: &[&Transaction]) -> Vec<Anomaly>
     if all.is_empty() {
         return Vec::new();
     }
-    // All other cycles are in these components, too.
+    // These components use all edge types, so they contain every cycle that the searches below can find.
     let mut within = vec![false; everywhere.len()];
     all.into_iter().flatten().for_each(|node| within[node as usize] = true);
     let mut found: Vec<Anomaly> = Vec::new();
@@ -80,14 +84,14 @@ pub(crate) fn find(graph: &Graph, transactions: &[&Transaction]) -> Vec<Anomaly>
         }
         let mut cycles: Vec<Vec<Step>> =
             searches.iter().filter_map(|search| search.shortest(graph, &components, paths)).collect();
-        // What refutes a weaker level refutes this one, too.
+        // Fall back to an arbitrary cycle, unless a cycle for a weaker level already refutes this level too.
         if found.is_empty() && cycles.is_empty() {
             cycles.push(any(graph, &components[0], paths));
         }
         for cycle in cycles {
             let kind = Kind::of(&cycle, |node| transactions[node as usize].process);
             let like = kind.without_time();
-            // The order in time adds nothing if there is a cycle as bad without it.
+            // Skip a process or real-time cycle if an equally severe cycle is already known.
             if like == kind || found.iter().all(|known| like < known.kind.without_time()) {
                 found.push(Anomaly { kind, evidence: Evidence::Cycle(cycle) });
             }
@@ -96,7 +100,7 @@ pub(crate) fn find(graph: &Graph, transactions: &[&Transaction]) -> Vec<Anomaly>
     found
 }
 
-/// A cycle among these paths. There must be one.
+/// Returns a cycle that `paths` allows. Panics if there is none.
 pub(crate) fn among(paths: Paths, graph: &Graph, transactions: &[&Transaction]) -> Anomaly {
     let (components, _) = graph.components(paths, &vec![true; graph.nodes() as usize]);
     let smallest = components.iter().min_by_key(|component| component.len()).expect("there is a cycle");
@@ -106,7 +110,7 @@ pub(crate) fn among(paths: Paths, graph: &Graph, transactions: &[&Transaction]) 
 }
 
 impl Search {
-    /// The shortest cycle of this kind that the budget allows to find.
+    /// Returns the shortest cycle of this kind that is found within the budget.
     fn shortest(&self, graph: &Graph, components: &[Vec<State>], paths: Paths) -> Option<Vec<Step>> {
         let (mut best, mut budget) = (None::<Vec<Step>>, BUDGET);
         for component in components {
@@ -141,7 +145,7 @@ impl Search {
     ) -> Option<Vec<Step>> {
         let [begin, end] = self.layers;
         let begin = (first.to, begin);
-        // How each state was reached, and by how many transactions.
+        // For each visited state: its predecessor, the edge taken, and the path length in transactions.
         let mut reached = FxHashMap::from_iter([(begin, (begin, *first, 1))]);
         let mut next = VecDeque::from([begin]);
         while let Some(state) = next.pop_front() {
@@ -184,7 +188,7 @@ impl Search {
     }
 }
 
-/// Without the auxiliary nodes.
+/// Converts a path to steps, skipping auxiliary nodes.
 fn steps(graph: &Graph, path: &[(Node, Edge)]) -> Vec<Step> {
     let path = path.iter().filter(|(node, _)| *node < graph.transactions);
     path.map(|(node, edge)| Step { transaction: *node, why: edge.why, key: edge.key }).collect()
@@ -196,7 +200,7 @@ fn is_simple(cycle: &[Step]) -> bool {
     nodes.windows(2).all(|pair| pair[0] != pair[1])
 }
 
-/// Some cycle in a component. The states of a component reach each other, so there is one.
+/// Returns an arbitrary cycle in a strongly connected component.
 fn any(graph: &Graph, component: &[State], paths: Paths) -> Vec<Step> {
     let begin = component[0];
     let mut reached: FxHashMap<State, (State, Edge)> = FxHashMap::default();

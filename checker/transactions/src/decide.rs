@@ -16,7 +16,7 @@ use crate::meter::Meter;
 use crate::search::{Outcome, Problem, search};
 use crate::{Transaction, cycles, explain, replay, uncommitted};
 
-/// The levels by which a report names the strongest one that is not refuted, the strongest first.
+/// The levels that a report can name as the strongest unrefuted level, strongest first.
 const CHAIN: [Isolation; 4] = [
     Isolation::StrictSerializable,
     Isolation::Serializable,
@@ -24,8 +24,8 @@ const CHAIN: [Isolation; 4] = [
     Isolation::ReadCommitted,
 ];
 
-/// A search at another level than the requested one takes at most so many steps for each step of a transaction, plus a
-/// minimum for short histories.
+/// The step budget per micro-op for searching a level other than the requested one.
+/// `MIN_STEPS_FOR_OTHER_LEVELS` is added so that short histories get enough steps.
 const STEPS_FOR_OTHER_LEVELS: u64 = 500;
 const MIN_STEPS_FOR_OTHER_LEVELS: u64 = 1_000_000;
 
@@ -56,9 +56,9 @@ pub(crate) struct Searches<'a> {
     keys: Vec<&'a Key>,
     graph: Graph,
     accesses: Accesses<'a>,
-    /// All that were found so far.
+    /// The anomalies found so far.
     pub(crate) anomalies: Vec<Anomaly>,
-    /// How many values were read that several transactions may have written.
+    /// The number of values read that have more than one possible writer.
     pub(crate) ambiguous: usize,
 }
 

@@ -1,7 +1,7 @@
 //! Finds commits that were acknowledged and then lost.
 //!
-//! Every level but the strictest lets a transaction read an old state, so a commit that no read ever shows refutes none
-//! of them. But once all clients have stopped and all nodes agree, there is no newer state.
+//! Levels without real-time guarantees allow stale reads, so a commit that no read observes doesn't violate
+//! them. But once all clients have stopped and the nodes have converged, a read must see every commit.
 
 use std::collections::HashMap;
 
@@ -11,7 +11,7 @@ use history::{History, Key, MicroOp, Seen, Txn, TxnRead};
 use crate::explain;
 use crate::graph::Node;
 
-/// The first acknowledged append that the final reads do not show. They begin at the line `from`.
+/// Finds the first acknowledged append that is missing from the final reads, which start at line `from`.
 pub fn lost_commit(history: &History<Txn, TxnRead>, from: u64) -> Option<Witness> {
     let acknowledged =
         (0..).zip(&history.attempts).filter_map(|(node, attempt)| Some((node, attempt, attempt.ret()?)));

@@ -1,8 +1,8 @@
-//! The graph of transactions: which must come before which, and why.
+//! The dependency graph: which transactions must precede which, and why.
 
 use std::ops::Range;
 
-/// The number of a transaction, or of an [auxiliary node](Graph).
+/// The index of a transaction or of an [auxiliary node](Graph).
 pub(crate) type Node = u32;
 
 /// Why one transaction comes before another.
@@ -18,7 +18,7 @@ pub(crate) enum Why {
     Session,
     /// The first ended before the second began.
     Time,
-    /// Behind an auxiliary node: the same as in front of it.
+    /// An edge out of an auxiliary node. It inherits the type of the edge that entered the node.
     Same,
 }
 
@@ -28,19 +28,20 @@ pub(crate) struct Edge {
     pub(crate) from: Node,
     pub(crate) to: Node,
     pub(crate) why: Why,
-    /// The number of the key.
+    /// The index of the key that causes the dependency.
     pub(crate) key: u32,
 }
 
-/// All edges, ordered by where they begin.
+/// A dependency graph, stored as a list of edges sorted by source.
 ///
-/// Where each of many transactions comes before each of many others, an auxiliary node between them saves edges. It is entered by
-/// edges of one kind, and left by those called [`Why::Same`].
+/// When many transactions all precede many others, an auxiliary node between the two groups avoids a
+/// quadratic number of edges. Transactions enter it by edges of one type, and its outgoing edges are
+/// [`Why::Same`].
 #[derive(Debug)]
 pub(crate) struct Graph {
     /// How many of the nodes are transactions. They come first.
     pub(crate) transactions: u32,
-    /// Where the edges of each node begin.
+    /// The offset of each node's first edge in `edges`.
     first: Vec<u32>,
     edges: Vec<Edge>,
 }
@@ -70,7 +71,7 @@ impl Edges {
         }
     }
 
-    /// Nodes with which a transaction can be put before many others by few edges.
+    /// Builds auxiliary nodes through which at most two edges order a transaction before all of `others`.
     pub(crate) fn before_each(&mut self, others: &[Node]) -> BeforeEach {
         let mut chain = |order: &mut dyn Iterator<Item = &Node>| {
             let mut chain: Vec<Node> = Vec::new();
@@ -105,14 +106,14 @@ impl Edges {
     }
 }
 
-/// Auxiliary nodes in front of some transactions.
+/// Two chains of auxiliary nodes that precede the prefixes and suffixes of a list of transactions.
 #[derive(Debug, Default)]
 pub(crate) struct BeforeEach {
     /// The transactions, in ascending order.
     others: Vec<Node>,
-    /// The node at each place comes before all transactions up to that place.
+    /// `upto[i]` precedes the first `i + 1` transactions.
     upto: Vec<Node>,
-    /// The same from the end.
+    /// `from[i]` precedes the last `i + 1` transactions.
     from: Vec<Node>,
 }
 
@@ -132,18 +133,19 @@ impl BeforeEach {
     }
 }
 
-/// Which paths are allowed.
+/// A restriction on the edges that a path may use.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Paths {
-    /// Only edges up to this one, in the order of [`Why`].
+    /// Allows edge types up to and including this one, in the order of [`Why`].
     Upto(Why),
-    /// The same, and of two neighbouring edges at most one is [`Why::Replaced`]: what snapshot isolation forbids to be a
-    /// cycle.
+    /// Like `Upto`, but without two consecutive [`Why::Replaced`] edges. Snapshot isolation forbids such
+    /// cycles.
     Apart(Why),
 }
 
-/// A node, and whether the path has reached it by [`Why::Replaced`], as far as that counts. The two states of a transaction
-/// can be read as its start and its commit: a read precedes only the commit of the write that replaces its version.
+/// A node in a traversal. With `Paths::Apart`, the low bit records whether it was reached by
+/// [`Why::Replaced`]. A transaction's two states then represent its start and its commit: a read has to
+/// precede only the commit of the transaction that overwrites its version.
 pub(crate) type State = u32;
 
 impl Graph {
@@ -171,7 +173,7 @@ impl Graph {
         if let Paths::Apart(_) = paths { state / 2 } else { state }
     }
 
-    /// The state behind an edge, if the path may use it.
+    /// Returns the state after following `edge`, or `None` if `paths` doesn't allow the edge.
     pub(crate) fn follow(state: State, edge: &Edge, paths: Paths) -> Option<State> {
         match paths {
             Paths::Upto(last) => (edge.why <= last || edge.why == Why::Same).then_some(edge.to),
@@ -183,13 +185,15 @@ impl Graph {
         }
     }
 
-    /// The sets of states that reach each other (Tarjan's algorithm), without those of one state; and all states in the reverse
-    /// of an order in which no edge between two sets leads back. Only nodes that are `within` count.
+    /// Runs Tarjan's algorithm on the nodes marked in `within`. Returns the strongly connected components
+    /// that have more than one state, and all visited states in reverse topological order of their
+    /// components.
     pub(crate) fn components(&self, paths: Paths, within: &[bool]) -> (Vec<Vec<State>>, Vec<State>) {
         const NONE: u32 = 0;
         let is_within = |state| within[Graph::node_of(state, paths) as usize];
         let count = self.states(paths) as usize;
-        // When each state was reached, and the earliest one that it reaches. `NONE` once its component is complete.
+        // Each state's discovery time and low-link. The low-link is reset to `NONE` once its component is
+        // complete.
         let (mut reached, mut earliest) = (vec![NONE; count], vec![NONE; count]);
         let (mut stack, mut path, mut components, mut done) =
             (Vec::new(), Vec::new(), Vec::new(), Vec::new());

@@ -1,12 +1,14 @@
-//! The usual case: one order of the transactions explains every read, and none comes before one that had ended when it began.
+//! The fast path: greedily builds a strict serializable order for a list-append history.
 //!
-//! Reads of a list show which version they saw, by their length, and which element each version added. So a transaction can come
-//! next if the lists are as long as it has read them, if its own elements come next in them, and if no other transaction has yet
-//! to read what it changes. Any transaction of which that is true may come next, since none of these conditions goes away.
-//! Clients wait for an answer, so only few transactions are possible at a time, and no graph is needed. Where many are, a
-//! budget of steps keeps the time linear.
+//! The length of a read identifies the version that it saw, and the longest read gives the order of the
+//! appends. A transaction can run next if its reads match the current list lengths, its appends are the next
+//! elements, and no other transaction still has to read a version that it would replace. Any such transaction
+//! is a safe choice, because running it doesn't disable the others.
 //!
-//! If this finds no order, there may still be one that the other modules find.
+//! Clients wait for their responses, so there are usually few candidates at a time and no graph is needed. If
+//! there are many, a step budget keeps the running time linear.
+//!
+//! The algorithm is incomplete: if it fails, the full check may still find an order.
 
 use std::collections::BTreeSet;
 
@@ -16,21 +18,21 @@ use crate::graph::Node;
 use crate::meter::Meter;
 use crate::packed::{End, Entry, Packed, Step};
 
-/// How many steps may be tried for each step of the history, and how many beyond that.
+/// The budget of attempts per step of the history. `MIN_TRIES` is added to the total.
 const TRIES_PER_STEP: usize = 20;
 const MIN_TRIES: usize = 1_000;
 
-/// A list while the transactions are repeated.
+/// The state of one list during the replay.
 struct List<'a> {
-    /// The longest read of it.
+    /// The longest read of the list.
     order: &'a [i64],
-    /// How many elements it has now.
+    /// The list's current length.
     length: usize,
-    /// Where its versions begin among those of all lists.
+    /// The offset of this list's versions in `Replay::readers`.
     versions: usize,
 }
 
-/// The state while the transactions are repeated.
+/// The state of the database during the replay.
 struct Replay<'a> {
     packed: &'a Packed,
     lists: Vec<List<'a>>,
@@ -42,10 +44,11 @@ struct Replay<'a> {
     budget: usize,
 }
 
-/// The order, if this finds one.
+/// Returns a strict serializable order, or `None` if the greedy algorithm doesn't find one.
 pub(crate) fn order(packed: &Packed, meter: &mut Meter) -> Option<Vec<Node>> {
     let mut replay = Replay::new(packed)?;
-    // Transactions that have begun, by the lines on which they end. Those without an answer can take effect at any time.
+    // Invoked transactions that aren't ordered yet, sorted by completion line. Indeterminate ones have no
+    // deadline.
     let mut begun: BTreeSet<(u64, Node)> = BTreeSet::new();
     let mut order = Vec::with_capacity(packed.entries.len());
     let begins = packed.entries.iter().map(|entry| entry.invoked.index).chain([u64::MAX]);
@@ -68,7 +71,7 @@ pub(crate) fn order(packed: &Packed, meter: &mut Meter) -> Option<Vec<Node>> {
 }
 
 impl<'a> Replay<'a> {
-    /// All lists are empty. `None` if there are registers, or if two reads of a list contradict each other.
+    /// Starts with empty lists. Returns `None` if the history has registers or incompatible reads of a list.
     fn new(packed: &'a Packed) -> Option<Replay<'a>> {
         let (mut lists, mut versions) = (Vec::with_capacity(packed.longest.len()), 0);
         for order in &packed.longest {
@@ -100,14 +103,14 @@ impl<'a> Replay<'a> {
         Some(Replay { packed, lists, readers, in_doubt, budget: MIN_TRIES + TRIES_PER_STEP * packed.size() })
     }
 
-    /// Whether a read shows that a transaction without an answer took effect.
+    /// True if a read observed an append of this indeterminate transaction.
     fn took_effect(&self, entry: &Entry) -> bool {
         let is_shown =
             |step: &Step| matches!(*step, Step::Append(list, element) if self.in_doubt[&(list, element)]);
         self.packed.steps(entry).iter().any(is_shown)
     }
 
-    /// Runs a transaction if it can come next.
+    /// Runs a transaction if it can come next. Otherwise rolls it back and returns false.
     fn run(&mut self, entry: &Entry) -> bool {
         let steps = self.packed.steps(entry);
         let possible = steps.iter().take_while(|step| self.step(**step)).count();
@@ -124,7 +127,7 @@ impl<'a> Replay<'a> {
         false
     }
 
-    /// Carries out a step if that is possible now.
+    /// Executes a step. Returns false if it can't run yet, or if the budget is exhausted.
     fn step(&mut self, step: Step) -> bool {
         if self.budget == 0 {
             return false;
@@ -132,7 +135,7 @@ impl<'a> Replay<'a> {
         self.budget -= 1;
         if let Step::Append(list, element) = step {
             let list = &mut self.lists[list as usize];
-            // After the last element that a read shows, any may come.
+            // Past the end of the longest read, any element may come next.
             let is_next = list.order.get(list.length).is_none_or(|next| *next == element);
             let is_read = list.length <= list.order.len() && self.readers[list.versions + list.length] > 0;
             let is_possible = is_next && !is_read;

@@ -1,4 +1,4 @@
-//! What reads and writes say about the order of transactions, without any search.
+//! Infers dependencies between transactions from their reads and writes, without searching.
 
 use history::{Key, MicroOp, Seen};
 use rustc_hash::{FxHashMap, FxHashSet};
@@ -7,33 +7,33 @@ use crate::anomaly::{Anomaly, Evidence, Kind};
 use crate::graph::{Edges, Node};
 use crate::{Transaction, lists, registers, time};
 
-/// What follows from the ops of a history.
+/// The dependencies and anomalies that follow directly from a history.
 pub(crate) struct Inferred<'a> {
-    /// The names of the keys, by their numbers.
+    /// The name of each key, by index.
     pub(crate) keys: Vec<&'a Key>,
     pub(crate) edges: Edges,
     pub(crate) anomalies: Vec<Anomaly>,
-    /// The keys and values of which a read does not show the writer, since there are several.
+    /// The (key, value) pairs that were read and have more than one possible writer.
     pub(crate) ambiguous: FxHashSet<(u32, i64)>,
     pub(crate) accesses: Accesses<'a>,
 }
 
-/// What the [search](crate::search) needs beside the edges.
+/// The input that the [search](crate::search) needs in addition to the edges.
 #[derive(Default)]
 pub(crate) struct Accesses<'a> {
-    /// Which transactions certainly committed.
+    /// For each transaction, whether it definitely committed.
     pub(crate) committed: Vec<bool>,
-    /// The reads that not every order which fits the edges explains.
+    /// The reads that the search must check, because the edges alone don't guarantee their results.
     pub(crate) reads: Vec<Read>,
-    /// What each transaction that did not fail leaves in each key that it writes.
+    /// The net effect of each non-failed transaction on each key that it writes.
     pub(crate) writes: Vec<Write>,
-    /// The longest read of each list whose reads the search has to explain, without the initial ones.
+    /// The longest read of each list that the search must check, excluding the initial elements.
     pub(crate) lists: FxHashMap<u32, &'a [i64]>,
     /// The value of every register before the first write.
     pub(crate) initial: Option<i64>,
 }
 
-/// A transaction needs a key to have a certain version.
+/// A transaction's requirement that a key has a particular version.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub(crate) struct Read {
     pub(crate) by: Node,
@@ -50,14 +50,14 @@ pub(crate) struct Read {
 pub(crate) enum Version {
     /// A register with this value, or with none.
     Value(Option<i64>),
-    /// A list with so many elements of its longest read.
+    /// A list that consists of the first n elements of its longest read.
     Prefix(usize),
 }
 
 /// Where a version comes from.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub(crate) enum Source {
-    /// The key had it before the first write.
+    /// The key's initial state.
     Initial,
     /// This transaction wrote it.
     Writer(Node),
@@ -70,18 +70,19 @@ pub(crate) struct Write {
     pub(crate) written: Written,
 }
 
-/// What a transaction leaves in a key.
+/// The net effect of a transaction on a key.
 #[derive(PartialEq, Eq)]
 pub(crate) enum Written {
     Value(i64),
     /// Elements of a list whose reads the search has to explain.
     Elements(Box<[i64]>),
-    /// Elements of another list. The edges explain all reads of it.
+    /// Appends to a list whose reads the edges already explain.
     Ordered,
 }
 
 impl<'a> Inferred<'a> {
-    /// What follows if every key begins with `initial`. The keys that are not among the `registers` are lists.
+    /// Analyzes the transactions, assuming that every key starts as `initial`. Keys not in `registers` are
+    /// lists.
     pub(crate) fn of(
         transactions: &[&'a Transaction],
         registers: &FxHashSet<&Key>,
@@ -99,7 +100,8 @@ impl<'a> Inferred<'a> {
             ambiguous: FxHashSet::default(),
             accesses,
         };
-        // A read of either kind can show that a transaction committed, and the edges of both kinds depend on that.
+        // Process all reads before adding edges. Both list and register reads can prove that a transaction
+        // committed, which affects the edges of both data types.
         let lists = lists::read(&mut inferred, transactions, registers, elements(initial));
         let registers = registers::read(&mut inferred, transactions, registers);
         lists.order(&mut inferred, transactions);
@@ -110,7 +112,7 @@ impl<'a> Inferred<'a> {
         inferred
     }
 
-    /// Keeps the first example of each kind.
+    /// Records an anomaly, unless one of the same kind is already recorded.
     pub(crate) fn found(&mut self, kind: Kind, key: u32, element: Option<i64>, transactions: Vec<Node>) {
         if self.anomalies.iter().all(|known| known.kind != kind) {
             self.anomalies.push(Anomaly { kind, evidence: Evidence::Reads { key, element, transactions } });
@@ -138,7 +140,7 @@ pub(crate) fn value(seen: &Seen) -> Option<i64> {
     if let Seen::Value(value) = seen { Some(*value) } else { None }
 }
 
-/// The steps of a transaction, and what its reads saw if that is known.
+/// Iterates over a transaction's micro-ops, pairing each read with its result if that is known.
 pub(crate) fn answered(attempt: &Transaction) -> impl Iterator<Item = (&MicroOp, Option<&Seen>)> {
     let mut answers = attempt.ret().map_or(&[][..], |read| &read.0).iter();
     attempt.op.0.iter().map(move |op| (op, matches!(op, MicroOp::Read(_)).then(|| answers.next()).flatten()))

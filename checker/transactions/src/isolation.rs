@@ -5,25 +5,25 @@ use std::str::FromStr;
 
 use crate::level::{Level, canonical};
 
-/// What a database promises about transactions that run at the same time. Each level also keeps the promises of those before
-/// it.
+/// A database's guarantees for concurrent transactions. Each level implies the levels before it.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum Isolation {
-    /// A transaction reads what others have committed, and its writes take effect together (Adya's PL-2).
+    /// Transactions read only committed data, and their writes take effect together (Adya's PL-2).
     ReadCommitted,
     /// Databases mean different things by this name. Here it is the same as [`SnapshotIsolation`](Isolation::SnapshotIsolation),
     /// so that the levels form one chain.
     RepeatableRead,
-    /// A transaction reads from one state of the database, and of two transactions that write the same key, one begins after the
-    /// other has ended.
+    /// Each transaction reads from a consistent snapshot, and concurrent transactions can't both commit a
+    /// write to the same key.
     SnapshotIsolation,
     /// The transactions have the same results as if they had run one after the other.
     Serializable,
-    /// The same, and one that began after another had ended comes later in that order.
+    /// Serializable, in an order that respects real time: a transaction comes after all that completed before
+    /// it began.
     StrictSerializable,
 }
 
-/// The text names no isolation level.
+/// The error for a string that doesn't name an `Isolation`.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct UnknownIsolation(String);
 
@@ -37,7 +37,7 @@ impl Isolation {
         Isolation::StrictSerializable,
     ];
 
-    /// Its name, such as `read-committed`.
+    /// The level's name, such as `read-committed`.
     pub fn name(self) -> &'static str {
         match self {
             Isolation::ReadCommitted => "read-committed",
@@ -48,7 +48,7 @@ impl Isolation {
         }
     }
 
-    /// The strongest level that holds if this one is refuted by what it alone forbids. `None` if not even the weakest does.
+    /// Returns the next strictly weaker level, or `None` for the weakest level.
     pub fn weaker(self) -> Option<Isolation> {
         match self {
             Isolation::ReadCommitted => None,
@@ -68,7 +68,7 @@ impl fmt::Display for Isolation {
 impl FromStr for Isolation {
     type Err = UnknownIsolation;
 
-    /// Also accepts names as SQL writes them: `READ COMMITTED`.
+    /// Also accepts SQL spellings, such as `READ COMMITTED`.
     fn from_str(text: &str) -> Result<Isolation, UnknownIsolation> {
         let name = canonical(text);
         let known = Isolation::ALL.into_iter().find(|level| level.name() == name);

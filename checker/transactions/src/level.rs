@@ -1,4 +1,4 @@
-//! All levels that can be checked: those of [`Isolation`], and the others that Elle knows.
+//! All levels that can be checked: the [`Isolation`] levels, plus additional ones from Elle.
 
 use std::fmt;
 use std::str::FromStr;
@@ -7,7 +7,7 @@ use crate::anomaly::{Cycle, Kind};
 use crate::graph::{Paths, Why};
 use crate::isolation::Isolation;
 
-/// An isolation level: what transactions may see of each other, and which order in time they must respect.
+/// An isolation level, defined by which writes a transaction may see and which ordering it must respect.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Level {
     name: &'static str,
@@ -15,36 +15,39 @@ pub struct Level {
     pub(crate) timing: Timing,
 }
 
-/// What a transaction reads. Each member keeps the promises of those before it.
+/// The data that a transaction may read. Each variant implies the guarantees of the variants before it.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) enum Visibility {
     /// Anything that was written.
     Uncommitted,
     /// Any committed version of each key.
     Committed,
-    /// The state at its start. No other transaction commits a write to its keys before it commits.
+    /// The state at the transaction's start. No concurrent transaction commits a write to a key that it
+    /// writes.
     Snapshot,
-    /// The state at its commit.
+    /// The state at the transaction's commit.
     Serial,
 }
 
-/// Which transactions must have committed before a transaction starts. Each member includes those before it.
+/// The transactions that must commit before a given transaction starts. Each variant implies the earlier
+/// ones.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) enum Timing {
-    /// None.
+    /// No constraint.
     Free,
-    /// The earlier ones of its process.
+    /// The earlier transactions of the same process.
     Session,
-    /// All that were acknowledged before it was invoked.
+    /// All transactions that were acknowledged before this one was invoked.
     RealTime,
 }
 
-/// The text names no level.
+/// The error for a string that doesn't name a `Level`.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct UnknownLevel(String);
 
 impl Level {
-    /// All levels. None keeps all promises of a later one, except that the two names of snapshot isolation mean the same.
+    /// All levels, weakest first. No level implies a later one, except that `repeatable-read` and
+    /// `snapshot-isolation` are equivalent.
     pub const ALL: &[Level] = &[
         Level::new("read-uncommitted", Visibility::Uncommitted, Timing::Free),
         Level::new("read-committed", Visibility::Committed, Timing::Free),
@@ -61,17 +64,17 @@ impl Level {
         Level { name, visibility, timing }
     }
 
-    /// Its name, such as `read-committed`.
+    /// The level's name, such as `read-committed`.
     pub fn name(self) -> &'static str {
         self.name
     }
 
-    /// The same level, if it also had to respect real time.
+    /// Returns this level with the real-time constraint added.
     pub(crate) fn in_real_time(self) -> Level {
         Level { timing: Timing::RealTime, ..self }
     }
 
-    /// Whether every history with this level also has the other one.
+    /// True if every history that satisfies this level also satisfies `other`.
     pub(crate) fn implies(self, other: Level) -> bool {
         self.visibility >= other.visibility && self.timing >= other.timing
     }
@@ -118,7 +121,7 @@ impl fmt::Display for Level {
 impl FromStr for Level {
     type Err = UnknownLevel;
 
-    /// Also accepts names as SQL writes them, and Elle's `strong-serializable`.
+    /// Also accepts SQL spellings and Elle's `strong-serializable`.
     fn from_str(text: &str) -> Result<Level, UnknownLevel> {
         let name = canonical(text);
         let known = Level::ALL.iter().find(|level| level.name == name);
@@ -126,7 +129,7 @@ impl FromStr for Level {
     }
 }
 
-/// The name of a level as this crate writes it.
+/// Normalizes a level's name, for example `READ COMMITTED` to `read-committed`.
 pub(crate) fn canonical(text: &str) -> String {
     let name = text.trim().trim_start_matches(':').to_ascii_lowercase().replace([' ', '_'], "-");
     if name == "strong-serializable" { Isolation::StrictSerializable.name().to_owned() } else { name }

@@ -64,15 +64,15 @@ pub use released::Transactions;
 /// A transaction of a client, and its outcome.
 type Transaction = Attempt<Txn, TxnRead>;
 
-/// What a history shows.
+/// The results of checking a history.
 #[derive(Clone, Debug)]
 pub struct Findings {
     /// Whether the expected level holds.
     pub verdict: Verdict,
-    /// All kinds of anomalies that were found, also those that the expected level allows.
+    /// All kinds of anomalies that were found, including those that the expected level allows.
     pub anomalies: Vec<Kind>,
     /// The strongest level that is not refuted.
     pub strongest: Option<Isolation>,
-    /// How many values were read that several transactions may have written. They make a check slower.
+    /// The number of values read that have more than one possible writer. Such values slow down the check.
     pub ambiguous: usize,
 }

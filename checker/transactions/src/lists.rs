@@ -1,10 +1,10 @@
-//! Which transaction wrote each element of each list, and in which order.
+//! Infers the writer of each list element, and the order of the appends.
 //!
-//! A read of a list shows all appends to it so far. So the longest read of a list has the order of its versions, and every
-//! other read must be a prefix of it. An element that no read shows was appended after all others.
+//! A read of a list returns all appends so far. The longest read therefore gives the version order, and every
+//! other read must be a prefix of it. An element that was never read comes after all elements that were.
 //!
-//! If an element was appended more than once, a read does not show by which transaction. The edges around that element are
-//! left out, and the [search](crate::search) decides them.
+//! If an element was appended more than once, a read doesn't identify its writer. The edges for that element
+//! are omitted, and the [search](crate::search) decides them.
 
 use std::ops::Range;
 
@@ -16,17 +16,17 @@ use crate::anomaly::{Anomaly, Evidence, Kind};
 use crate::graph::{BeforeEach, Node, Why};
 use crate::inferred::{self, Inferred, Source, Version, Written, answered, elements, key_of, number};
 
-/// A list. Its initial elements are left out everywhere.
+/// The version order of one list. All fields exclude the list's initial elements.
 #[derive(Default)]
 struct List<'a> {
-    /// The longest read of it, and the transaction that has it.
+    /// The longest read of the list. `longest` is the transaction that made it.
     order: &'a [i64],
     longest: Node,
-    /// The append of each of these elements, if exactly one is possible.
+    /// The append that wrote each element of `order`, if there is exactly one candidate.
     writers: Vec<Option<Append>>,
-    /// Whether several are possible for some element.
+    /// True if some element has several candidate appends.
     is_ambiguous: bool,
-    /// Where its appends are in the list of all.
+    /// The range of this list's appends in `Lists::appends`.
     appends: Range<usize>,
 }
 
@@ -36,11 +36,11 @@ struct Append {
     key: u32,
     by: Node,
     element: i64,
-    /// The step of the transaction.
+    /// The index of the micro-op within its transaction.
     step: u32,
     /// How many elements the transaction has appended to this key before.
     rank: u32,
-    /// Whether it is the last one of the transaction to this key.
+    /// True if this is the transaction's last append to this key.
     is_last: bool,
 }
 
@@ -48,11 +48,11 @@ struct Append {
 #[derive(Default)]
 struct Use {
     appended: Vec<i64>,
-    /// How many elements of other transactions it has seen.
+    /// The length of the transaction's latest read, excluding its own appends.
     seen: Option<usize>,
 }
 
-/// A read of a list: how many elements of other transactions it shows.
+/// A read of a list. `seen` is its length, excluding the reader's own appends.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct Read {
     key: u32,
@@ -66,7 +66,7 @@ struct Read {
 #[derive(Default)]
 pub(crate) struct Lists<'a> {
     numbers: FxHashMap<&'a Key, u32>,
-    /// By the numbers of their keys, which come before those of registers.
+    /// The lists, indexed by key. List keys are numbered before register keys.
     all: Vec<List<'a>>,
     /// Sorted by key and element.
     appends: Vec<Append>,
@@ -122,7 +122,7 @@ pub(crate) fn read<'a>(
 }
 
 impl<'a> List<'a> {
-    /// Finds the append behind each element, among those to this key.
+    /// Matches each element of the longest read with one of `appends`, which are the appends to this key.
     fn find_writers(
         &mut self,
         inferred: &mut Inferred<'a>,
@@ -130,7 +130,7 @@ impl<'a> List<'a> {
         appends: &[Append],
         transactions: &[&Transaction],
     ) {
-        // For each element: how often it was read so far, and its appends that did not fail.
+        // For each element: its number of occurrences so far, and its appends that didn't fail.
         let mut known: FxHashMap<i64, (usize, Vec<Append>)> = FxHashMap::default();
         for element in self.order.iter().copied() {
             let from = appends.partition_point(|append| append.element < element);
@@ -163,7 +163,7 @@ impl<'a> List<'a> {
     /// Adds the edges between the writers of this list. Returns the transactions whose appends no read shows.
     fn order_writers(&self, inferred: &mut Inferred<'_>, key: u32, appends: &[Append]) -> BeforeEach {
         let mut before: Option<Append> = None;
-        // The appends so far. Those of a transaction must come in the order in which it has made them.
+        // Track the appends seen so far, to check that each transaction's appends appear in program order.
         let mut earlier = FxHashSet::default();
         for next in self.writers.iter().flatten() {
             if let Some(before) = before.replace(*next) {
@@ -208,7 +208,7 @@ impl<'a> Lists<'a> {
         {
             uses.clear();
             for (step, (op, seen)) in (0..).zip(answered(transaction)) {
-                // Registers have no number here.
+                // Skip registers, which are not in `numbers`.
                 let Some(key) = self.numbers.get(key_of(op)).copied() else { continue };
                 let used = uses.entry(key).or_default();
                 if let MicroOp::Append(_, element) = op {
@@ -259,8 +259,8 @@ impl<'a> Lists<'a> {
         for (key, list) in (0..).zip(&self.all) {
             let appends = &self.appends[list.appends.clone()];
             unseen.push(list.order_writers(inferred, key, appends));
-            // The search may let an unanswered transaction commit, as the source of a repeated value of any key. No edge
-            // orders its appends.
+            // The search may commit an indeterminate transaction as the source of a repeated value on any
+            // key. No edge orders that transaction's appends, so the search has to check this list too.
             let may_commit = |append: &Append| {
                 !inferred.accesses.committed[append.by as usize] && !transactions[append.by as usize].failed()
             };

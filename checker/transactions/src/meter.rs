@@ -4,7 +4,7 @@ use std::time::Instant;
 
 use checker::{Budget, Why};
 
-/// The clock is read once in so many steps.
+/// The number of steps between clock readings.
 const STRIDE: u64 = 4096;
 
 /// Counts the time, steps and memory of a check. The history itself does not count as memory.
@@ -20,7 +20,7 @@ pub(crate) struct Meter {
 impl Meter {
     pub(crate) fn new(budget: &Budget) -> Meter {
         Meter {
-            // A limit beyond what the clock can express is no limit.
+            // Treat a deadline that overflows `Instant` as no deadline.
             deadline: Instant::now().checked_add(budget.time),
             steps: 0,
             max_steps: budget.steps,
@@ -50,7 +50,7 @@ impl Meter {
         Ok(())
     }
 
-    /// Calls `work`. The memory that it has reserved is free again afterwards.
+    /// Calls `work`, and then releases the memory that it reserved.
     pub(crate) fn scope<T>(&mut self, work: impl FnOnce(&mut Meter) -> T) -> T {
         let free_bytes = self.free_bytes;
         let result = work(self);
@@ -58,7 +58,8 @@ impl Meter {
         result
     }
 
-    /// The same for work that may be in vain. It gets at most so many steps, and a third of the time that is left.
+    /// Like `scope`, but for speculative work, which gets at most `steps` steps and a third of the remaining
+    /// time.
     pub(crate) fn share<T>(&mut self, steps: u64, work: impl FnOnce(&mut Meter) -> T) -> T {
         let max_steps = self.max_steps;
         let deadline = self.deadline;

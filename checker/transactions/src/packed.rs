@@ -1,8 +1,9 @@
 //! A history of transactions in a third of the memory of a [`History`].
 //!
-//! Most of a history of lists is reads, and each read repeats a part of the longest read of its list. So only that one
-//! is kept, and other reads are a length. Keys and errors are numbers, and the steps of all transactions share one vector.
-//! Nothing is lost: a read that is no such prefix is kept whole.
+//! Reads make up most of a list-append history, and each is normally a prefix of the longest read of its
+//! list. Only the longest read is stored, and the others are stored as lengths. Keys and errors are interned,
+//! and the steps of all transactions share one vector. The encoding is lossless: a read that is not a prefix
+//! is stored in full.
 
 use std::borrow::Cow;
 use std::hash::Hash;
@@ -45,7 +46,7 @@ pub struct Packed {
 pub(crate) struct Entry {
     process: Process,
     pub(crate) invoked: Moment,
-    /// The same as `invoked` while it is open.
+    /// Equal to `invoked` while the transaction is open.
     pub(crate) completed: Moment,
     pub(crate) end: End,
     database: u32,
@@ -53,7 +54,7 @@ pub(crate) struct Entry {
     steps: Range<u32>,
 }
 
-/// How a transaction has ended, with the number of its error.
+/// A transaction's outcome. `Fail` and `Info` hold an index into `Packed::errors`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum End {
     Open,
@@ -62,24 +63,24 @@ pub(crate) enum End {
     Info(u32),
 }
 
-/// A step on the key with this number.
+/// A packed micro-op. The first field is the index of its key.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Step {
     Append(u32, i64),
     Write(u32, i64),
-    /// A read without an answer.
+    /// A read without a result.
     Unanswered(u32),
-    /// A read of nothing.
+    /// A read that found the key absent.
     Absent(u32),
-    /// A read of so many elements of the longest read.
+    /// A read that returned the first n elements of the longest read.
     Prefix(u32, usize),
-    /// A read of another list, by its place among the others.
+    /// A read that is not a prefix of the longest read, as an index into `Packed::others`.
     Other(u32, usize),
     /// A read of a register.
     Value(u32, i64),
 }
 
-/// Gives each distinct item a number, from 0.
+/// An interner that numbers distinct items from 0.
 #[derive(Debug)]
 struct Numbered<T> {
     numbers: FxHashMap<T, u32>,
@@ -131,7 +132,7 @@ impl Packed {
         self.entries.len()
     }
 
-    /// The history that [`Pairing`](history::Pairing) makes of the same lines.
+    /// Unpacks the history. The result is the same as passing the lines to [`Pairing`](history::Pairing).
     pub fn unpack(self) -> History<Txn, TxnRead> {
         let attempts = (0..number(self.entries.len())).map(|node| self.transaction(node)).collect();
         History { attempts, nemesis: self.nemesis, lines: self.lines, torn: None }
@@ -212,12 +213,12 @@ impl Packed {
         &self.steps[entry.steps.start as usize..entry.steps.end as usize]
     }
 
-    /// How many transactions and steps there are.
+    /// The number of transactions plus the number of steps.
     pub(crate) fn size(&self) -> usize {
         self.entries.len() + self.steps.len()
     }
 
-    /// The databases in the order of their keys, each with its part of an order of all transactions.
+    /// Splits an order of all transactions into one order per database, sorted by database key.
     pub(crate) fn split(&self, order: &[Node]) -> Vec<(Database<'_>, Vec<Node>)> {
         let empty = |key| (Database { packed: self, key, members: Vec::new() }, Vec::new());
         let mut parts: Vec<_> = self.databases.items.iter().map(Option::as_ref).map(empty).collect();
@@ -288,7 +289,7 @@ impl Packed {
     }
 }
 
-/// The transactions that have one `key`.
+/// The transactions that share a `key`.
 pub(crate) struct Database<'a> {
     packed: &'a Packed,
     pub(crate) key: Option<&'a Key>,

@@ -1,8 +1,8 @@
-//! Which transaction wrote each value that was read from a register, and what is known of the order of writes.
+//! Infers the writer of each value read from a register, and a partial order of the writes.
 //!
-//! If a value is written once to a key, a read shows from which transaction it comes. The order of writes is known only
-//! in part: the initial version is the first, and a transaction that reads a version and then writes the key replaces it.
-//! The [search](crate::search) decides the rest.
+//! If a value is written to a key only once, a read of it identifies the writer. The version order is only
+//! partly known: the initial version comes first, and a transaction that reads a version and then writes the
+//! key replaces that version. The [search](crate::search) decides the rest.
 
 use std::collections::BTreeMap;
 
@@ -20,7 +20,7 @@ struct Write {
     key: u32,
     value: i64,
     by: Node,
-    /// Whether it is the last one of the transaction to this key.
+    /// True if this is the transaction's last write to this key.
     is_last: bool,
 }
 
@@ -28,11 +28,11 @@ struct Write {
 #[derive(Clone, Copy, Default)]
 struct Use {
     written: Option<i64>,
-    /// Its last read before its first write.
+    /// The transaction's last read before its first write.
     read: Option<Read>,
 }
 
-/// The transactions that have read a version, and those of them that have replaced it.
+/// The transactions that read a version (`all`), and the subset that then overwrote it (`next`).
 #[derive(Default)]
 struct Readers {
     all: Vec<Node>,
@@ -42,12 +42,12 @@ struct Readers {
 /// All writes and reads of registers.
 #[derive(Default)]
 pub(crate) struct Registers {
-    /// Sorted.
+    /// Sorted by key and value.
     writes: Vec<Write>,
     versions: BTreeMap<(u32, Source), Readers>,
 }
 
-/// The keys that hold one value. If keys begin with a value, that is all of them.
+/// Returns the keys that are used as registers. If `initial` is a scalar value, every key is a register.
 pub(crate) fn of<'a>(transactions: &[&'a Transaction], initial: &Seen) -> FxHashSet<&'a Key> {
     let mut registers = FxHashSet::default();
     for (op, seen) in transactions.iter().copied().flat_map(answered) {

@@ -1,4 +1,4 @@
-//! What only programs written against earlier releases need.
+//! Adapters for programs written against earlier releases.
 
 use std::time::Duration;
 
@@ -12,7 +12,7 @@ use crate::{Check, Findings, Isolation};
 pub struct Transactions(pub Isolation);
 
 impl Transactions {
-    /// Checks a complete history without limits of time and memory.
+    /// Checks a complete history with no time or memory limit.
     pub fn find(self, history: &History<Txn, TxnRead>) -> Findings {
         let budget = Budget { time: Duration::MAX, memory: usize::MAX, steps: u64::MAX };
         Check::new(self.0).find(history, &budget)

@@ -1,4 +1,4 @@
-//! Verifies the witness of a *valid*: it runs the transactions in the given order, and compares every read.
+//! Verifies the witness of a *valid* verdict by replaying the transactions in order and checking every read.
 //!
 //! This is the definition of each level from read committed up. It shares no code with the modules that find an order,
 //! so a bug in them cannot make a history valid.
@@ -15,18 +15,18 @@ use crate::level::{Level, Timing, Visibility};
 
 /// The transactions of one database, in the order of their invocations.
 pub(crate) trait Stored {
-    /// When each one ran.
+    /// Returns the span of each transaction.
     fn spans(&self) -> impl ExactSizeIterator<Item = Span>;
 
-    /// The whole transaction. It may have to be unpacked.
+    /// Returns the full transaction, unpacking it if necessary.
     fn transaction(&self, node: usize) -> Cow<'_, Transaction>;
 }
 
-/// The process of a transaction, and its lines.
+/// A transaction's process, invocation line and completion line.
 pub(crate) struct Span {
     pub(crate) process: Process,
     pub(crate) invoked: u64,
-    /// `None` unless it has an answer.
+    /// The completion line, if the transaction ended with `ok`.
     pub(crate) acknowledged: Option<u64>,
 }
 
@@ -46,8 +46,9 @@ impl Stored for [&Transaction] {
 
 /// Whether this order explains the transactions at this level, if every key begins with `initial`.
 ///
-/// Under snapshot isolation, the order has each transaction twice: at its start, and at its commit. At other levels it
-/// has each once. A transaction that was not answered may be missing, and then did not commit.
+/// Under snapshot isolation, each transaction appears in the order twice, for its start and its commit. At
+/// other levels it appears once. An indeterminate transaction may be omitted, which means that it didn't
+/// commit.
 pub(crate) fn explains(
     order: &[Node],
     transactions: &(impl Stored + ?Sized),
@@ -56,7 +57,7 @@ pub(crate) fn explains(
 ) -> bool {
     let mut database =
         Database { level, initial, keys: FxHashMap::default(), versions: FxHashSet::default() };
-    // The places in the order at which each transaction starts and commits.
+    // The positions in `order` at which each transaction starts and commits.
     let mut starts = vec![None; transactions.spans().len()];
     let mut commits = starts.clone();
     for (place, node) in (0_u32..).zip(order) {
@@ -133,7 +134,7 @@ fn respects_real_time(
 struct Database<'a> {
     level: Level,
     initial: &'a Seen,
-    /// The content of each key that was written, and the place of the commit that wrote it last.
+    /// The value of each written key, and the position of the last commit that wrote it.
     keys: FxHashMap<Key, (Seen, u32)>,
     /// Under read committed: all values that each register has had, and all lengths that each list has had.
     versions: FxHashSet<(Key, i64)>,
@@ -144,9 +145,9 @@ impl Database<'_> {
         self.keys.get(key).map_or(self.initial, |(content, _)| content)
     }
 
-    /// Whether a transaction that starts now can read what it has read.
+    /// True if the transaction's reads are valid when it starts in the current state.
     fn explains_reads(&self, transaction: &Transaction) -> bool {
-        // The keys that it has written so far, as it sees them.
+        // The transaction's own view of the keys that it has written so far.
         let mut own: FxHashMap<&Key, Seen> = FxHashMap::default();
         // Only keys that are read after a write are copied: a long list that is only appended to would cost too much.
         let is_read = |op: &&MicroOp| matches!(op, MicroOp::Read(_));
@@ -174,7 +175,7 @@ impl Database<'_> {
         true
     }
 
-    /// Whether this is an earlier version of the key, and the level allows to read those.
+    /// True if `seen` is an earlier committed version of the key, and the level allows reading such versions.
     fn was_earlier(&self, key: &Key, seen: &Seen) -> bool {
         if self.level.visibility != Visibility::Committed {
             return false;
@@ -218,7 +219,7 @@ fn apply(op: &MicroOp, content: &mut Seen) {
     }
 }
 
-/// Clients report an absent list either as nothing or as empty.
+/// Compares two values. An absent list equals an empty list, because clients report it either way.
 fn is_same(one: &Seen, other: &Seen) -> bool {
     match (one, other) {
         (Seen::Nothing, Seen::List(elements)) | (Seen::List(elements), Seen::Nothing) => elements.is_empty(),

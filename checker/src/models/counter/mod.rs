@@ -212,7 +212,7 @@ mod tests {
     }
 
     #[test]
-    fn sum_may_need_several_unanswered_adds() {
+    fn sum_may_need_several_indeterminate_adds() {
         assert_eq!(check_lines("0 add 1\n0 ?\n1 add 2\n1 ?\n2 read\n2 ! 3"), "valid");
         assert_eq!(check_lines("0 add 1\n0 ?\n1 add 2\n1 ?\n2 read\n2 ! 0\n2 read\n2 ! 2"), "valid");
         let wrong = check_lines("0 add 2\n0 ?\n1 add 2\n1 ?\n2 read\n2 ! 3");
@@ -229,7 +229,7 @@ mod tests {
 
     /// Each pending add doubles the number of subsets that a search would have to try.
     #[test]
-    fn sum_out_of_bounds_is_found_among_many_unanswered_adds() {
+    fn sum_out_of_bounds_is_found_among_many_indeterminate_adds() {
         let adds: Vec<String> = (0..60).map(|process| format!("{process} add {}", process + 1)).collect();
         let wrong = check_lines(&format!("{}\n99 read\n99 ! 1831", adds.join("\n")));
         assert!(

@@ -301,7 +301,7 @@ mod tests {
     }
 
     #[test]
-    fn wrong_answer_about_deleted_stream_is_detected() {
+    fn wrong_response_about_deleted_stream_is_detected() {
         for (place, changed, expected) in [
             (
                 4,
@@ -360,7 +360,7 @@ mod tests {
     }
 
     #[test]
-    fn wrong_answer_in_history_with_deletions_is_detected() {
+    fn wrong_response_in_history_with_deletions_is_detected() {
         let add = |revision, position| ("m", (append(3, Expected::Any), appended(revision, position)));
         let set =
             |key, revision| (key, (Op::SetMetadata { event: 3, metadata: KEEP_ONE }, appended(revision, 3)));
@@ -409,7 +409,7 @@ mod tests {
     }
 
     #[test]
-    fn right_answer_in_history_with_deletions_is_valid() {
+    fn right_response_in_history_with_deletions_is_valid() {
         let add = |event, expected, position| ("m", (append(event, expected), appended(0, position)));
         let set = ("m", (Op::SetMetadata { event: 3, metadata: KEEP_ONE }, appended(0, 3)));
         let both = [seen(3, 0, 3, "$$m"), seen(4, 0, 4, "m")];
@@ -446,7 +446,7 @@ mod tests {
     }
 
     #[test]
-    fn invalid_change_is_refused() {
+    fn invalid_change_is_rejected() {
         for (f, value) in [
             ("set-metadata", json!({ "event": 1, "$maxCount": "1" })),
             ("set-metadata", json!({ "event": 1, "$tb": -1 })),

@@ -401,7 +401,7 @@ pub(super) fn all_events(
         );
         return Err(Clash { sentence, ops: vec![known.by, op] });
     }
-    ends_whole(facts, events.last(), op, at)?;
+    check_append_boundary(facts, events.last(), op, at)?;
     let mut next = FxHashMap::default();
     for event in events {
         let next: &mut u64 = next.entry(&event.stream).or_default();
@@ -454,13 +454,13 @@ fn last_events(
         );
         return Err(Clash { sentence, ops: vec![op] });
     }
-    ends_whole(facts, events.first(), op, at)?;
+    check_append_boundary(facts, events.first(), op, at)?;
     let next = positions.get(known).map(|(position, known)| Known { value: position - 1, by: known.by });
     Ok(States { from: Known { value: last, by: op }, to: next })
 }
 
 /// Checks that a read of `$all` doesn't end in the middle of an append.
-fn ends_whole(facts: &Facts<'_>, last: Option<&Seen>, op: usize, at: u64) -> Result<(), Clash> {
+fn check_append_boundary(facts: &Facts<'_>, last: Option<&Seen>, op: usize, at: u64) -> Result<(), Clash> {
     let is_part = |last: &&Seen| facts.own.contains_key(&last.position) || !facts.is_whole(last.event);
     let Some(Seen { event, .. }) = last.filter(is_part) else { return Ok(()) };
     let sentence = format!(

@@ -173,7 +173,7 @@ impl Kv {
 }
 
 /// The maximum number of gets for which `thin` compares indeterminate writes with their results.
-const FEW_GOT: usize = 16;
+const MAX_GETS_TO_COMPARE: usize = 16;
 
 impl Model for Kv {
     type Op = Op;
@@ -225,8 +225,12 @@ impl Model for Kv {
         ops.retain(|op| match &op.attempt.op {
             _ if !op.is_open() => true,
             Op::Get => false,
-            Op::Put(text) => got.len() > FEW_GOT || got.iter().any(|got| got.starts_with(&**text)),
-            Op::Append(text) => got.len() > FEW_GOT || got.iter().any(|got| got.contains(&**text)),
+            Op::Put(text) => {
+                got.len() > MAX_GETS_TO_COMPARE || got.iter().any(|got| got.starts_with(&**text))
+            }
+            Op::Append(text) => {
+                got.len() > MAX_GETS_TO_COMPARE || got.iter().any(|got| got.contains(&**text))
+            }
         });
     }
 

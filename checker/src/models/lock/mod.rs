@@ -177,12 +177,12 @@ impl Checker<Op, Ret> for Lock {
     }
 
     fn audit(&self) -> Option<Audit<Op, Ret>> {
-        Some(writes_without_numbers)
+        Some(writes_without_tokens)
     }
 }
 
 /// Reports a write that can't be checked because no `acquire` of its lock returned a fencing token.
-fn writes_without_numbers(history: &History<Op, Ret>) -> Option<Caveat> {
+fn writes_without_tokens(history: &History<Op, Ret>) -> Option<Caveat> {
     let numbered = history.attempts.iter().filter(|one| matches!(one.ret(), Some(Ret::Token(_))));
     let numbered: HashSet<Option<&Key>> = numbered.map(|one| one.key.as_ref()).collect();
     let mut writes =
@@ -319,7 +319,7 @@ mod tests {
     }
 
     #[test]
-    fn with_fencing_only_the_numbers_count() {
+    fn fenced_lock_checks_only_tokens() {
         let twice = ["1 acquire", "1 ok 1", "2 acquire", "2 ok 2"];
         assert_ne!(
             verdict(&[&HELD[..], &["2 acquire", "2 ok", "2 write 7", "2 ok"]].concat()),
@@ -352,7 +352,7 @@ mod tests {
     }
 
     #[test]
-    fn each_holder_gets_a_greater_number() {
+    fn fencing_tokens_must_increase() {
         let then = |numbers: [&str; 2]| {
             verdict(&["1 acquire", numbers[0], "2 acquire", numbers[1], "2 write 7", "2 ok"])
         };
@@ -362,13 +362,13 @@ mod tests {
     }
 
     #[test]
-    fn client_that_is_gone_holds_nothing() {
+    fn crashed_client_holds_no_lock() {
         assert_eq!(verdict(&["1 acquire", "1 ok", "1 acquire", "1 info", "2 acquire", "2 ok"]), "valid");
         assert_ne!(verdict(&["1 acquire", "1 ok", "1 acquire", "2 acquire", "2 ok", "1 info"]), "valid");
     }
 
     #[test]
-    fn unclear_answers_are_refused() {
+    fn unclear_responses_are_rejected() {
         let read = |value: Value, result| Op::Acquire(0).read_answer(&Answered { value, result });
         assert_eq!(read(Value::Null, Some(7.into())), Ok(Ret::Token(7)));
         assert_eq!(read(7.into(), None), Ok(Ret::Done));
@@ -381,7 +381,7 @@ mod tests {
     }
 
     #[test]
-    fn only_its_holder_ends_a_hold_and_only_by_a_release_that_may_happen() {
+    fn failed_or_foreign_release_keeps_lock_held() {
         let then = |more: &[&str]| verdict(&[&HELD, more].concat());
         for release in [["1 release", "1 fail"], ["3 release", "3 ok"]] {
             let said = then(&[&release[..], &["2 acquire", "2 ok"]].concat());

@@ -427,7 +427,7 @@ mod tests {
     }
 
     #[test]
-    fn unanswered_add_may_appear_late_or_never() {
+    fn indeterminate_add_may_appear_late_or_never() {
         assert_eq!(check_lines("0 add 1\n0 ?\n1 read\n1 ! []\n1 read\n1 ! [1]"), "valid");
         assert_eq!(check_lines("0 add 1\n0 ?\n1 read\n1 ! []\n1 read\n1 ! []"), "valid");
     }

@@ -51,7 +51,7 @@ fn got(from: u64, events: &Value) -> (u64, Value) {
 }
 
 #[test]
-fn unanswered_change_may_be_seen_or_not() {
+fn indeterminate_change_may_be_seen_or_not() {
     assert_eq!(
         verdict(&[got(1, &json!([[2, "a", 10], [5, "a", 20], [5, "b", null]])), got(3, &json!([]))]),
         "valid"
@@ -103,7 +103,7 @@ fn event_before_the_start_is_a_repetition() {
 }
 
 #[test]
-fn watches_must_agree_on_an_unanswered_change() {
+fn watches_must_agree_on_an_indeterminate_change() {
     let whole = got(3, &json!([[5, "a", 20], [5, "b", null]]));
     assert!(verdict(&[whole.clone(), got(3, &json!([[5, "a", 20]]))]).contains("without a deletion"));
     let ahead = (3, json!({"from": 3, "events": [], "progress": 5}));

@@ -24,7 +24,7 @@ pub(super) fn play<S: Subject>(plan: &Plan, subject: &S) -> History<S::Op, S::Re
                 idle += 1;
             }
         }
-        simulation.run_given_up();
+        simulation.resolve_timed_out_op();
     }
     simulation.history
 }
@@ -244,7 +244,7 @@ impl<'p, S: Subject> Simulation<'p, S> {
     }
 
     /// Occasionally picks a timed-out op, and either applies or discards it.
-    fn run_given_up(&mut self) {
+    fn resolve_timed_out_op(&mut self) {
         if !self.pending.is_empty() && self.rng.random_bool(0.1) {
             let late = self.rng.random_range(0..self.pending.len());
             let (attempt, key) = self.pending.swap_remove(late);

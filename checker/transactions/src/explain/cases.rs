@@ -5,11 +5,11 @@ use crate::graph::Node;
 use crate::inferred::Source;
 use crate::search::{Alternative, Argument, Claim, Objection, Premise};
 
-/// A sentence has at most so many arguments, and so many alternatives in each.
+/// The maximum number of arguments in a sentence. `MAX_ALTERNATIVES` applies to each argument.
 const MAX_ARGUMENTS: usize = 6;
 const MAX_ALTERNATIVES: usize = 4;
 
-/// The contradiction comes first. The other arguments justify what it takes for granted.
+/// Formats the proof. The contradiction comes first, followed by the arguments that justify its premises.
 pub(super) fn sentence(arguments: &[Argument], names: &mut Names<'_>) -> String {
     let mut parts = Vec::new();
     for (number, argument) in arguments.iter().enumerate().take(MAX_ARGUMENTS) {

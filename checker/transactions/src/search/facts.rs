@@ -1,7 +1,7 @@
-//! What the search has inferred or assumed, and why.
+//! Tracks the search's assumptions and inferences, with their justifications.
 //!
-//! Every fact knows the assumptions that it rests on. To retract an assumption therefore retracts exactly what followed
-//! from it, and nothing else. The reasons of the facts form the proof that a history is invalid.
+//! Each fact records the assumptions that it depends on, so retracting an assumption retracts exactly its
+//! consequences. If the history is invalid, the justifications form the proof.
 
 use rustc_hash::FxHashMap;
 
@@ -9,12 +9,12 @@ use super::order::{Link, Path, Point};
 use crate::graph::Node;
 use crate::inferred::{Read, Source};
 
-/// The number of a fact. Later facts have greater ones.
+/// An index into `Facts::all`. Later facts have higher IDs.
 pub(super) type FactId = usize;
-/// The number of a refutation.
+/// An index into `Facts::refutations`.
 pub(super) type RefutationId = usize;
 
-/// A question of which one answer must be true.
+/// A choice point in the search. One of its answers must hold in any valid order.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Question {
     /// Which transaction wrote the version that was read?
@@ -28,26 +28,26 @@ pub(crate) enum Question {
 /// An answer to a question.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub(super) struct Answer {
-    /// An edge and its target. Only the initial version as a source needs none.
+    /// The edge to add, and its target. `None` only if the answer is that a read saw the initial version.
     pub(super) edge: Option<(Link, Point)>,
-    /// The source that it gives to a read.
+    /// The read and the source that this answer assigns to it, if any.
     pub(super) source: Option<(Read, Source)>,
 }
 
 /// A question, and the answers to it that are impossible.
 pub(super) struct Cases {
     pub(super) question: Question,
-    /// The facts because of which the question arises.
+    /// The facts that raise the question.
     pub(super) premises: Vec<FactId>,
     pub(super) refuted: Vec<RefutationId>,
 }
 
-/// An answer that the search has taken.
+/// An answer that the search has assumed or inferred.
 pub(super) struct Fact {
     pub(super) answer: Answer,
     /// The refutations of all other answers. An assumption has none.
     pub(super) reason: Option<Cases>,
-    /// Sorted. An assumption rests on itself.
+    /// The assumptions that this fact depends on, sorted. An assumption depends on itself.
     assumptions: Vec<FactId>,
     is_retracted: bool,
 }
@@ -60,9 +60,9 @@ pub(super) struct Refutation {
 }
 
 pub(super) enum Cause {
-    /// This path leads from the target of its edge to the source.
+    /// The answer's edge would close a cycle with this path, which leads from its target to its source.
     Cycle(Path),
-    /// With it, another question has no answer.
+    /// Assuming the answer leaves another question with no possible answer.
     Contradiction(Cases),
 }
 
@@ -93,12 +93,12 @@ impl Facts {
         self.all_hold(&self.refutations[refutation].assumptions).then_some(refutation)
     }
 
-    /// Takes an answer although others are possible.
+    /// Records an answer as an assumption, because other answers are possible too.
     pub(super) fn assume(&mut self, answer: Answer) -> FactId {
         self.push(answer, None, vec![self.all.len()])
     }
 
-    /// Takes the only answer that is left.
+    /// Records an answer as inferred, because `reason` refutes all other answers.
     pub(super) fn infer(&mut self, answer: Answer, reason: Cases) -> FactId {
         let assumptions = self.assumptions_of(&reason);
         self.push(answer, Some(reason), assumptions)
@@ -125,8 +125,8 @@ impl Facts {
         self.refutations.len() - 1
     }
 
-    /// Retracts the latest assumption because of which a question has no answer. If there is none, the history is
-    /// invalid, and the cases are returned as the proof.
+    /// Retracts the latest assumption that the contradiction depends on. If it depends on none, the history
+    /// is invalid, and the contradiction is returned as the proof.
     pub(super) fn backtrack(&mut self, contradiction: Cases) -> Result<(), Cases> {
         let mut assumptions = self.assumptions_of(&contradiction);
         let Some(latest) = assumptions.pop() else { return Err(contradiction) };

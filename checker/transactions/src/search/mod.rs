@@ -1,20 +1,22 @@
-//! Decides what reads leave open: the order of writes to a register, the writer of a repeated value, and under snapshot
-//! isolation the order of appends that no read shows.
+//! Searches for the dependencies that reads don't determine: the order of writes to a register, the writer of
+//! a repeated value, and, under snapshot isolation, the order of unobserved appends.
 //!
-//! The questions are those of a polygraph (Papadimitriou, 1979), which Cobra and PolySI give to a solver all at once.
-//! Nearly all of them have an obvious answer, so here a question is asked only when it matters:
+//! These choices, called *questions* here, are the constraints of a polygraph (Papadimitriou, 1979). Cobra
+//! and PolySI pass them to a solver up front. Nearly all have an obvious answer, so this search handles them
+//! lazily:
 //!
-//! 1. Take an order that fits the known edges, and is close to the order in time.
-//! 2. Run the transactions in that order. If all reads are explained, it is the witness.
-//! 3. Otherwise the first wrong read raises a question. Each answer is an edge, and some would close a cycle. If one
-//!    answer is left, it is inferred; of several, the most plausible one is assumed. The order changes to fit it.
-//! 4. If none is left, the latest assumption that is to blame is retracted, and its answer is excluded for as long as the
-//!    other ones to blame hold. If no assumption is to blame, no order exists.
+//! 1. Start with a topological order of the known edges that is close to real-time order.
+//! 2. Replay the transactions in that order. If every read matches, the order is the witness.
+//! 3. Otherwise, the first wrong read raises a question. Each answer is an edge, and answers that would close
+//!    a cycle are ruled out. If one answer remains, infer it. If several remain, assume the most plausible
+//!    one. Update the order to respect the new edge.
+//! 4. If no answer remains, retract the latest assumption involved in the conflict. Its answer stays excluded
+//!    while the other assumptions involved still hold. If no assumption is involved, no order exists.
 //!
-//! Step 4 is dynamic backtracking (Ginsberg, 1993), which is complete and terminates. It leaves assumptions about other
-//! parts of the history alone, so a long history costs as much as its parts together. The problem is NP-complete, and a
-//! search may run out of its budget. If it is stuck at one place, it begins again, and first [saturates](saturate) that
-//! place.
+//! Step 4 is dynamic backtracking (Ginsberg, 1993), which is complete and terminates. It keeps unrelated
+//! assumptions, so the cost of a long history is the sum of the costs of its parts. The problem is
+//! NP-complete, so a search may still exhaust its budget. If it gets stuck, it restarts and first
+//! [saturates](saturate) the region where it was stuck.
 
 mod facts;
 mod order;
@@ -42,24 +44,24 @@ pub(crate) use proof::{Alternative, Argument, Claim, Objection, Premise};
 /// An estimate of the memory that the sweep needs for each write.
 const BYTES_PER_WRITE: usize = 80;
 
-/// How many steps the restricted search may take for each transaction and each read.
+/// The step budget of `with_timely_writes`, per transaction and per read.
 const STEPS_WITH_TIMELY_WRITES: u64 = 2_000;
 
-/// After so many dead ends without getting further, the search is stuck.
+/// The initial limit on dead ends without progress, after which the search restarts.
 const PATIENCE: usize = 200;
-/// How many points on each side of such a place are saturated at first, and at most.
+/// The initial number of points to saturate on each side of the point where the search got stuck.
 const FIRST_RADIUS: usize = 1 << 10;
 const MAX_RADIUS: usize = 1 << 12;
 
 #[cfg(test)]
 thread_local! {
-    /// Histories that are small enough for a brute force never get stuck.
+    /// Forces saturation in tests, because histories that are small enough for brute force never get stuck.
     pub(crate) static ALWAYS_SATURATES: std::cell::Cell<bool> = const { std::cell::Cell::new(false) };
 }
 
-/// What a search has found.
+/// The result of a search.
 pub(crate) enum Outcome {
-    /// An order as [`explains`](crate::replay::explains) takes it.
+    /// A witness, in the format that [`explains`](crate::replay::explains) expects.
     Order(Vec<Node>),
     /// No order exists.
     Refuted(Anomaly),
@@ -78,8 +80,9 @@ pub(crate) fn search(problem: &Problem<'_>, meter: &mut Meter) -> Result<Outcome
     }
 }
 
-/// Searches only among the orders in which transactions that write respect real time, as they do in a database whose
-/// replicas answer reads. These edges refute a wrong assumption at once; without them, it may show only after many others.
+/// Searches only the orders in which writing transactions respect real time, as in a database with read
+/// replicas. The extra edges refute a wrong assumption immediately. Without them, the conflict may surface
+/// only after many more assumptions.
 fn with_timely_writes(problem: &Problem<'_>, meter: &mut Meter) -> Option<Vec<Node>> {
     let Problem { level, accesses, .. } = problem;
     if level.timing != Timing::Free || level.visibility < Visibility::Snapshot || accesses.reads.is_empty() {
@@ -88,7 +91,7 @@ fn with_timely_writes(problem: &Problem<'_>, meter: &mut Meter) -> Option<Vec<No
     let is_kept = |link: Link, to: Point| {
         let node = problem.node(to);
         let only_reads = node < problem.graph.transactions && problem.writes(node).is_empty();
-        // All other edges into such a transaction are those of time.
+        // All other edges into a read-only transaction are session or real-time edges.
         !only_reads || link.why == Why::Read || problem.node(link.from) == node
     };
     let order = Order::new(problem.graph, level.in_real_time().paths(), is_kept, |point| problem.due(point))?;
@@ -99,7 +102,7 @@ fn with_timely_writes(problem: &Problem<'_>, meter: &mut Meter) -> Option<Vec<No
     }
 }
 
-/// Changes an order until it explains the history, or until it is clear that none does.
+/// Repairs an order until it explains the history, or proves that no order does.
 fn complete(problem: &Problem<'_>, order: &Order, meter: &mut Meter) -> Result<Outcome, Limit> {
     let mut hard_places: Vec<(Point, usize)> = Vec::new();
     #[cfg(test)]
@@ -113,7 +116,7 @@ fn complete(problem: &Problem<'_>, order: &Order, meter: &mut Meter) -> Result<O
                 ControlFlow::Break(outcome) => return Ok(outcome),
                 ControlFlow::Continue(point) => point,
             };
-        // There are only so many places, and the patience grows without a bound. So the search still ends.
+        // The search still terminates, because the number of regions is finite and `patience` keeps growing.
         let is_near = |(center, radius): &&mut (Point, usize)| {
             order.place(*center).abs_diff(order.place(stuck_at)) < *radius / 2
         };
@@ -126,7 +129,7 @@ fn complete(problem: &Problem<'_>, order: &Order, meter: &mut Meter) -> Result<O
     }
 }
 
-/// Searches from the beginning. Ends with an outcome, or with the point at which it was stuck.
+/// Runs one search from scratch. Returns its outcome, or the point at which it got stuck.
 fn attempt(
     problem: &Problem<'_>,
     order: Order,
@@ -164,7 +167,7 @@ fn attempt(
     Ok(ControlFlow::Break(Outcome::Order(nodes.filter(|node| search.sweep.commits(*node)).collect())))
 }
 
-/// The furthest place that a search has reached, and how things stood then.
+/// The furthest position that a search has reached, and its count of dead ends at that time.
 #[derive(Default)]
 struct Progress {
     place: usize,
@@ -194,7 +197,7 @@ impl Search<'_> {
             answers.sort_by_cached_key(|answer| self.distance(answer));
         }
 
-        // Two possible answers show that none can be inferred.
+        // Stop at two possible answers, which is enough to know that neither can be inferred.
         let mut possible = Vec::new();
         let mut cases = Cases { question, premises, refuted: Vec::new() };
         for answer in answers {
@@ -229,7 +232,7 @@ impl Search<'_> {
 
     /// The points that an answer would move, or its refutation.
     fn try_answer(&mut self, answer: Answer) -> Result<Vec<Point>, facts::RefutationId> {
-        // A cycle is the simpler reason, so it is looked for first.
+        // Check for a cycle first, because it makes a simpler proof.
         let mut pulled = Vec::new();
         if let Some((link, to)) = answer.edge {
             match self.order.pulled_by(link.from, to, &self.facts, &mut self.sweep.steps) {
@@ -240,15 +243,17 @@ impl Search<'_> {
         self.facts.refutation_of(&answer).map_or(Ok(pulled), Err)
     }
 
-    /// Sorts the possible sources of a read: those that commit anyway come first, and among them the nearest.
+    /// The sort key for a read's candidate sources. Prefers transactions that already commit, and then the
+    /// nearest.
     fn distance(&self, answer: &Answer) -> (bool, usize) {
         let Some((link, to)) = answer.edge else { return (false, self.sweep.place) };
         let is_optional = !self.sweep.commits(self.problem.node(link.from));
         (is_optional, self.order.place(link.from).abs_diff(self.order.place(to)))
     }
 
-    /// How much an answer contradicts the order in time, in lines of the history. Databases often serve old reads, but
-    /// rarely put a write before one that was already acknowledged. On a tie, fewer changes to the order are better.
+    /// Measures how far an answer deviates from real-time order, in history lines. Writes count first,
+    /// because databases often serve stale reads but rarely order a write before an already acknowledged one.
+    /// Ties go to the answer that moves fewer points.
     fn implausibility(&self, Possible { answer, pulled }: &Possible) -> (u64, u64, usize) {
         let problem = self.problem;
         let Some((_, to)) = answer.edge.filter(|_| answer.source.is_none()) else { return (0, 0, 0) };

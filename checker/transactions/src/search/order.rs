@@ -1,7 +1,8 @@
-//! An order of all points that fits a graph, and keeps fitting it while edges are added.
+//! Maintains a topological order of points while edges are added.
 //!
-//! A new edge that leads backwards pulls its source, and whatever must precede the source, to just before its target.
-//! All other points keep their order (Marchetti-Spaccamela, Nanni and Rohnert, 1996). Removing an edge moves nothing.
+//! When a new edge points backwards, its source and any ancestors after the target are *pulled* to just
+//! before the target. All other points keep their relative order (Marchetti-Spaccamela, Nanni and Rohnert,
+//! 1996). Removing an edge doesn't change the order.
 
 use std::ops::Range;
 
@@ -20,19 +21,19 @@ pub(super) struct Link {
     pub(super) key: u32,
 }
 
-/// A path: each edge, with the fact that added it unless the graph had it from the beginning.
+/// The edges of a path, each with the fact that added it, or `None` for an edge of the original graph.
 pub(super) type Path = Vec<(Link, Option<FactId>)>;
 
 #[derive(Clone)]
 pub(super) struct Order {
-    /// The edges of the graph by their targets, and where those of each point begin.
+    /// The edges of the original graph, grouped by target. `first` holds the offset of each group.
     fixed: Vec<Link>,
     first: Vec<u32>,
     /// The edges that facts have added, by their targets. They count only while the fact holds.
     added: Vec<Vec<(Link, FactId)>>,
     points: Vec<Point>,
     places: Vec<u32>,
-    /// For each point: the last search that reached it, and where it is among the results of that search.
+    /// For each point, the last `pulled_by` search that visited it, and the index of the edge that led to it.
     reached: Vec<(u64, u32)>,
     searches: u64,
 }
@@ -43,8 +44,9 @@ impl Order {
         graph.states(paths) as usize * 80 + graph.edge_count() * 2 * size_of::<Link>()
     }
 
-    /// An order that fits the kept edges of the graph, in which points come as close as possible to their `due` times. A point that has no
-    /// such time comes as early as it can. Returns `None` if the graph has a cycle.
+    /// Sorts the points topologically by the edges that `is_kept` accepts, keeping each point close to its
+    /// `due` time. A point without a due time comes as early as possible. Returns `None` if the edges form a
+    /// cycle.
     pub(super) fn new(
         graph: &Graph,
         paths: Paths,
@@ -81,14 +83,15 @@ impl Order {
             let earliest = || order.incoming(*point).iter().map(|link| ranks[link.from as usize]).max();
             ranks[*point as usize] = if due(*point).is_some() { rank } else { earliest().unwrap_or(0_u32) };
         }
-        // The sort is stable, so a point stays behind the predecessor whose rank it has.
+        // The sort is stable, so a point stays after the predecessor whose rank it shares.
         points.sort_by_key(|point| ranks[*point as usize]);
         order.points = points;
         order.renumber(0..count);
         Some(order)
     }
 
-    /// The roots in this order, except that each is preceded by its predecessors. `None` if there is a cycle.
+    /// Sorts topologically by depth-first search, visiting `roots` in order. Returns `None` if there is a
+    /// cycle.
     fn sorted(&self, roots: &[Point]) -> Option<Vec<Point>> {
         #[derive(Clone, Copy, PartialEq)]
         enum Mark {
@@ -148,8 +151,8 @@ impl Order {
         self.places[point as usize] as usize
     }
 
-    /// The points that a new edge would move, or the path from its target to its source that makes it impossible.
-    /// `steps` counts the work.
+    /// Returns the points that a new edge would move. If the edge would close a cycle, returns the path from
+    /// `to` to `from` as the error. Adds the work done to `steps`.
     pub(super) fn pulled_by(
         &mut self,
         from: Point,
@@ -197,7 +200,8 @@ impl Order {
         Ok(pulled)
     }
 
-    /// Adds an edge that pulls these points. Returns the places that have changed.
+    /// Adds an edge, and moves `pulled` to just before its target. Returns the range of positions that
+    /// changed.
     pub(super) fn add(
         &mut self,
         link: Link,
@@ -211,7 +215,7 @@ impl Order {
         }
         let window = self.place(to)..self.place(link.from) + 1;
         pulled.sort_unstable_by_key(|point| self.place(*point));
-        // The other points of the window move towards its end, each by the number of pulled points behind it.
+        // Shift each remaining point in the window right by the number of pulled points after it.
         let mut end = window.end;
         for (passed, point) in (1..).zip(pulled.iter().rev()) {
             let place = self.place(*point);
@@ -239,7 +243,7 @@ fn for_each_edge(
     };
     for from in 0..graph.states(paths) {
         let node = Graph::node_of(from, paths);
-        // Only reads leave from the start of a transaction. Its other edges leave from its commit.
+        // Only anti-dependencies leave from a transaction's start. Its other edges leave from its commit.
         let is_start =
             matches!(paths, Paths::Apart(_)) && node < graph.transactions && from.is_multiple_of(2);
         if is_start {

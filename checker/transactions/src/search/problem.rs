@@ -1,4 +1,4 @@
-//! What a search has to explain, and the possible answers to each question.
+//! The input of a search, and the possible answers to each question.
 
 use rustc_hash::FxHashMap;
 
@@ -9,7 +9,7 @@ use crate::graph::{Graph, Node, Why};
 use crate::inferred::{Accesses, Read, Source, Version, Write, Written};
 use crate::level::{Level, Visibility};
 
-/// A history and a level.
+/// A history, its known dependencies, and the level to check.
 pub(crate) struct Problem<'a> {
     pub(super) transactions: &'a [&'a Transaction],
     pub(super) graph: &'a Graph,
@@ -17,7 +17,7 @@ pub(crate) struct Problem<'a> {
     /// How many keys there are.
     pub(super) keys: usize,
     pub(super) level: Level,
-    /// Where the reads and the writes of each transaction begin.
+    /// The offset of each transaction's reads in `accesses`. `first_write` has the offsets of its writes.
     first_read: Vec<u32>,
     first_write: Vec<u32>,
     /// The writes to each key that has a read with several possible sources.
@@ -82,10 +82,10 @@ impl<'a> Problem<'a> {
         }
     }
 
-    /// The line of the history at which a point is tried first. The search only moves points towards the beginning, so
-    /// this is the latest one that is likely.
+    /// Returns the history line at which to place a point initially. The search only pulls points earlier, so
+    /// this is the latest likely line.
     ///
-    /// A transaction that only reads from known sources has none. Nothing is lost if it comes right after them.
+    /// Returns `None` for a read-only transaction with known sources, which can safely come right after them.
     pub(super) fn due(&self, point: Point) -> Option<u64> {
         let node = self.node(point);
         let transaction = self.transactions.get(node as usize)?;
@@ -95,7 +95,8 @@ impl<'a> Problem<'a> {
         Some(transaction.completed.unwrap_or(transaction.invoked).index)
     }
 
-    /// If `source` wrote the version of a list that was read: the version that it has appended to.
+    /// Given that `source` wrote the list version in `read`, returns the version that `source` must have
+    /// appended to.
     pub(super) fn extended_by(&self, source: Source, read: Read) -> Read {
         let (Source::Writer(by), Version::Prefix(length)) = (source, read.version) else {
             unreachable!("the latest write explains a read of a register, and no write one of an empty list")
@@ -161,7 +162,7 @@ impl<'a> Problem<'a> {
     }
 }
 
-/// Where the items of each transaction begin in a list that is sorted by transaction, and where the list ends.
+/// Returns each transaction's start offset in a list sorted by transaction, followed by the list's length.
 fn beginnings(owners: impl Iterator<Item = Node>, transactions: usize) -> Vec<u32> {
     let mut first = vec![0; transactions + 1];
     for owner in owners {
