@@ -4,7 +4,7 @@
 //! their results. Every value is appended once in the whole run. Few keys get most of the steps
 //! ([`Spread::Zipf`]), and a key is replaced after a number of appends; reads do not count.
 //!
-//! At the end every list is read, several in one transaction.
+//! At the end, every list is read, with several lists per transaction.
 
 use std::collections::BTreeMap;
 
@@ -24,15 +24,16 @@ use crate::sql::Table;
 /// A workload of transactions over lists.
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub struct ListAppend {
-    /// The most steps of a transaction.
+    /// The maximum number of steps in a transaction.
     pub longest: usize,
     /// How steps are spread over keys.
     pub spread: Spread,
-    /// When a key is replaced; only appends count.
+    /// The limits at which a key is replaced. Only appends count.
     pub share: Share,
     /// The isolation level that is checked.
     pub isolation: Isolation,
-    /// Some transactions stay open until others have committed, at most so many.
+    /// The maximum number of other commits that a long transaction stays open for. 0 disables long
+    /// transactions.
     pub stay_open: u32,
 }
 
@@ -101,7 +102,7 @@ struct Txns {
     last: i64,
     /// The keys that each process may have changed, one entry for each append.
     open: BTreeMap<Process, Vec<Key>>,
-    /// The transactions that stay open, if there are any.
+    /// The state of the long transactions, if they are enabled.
     long: Option<LongTransactions>,
     finish: Option<FinalReads<Txn>>,
 }
@@ -116,7 +117,8 @@ impl Txns {
     }
 }
 
-/// The next value to append. If `marks`, those that mark transactions which stay open are left for them.
+/// Returns the next value to append. If `marks` is set, multiples of `MARK` are reserved for long
+/// transactions, which pass `is_marked` to get one.
 fn next_value(last: &mut i64, marks: bool, is_marked: bool) -> i64 {
     *last += 1;
     if is_marked {

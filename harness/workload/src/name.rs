@@ -1,4 +1,5 @@
-//! The closed list of workloads that plans and the simulator name. The [registry] has these and all later ones.
+//! The fixed enum of workloads that plans and the simulator use. The [registry] also contains the workloads
+//! that were added later.
 
 use std::str::FromStr;
 
@@ -36,13 +37,13 @@ pub enum Name {
     Subscription,
     /// [`Transfers`]. Only for `event-store`.
     Projection,
-    /// [`CachedReads`]. Only for the protocol of Redis.
+    /// [`CachedReads`]. Only for the Redis protocol.
     CachedReads,
     /// [`AsyncSets`]. Only for `cache-server`.
     AsyncSet,
-    /// [`Banks`] with a key for each account. Only for the protocol of Redis.
+    /// [`Banks`] with a key for each account. Only for the Redis protocol.
     CacheTransactions,
-    /// [`Watches`]. Only for the protocol of etcd.
+    /// [`Watches`]. Only for the etcd protocol.
     Watch,
 }
 
@@ -51,30 +52,30 @@ pub trait Askable: store::Asking + redis::Commands {}
 
 impl<W: store::Asking + redis::Commands> Askable for W {}
 
-/// Code that is generic over the workload. Each workload has its own types of ops and results, so a name cannot
-/// become a value; it selects the type for which the visitor runs.
+/// A callback that is generic over the workload type. Each workload has its own op and result types, so a
+/// lookup by name can't return the workload, and passes it to a visitor instead.
 pub trait Visitor {
-    /// What the visitor returns.
+    /// The type that the visitor returns.
     type Out;
 
-    /// Runs for this workload.
+    /// Runs the visitor with the selected workload.
     fn visit<W: Askable>(self, workload: W) -> Self::Out;
 }
 
 impl Name {
-    /// The workloads for all stores of keys and values: the first ones of the enum.
+    /// The general key-value workloads, which are the enum's first variants.
     pub const ALL: [Name; 7] = *Name::VARIANTS.first_chunk().unwrap();
 
     /// The workloads for all real stores.
     pub const STORED: [Name; 8] = *Name::VARIANTS.first_chunk().unwrap();
 
-    /// The workloads for the protocol of etcd.
+    /// The workloads for the etcd protocol.
     pub const ETCD: [Name; 9] = {
         let [a, b, c, d, e, f, g, h] = Name::STORED;
         [a, b, c, d, e, f, g, h, Name::Watch]
     };
 
-    /// All members of this enum.
+    /// All variants of this enum.
     pub const EVERY: [Name; 15] = *Name::VARIANTS.as_array().unwrap();
 
     /// The name used on command lines.
@@ -82,12 +83,12 @@ impl Name {
         self.into()
     }
 
-    /// What its clients do and which guarantee is checked, in one line.
+    /// A one-line description of the workload's ops and the guarantee that it checks.
     pub fn description(self) -> &'static str {
         self.entry().description()
     }
 
-    /// Its entry in the registry.
+    /// The workload's entry in the registry.
     pub fn entry(self) -> &'static Entry {
         registry::find(self.as_str()).expect("the registry has every workload")
     }
@@ -114,7 +115,7 @@ impl Name {
     }
 }
 
-/// There is no workload of that name.
+/// The error for an unknown workload name.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("unknown workload `{asked}`; known: {known}", known = Name::EVERY.map(Name::as_str).join(", "))]
 pub struct UnknownWorkload {

@@ -1,7 +1,7 @@
-//! Rate and end of a generator.
+//! Rate limits and time limits for generators.
 //!
-//! Both apply to the main phase only. Final reads are invoked as fast as they are answered, until they are
-//! done; a driver that cannot wait that long has a deadline of its own.
+//! Both apply only to the main phase. Final reads run at full speed until they are done, so a driver that
+//! can't wait that long needs its own deadline.
 
 use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
@@ -12,11 +12,11 @@ use crate::generator::{Generator, Next, Now};
 
 const SECOND: f64 = 1e9;
 
-/// How far ops may fall behind their rate and still be caught up with, in nanoseconds. After a longer stall,
-/// the system does not get all missed ops at once.
+/// The maximum lag, in nanoseconds, that the generator catches up on. This keeps a long stall from being
+/// followed by a burst of all the missed ops.
 const CATCH_UP: u64 = 100_000_000;
 
-/// Limits the rate, over all processes, with irregular intervals.
+/// A generator that limits the total rate of ops, spacing them at random intervals.
 #[derive(Clone, Debug)]
 pub struct Stagger<G> {
     inner: G,
@@ -26,7 +26,7 @@ pub struct Stagger<G> {
     concluded: bool,
 }
 
-/// Returns the ops of `inner`, `rate` per second; with 0, as fast as they are answered.
+/// Limits `inner` to an average of `rate` ops per second. A rate of 0 means no limit.
 ///
 /// Intervals are random, from 0 to twice the mean, so that ops of different processes sometimes collide and
 /// sometimes do not.

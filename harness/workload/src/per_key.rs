@@ -1,8 +1,8 @@
-//! Many keys with one object each: the form of most workloads.
+//! The generator behind most workloads, which spreads ops over many keys with one object each.
 //!
-//! A [`Subject`] says how one object is changed and read: a register, a set, a bank. The rest is the same for
-//! all of them and stands here: which object and which process comes next, how many ops are reads, and that
-//! every object is read at the end.
+//! A [`Subject`] defines how to write and read one object, such as a register, a set or a bank. This module
+//! does the rest. It picks the next key and process, mixes reads with writes, and reads every object at the
+//! end.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,14 +16,15 @@ use crate::keys::Keys;
 
 /// The ops on one object.
 pub trait Subject: Send {
-    /// The ops.
+    /// The type of the ops.
     type Op: Clone + Send;
-    /// Their results.
+    /// The type of an op's result.
     type Ret;
-    /// The share of reads.
+    /// The fraction of ops that are reads.
     const READS: f64 = 0.5;
 
-    /// The next change. If its outcome is unknown, the checker has to consider both cases.
+    /// Generates the next write. If its outcome is unknown, the checker must allow for it having happened or
+    /// not.
     fn change(&mut self, rng: &mut ChaCha8Rng) -> Self::Op;
 
     /// The op that reads the whole object.
@@ -43,10 +44,10 @@ pub struct PerKey<S: Subject> {
     finish: Option<FinalReads<S::Op>>,
 }
 
-/// Invokes these ops on these keys, by any free process.
+/// Creates a generator that runs the subject's ops on these keys, using random free processes.
 ///
-/// Guarantees: in the main phase every op has a key, reads have [their share](Subject::READS), and no key gets more
-/// than its share (see [`Keys`]). At the end every key that had an op is read, and no other.
+/// In the main phase, every op has a key, [a fixed fraction](Subject::READS) of the ops are reads, and no key
+/// exceeds its limits (see [`Keys`]). The final reads cover exactly the keys that were used.
 pub fn per_key<S: Subject>(subject: S, keys: Keys, seed: u64) -> PerKey<S> {
     let rng = ChaCha8Rng::seed_from_u64(seed);
     PerKey { subject, keys, rng, open: BTreeMap::new(), readers: BTreeSet::new(), finish: None }

@@ -13,7 +13,7 @@ use crate::{Events, Name, Transfers, Watches, lock, watch};
 
 #[doc(hidden)]
 impl Name {
-    /// The table of its data in a SQL database, if it has one.
+    /// Returns the workload's SQL table, if it supports SQL.
     pub fn table(self, fencing: bool) -> Option<Table> {
         self.entry().visit(TableOf(Choice::of_plan_fields(self, fencing, true)))
     }
@@ -37,23 +37,24 @@ impl Choice {
         Choice::new(name.entry()).with_flags(progress.into_iter().chain(fencing.then_some(lock::FENCING)))
     }
 
-    /// The values of those fields, by their keys in `run.json`.
+    /// Returns the old plan fields, keyed by their names in `run.json`.
     pub fn plan_fields(&self) -> [(&'static str, bool); 2] {
         [("fencing", self.has(lock::FENCING)), ("requests_progress", !self.has(watch::NO_PROGRESS_REQUESTS))]
     }
 }
 
-/// A [`Request`] has no variant for a renewal, so earlier releases write it as a grant of this time, which no store grants.
+/// [`Request`] has no variant for a renewal, so the old API encodes it as a grant with this TTL, which no
+/// store accepts.
 const RENEWAL: u64 = u64::MAX;
 
 #[doc(hidden)]
 impl Request {
-    /// Starts the time of a lease anew.
+    /// Creates a request that renews a lease.
     pub fn renew(lease: Lease) -> Request {
         Request::Grant(lease, RENEWAL)
     }
 
-    /// The lease that it renews, if it is a renewal.
+    /// Returns the lease if this request is a renewal.
     pub fn renewed(&self) -> Option<Lease> {
         match self {
             Request::Grant(lease, RENEWAL) => Some(*lease),
@@ -93,7 +94,7 @@ impl<W: Asking> Asked<W> {
     }
 }
 
-// `Name::visit` promises an `Askable` for every name. None of the following is ever called.
+// `Name::visit` requires every workload to be `Askable`. The following implementations are never called.
 const WHY: &str = "this protocol does not support this workload";
 
 macro_rules! not_for_etcd {

@@ -1,8 +1,8 @@
-//! Sets that only grow: ops add a value or read the whole set.
+//! Grow-only sets: ops add a value or read the whole set.
 //!
-//! An add that was lost stays lost: every later read shows it, and so do the final reads. Every value is added
-//! once in the whole run, which keeps the checker's work small. A read returns the whole set, so a history
-//! grows with the square of the size; keys are replaced before sets get long.
+//! Nothing can overwrite a lost add, so every later read reveals the loss, including the final reads. Values
+//! are unique, which keeps checking cheap. Each read returns the whole set, so the history grows
+//! quadratically with the set's size. Keys are therefore replaced before their sets get large.
 
 use checker::Checker;
 use checker::set::{self, Op, Ret};
@@ -20,7 +20,7 @@ use crate::sql::Table;
 pub struct Sets {
     /// How ops are spread over keys.
     pub spread: Spread,
-    /// When a key is replaced.
+    /// The limits at which a key is replaced.
     pub share: Share,
 }
 

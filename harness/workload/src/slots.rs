@@ -1,26 +1,24 @@
-//! The client processes of a run: which is free, which node it talks to, how long it backs off, and which
-//! replaces it.
+//! Manages a run's client processes: their availability, node assignment, backoff and replacement.
 //!
-//! A generator decides the ops and a driver sends them: the runner to real nodes, the simulator to simulated
-//! ones. The rules for client processes are the same for both, so that what one finds can be searched for in
-//! the other.
+//! A generator chooses the ops and a driver sends them. The driver is either the runner, for real nodes, or
+//! the simulator. Both follow the same rules for client processes, so that a bug found by one can be searched
+//! for with the other.
 //!
-//! * There is one *client slot* for each op that may be open at once. A slot holds one process at a time, with
-//!   at most one open op.
+//! * There is one *client slot* per concurrent op. A slot holds one process at a time, with at most one open
+//!   op.
 //! * After an op with an unknown outcome (`info`), its process is *retired*. The op may still take effect, and
 //!   a later op of the same process would have to be ordered after it. The next process in the slot has the old
 //!   number plus the number of slots, or a multiple of that.
 //! * Process p talks to node p mod n, of the n nodes that clients talk to.
-//! * After `fail` or `info`, a client slot *backs off* before its next op, longer each time in a row. Otherwise
-//!   a dead node, which refuses thousands of ops a second, would fill the history. The process that replaces a
-//!   retired one backs off too: its node may be the same, or no better.
-//! * A client waits [`PATIENCE`] for the end of an op, however many calls the op takes. Then the op has ended
-//!   for the client, whether or not it still takes effect.
+//! * After `fail` or `info`, a slot *backs off* exponentially before its next op. Otherwise a dead node,
+//!   which fails thousands of ops a second, would flood the history. A replacement process backs off too,
+//!   because its node may be the same or just as unhealthy.
+//! * An op times out after [`PATIENCE`], however many calls it takes. It may still take effect afterwards.
 //! * Real ops take real time, so real clients are [persistent](ClientSlots::persistent).
 //!
-//! [`ClientSlots`] are a value, as generators are: they are told the time and the lines of the history, and return
-//! what to do. They read the outcome of an op from its line, so they know nothing that is not in the history. A
-//! driver does this in each phase:
+//! Like a generator, [`ClientSlots`] is a pure state machine. It receives the time and the history lines, and
+//! returns the next action. It learns outcomes from those lines, so its view matches the history. In each
+//! phase, a driver runs this loop:
 //!
 //! ```text
 //! loop   next(now)   Ask    record the invocation, observe it, send the op
@@ -28,7 +26,7 @@
 //!                    Done   the phase is over: nothing more to invoke, no op open
 //! ```
 //!
-//! Left out: when a client opens a new connection. That is the driver's decision.
+//! The driver decides when a client opens a new connection.
 
 use std::ops::{Deref, DerefMut};
 use std::time::Duration;
@@ -39,28 +37,26 @@ use crate::generator::{Generator, Next, Now};
 
 /// How long a client waits for the outcome of an op.
 pub const PATIENCE: Duration = Duration::from_secs(1);
-/// The backoff after the first op that failed or had an unknown outcome; it doubles with each further one in a
-/// row.
+/// The backoff after the first `fail` or `info`. It doubles with each consecutive failure.
 pub const FIRST_REST: Duration = Duration::from_millis(50);
-/// The longest backoff.
+/// The maximum backoff.
 pub const LONGEST_REST: Duration = Duration::from_millis(500);
 
-/// What the driver does next.
+/// The driver's next action.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Turn<Op> {
     /// Invoke this op now.
     Ask {
         /// The client process. It is busy until the op ends.
         process: Process,
-        /// The node that it talks to.
+        /// The node to send the op to.
         node: NodeId,
-        /// The key or object that the op is about.
+        /// The key or object that the op acts on.
         key: Option<Key>,
         /// The op.
         op: Op,
     },
-    /// Nothing yet. Call again at that time, or when an op has ended, whichever is sooner; without a time, only
-    /// then.
+    /// No op is ready. Call again when an op completes, or at `until` if it is set, whichever comes first.
     Wait {
         /// Nanoseconds since the start of the run.
         until: Option<u64>,
@@ -69,25 +65,25 @@ pub enum Turn<Op> {
     Done,
 }
 
-/// A client slot: one process after another.
+/// A client slot, which holds one process at a time.
 #[derive(Clone, Debug)]
 struct Slot {
     process: Process,
-    /// Whether its op is open.
+    /// True while the process has an op in flight.
     busy: bool,
     /// How many ops in a row were not `ok`.
     failures: u32,
     backoff_until: u64,
-    /// When its latest op began.
+    /// The start time of the latest op.
     began: u64,
-    /// Whether that op was asked for as a read, or the next one is.
+    /// True if the current or next op was requested to be a read.
     reads: bool,
 }
 
 /// The client slots of a run, without the types of its ops.
 ///
-/// Guarantees: a process that gets an op is free and does not back off; a process gets no op after one with an
-/// unknown outcome; and slot s only holds processes whose number is s modulo the number of slots.
+/// A process gets an op only if it is idle and not backing off, and never after an op with an unknown
+/// outcome. Process `p` always lives in slot `p % count`.
 #[derive(Clone, Debug)]
 pub struct Slots {
     nodes: Vec<NodeId>,
@@ -106,13 +102,14 @@ impl Slots {
         free
     }
 
-    /// The first of this time and those at which a process stops backing off.
+    /// Returns the next wake-up time, which is `until` or the end of a backoff, whichever is earliest.
     fn wake(&self, now: u64, until: Option<u64>) -> Option<u64> {
         let backing_off = self.all.iter().filter(|slot| !slot.busy && slot.backoff_until > now);
         backing_off.map(|slot| slot.backoff_until).chain(until).min()
     }
 
-    /// The op of a process has ended: with an answer, certainly without effect, or with an unknown outcome.
+    /// Records an op's completion and starts any backoff. `answered` means `ok`, `unknown` means `info`, and
+    /// neither means `fail`.
     fn ended(&mut self, process: Process, time: u64, answered: bool, unknown: bool) {
         let stride = self.stride();
         let is_persistent = self.is_persistent;
@@ -121,7 +118,7 @@ impl Slots {
         slot.busy = false;
         slot.failures = if answered { 0 } else { slot.failures + 1 };
         slot.backoff_until = if is_persistent {
-            // The shortest backoff remains, so that another client gets an op that must be repeated.
+            // Always apply the minimum backoff after a failure, so that a retry goes to a different client.
             let shortest = time.saturating_add(backoff(slot.failures.min(1)));
             shortest.max(slot.began.saturating_add(backoff(slot.failures)))
         } else {
@@ -133,38 +130,38 @@ impl Slots {
         }
     }
 
-    /// How much higher the number of the next process in a slot is.
+    /// Returns the amount to add to a retired process's number to get its replacement.
     fn stride(&self) -> u64 {
         let slots = self.all.len();
         let nodes = self.nodes.len();
-        // With fewer slots than nodes, only moving on reaches them all.
+        // With fewer slots than nodes, slots have to switch nodes to reach them all.
         let keeps_node = self.is_persistent && slots >= nodes;
         let stride = (1..=nodes).map(|times| times * slots).find(|stride| !keeps_node || stride % nodes == 0);
         stride.expect("the last multiple fits") as u64
     }
 
-    /// The time of the phase is up: no more ops are invoked, and open ones may end.
+    /// Ends the phase. No more ops are invoked, but open ops may still complete.
     pub fn close(&mut self) {
         self.closed = true;
     }
 
-    /// After [`close`](Slots::close): ops are invoked again.
+    /// Resumes invoking ops after [`close`](Slots::close).
     pub fn reopen(&mut self) {
         self.closed = false;
     }
 
-    /// From now on clients talk to these nodes.
+    /// Replaces the list of nodes that clients connect to.
     pub fn talk_to(&mut self, nodes: Vec<NodeId>) {
         assert!(!nodes.is_empty(), "clients need a node");
         self.nodes = nodes;
     }
 
-    /// How many there are.
+    /// The number of slots.
     pub fn count(&self) -> usize {
         self.all.len()
     }
 
-    /// The op of this process has failed only because of others at the same time: the client needs no rest.
+    /// Cancels this process's backoff, because its op only failed due to a conflict with concurrent ops.
     pub fn conflicted(&mut self, process: Process) {
         let slot = self.slot(process);
         (slot.failures, slot.backoff_until) = (0, 0);
@@ -182,7 +179,7 @@ impl Slots {
         self.nodes[usize::try_from(turn).expect("a node number fits into usize")]
     }
 
-    /// Whether no op is open.
+    /// True if no op is open.
     pub fn idle(&self) -> bool {
         self.all.iter().all(|slot| !slot.busy)
     }
@@ -195,7 +192,7 @@ impl Slots {
     }
 }
 
-/// The clients of a run: a generator, and the [`Slots`] that carry out its ops.
+/// The clients of a run: a generator, and the [`Slots`] that execute its ops.
 #[derive(Clone, Debug)]
 pub struct ClientSlots<G> {
     generator: G,
@@ -217,7 +214,8 @@ impl<G> DerefMut for ClientSlots<G> {
 }
 
 impl<G: Generator> ClientSlots<G> {
-    /// A number of client slots whose processes talk to these nodes: at least one of each.
+    /// Creates `concurrency` slots whose processes connect to these nodes. There must be at least one slot
+    /// and one node.
     pub fn new(concurrency: usize, nodes: Vec<NodeId>, generator: G) -> ClientSlots<G> {
         assert!(concurrency > 0 && !nodes.is_empty(), "a run needs a client and a node");
         let slot = |number| Slot {
@@ -232,16 +230,19 @@ impl<G: Generator> ClientSlots<G> {
         ClientSlots { generator, slots: Slots { nodes, all, closed: false, is_persistent: false } }
     }
 
-    /// Clients that keep asking a node whose ops time out, since a node that is cut off is the one that may answer wrongly.
-    /// The next process in a slot talks to the same node, and begins with a read unless that is what has just timed out.
-    /// The time that an op has taken counts towards the backoff.
+    /// Makes clients stay with a node whose ops time out, because a partitioned node is the most likely to
+    /// return wrong results.
+    ///
+    /// A replacement process uses the same node, provided that there are at least as many slots as nodes. It
+    /// starts with a read, unless such a read has just timed out. An op's duration counts towards the
+    /// backoff.
     #[must_use]
     pub fn persistent(mut self) -> ClientSlots<G> {
         self.slots.is_persistent = true;
         self
     }
 
-    /// What to do now, in nanoseconds since the start of the run.
+    /// Returns the driver's next action. `now` is in nanoseconds since the start of the run.
     pub fn next(&mut self, now: u64) -> Turn<G::Op> {
         if !self.closed {
             let free = self.free(now);
@@ -260,7 +261,7 @@ impl<G: Generator> ClientSlots<G> {
         if self.idle() { Turn::Done } else { Turn::Wait { until: None } }
     }
 
-    /// A line of the history: an invocation that `next` returned, or how one ended.
+    /// Processes the invocation or completion of an op that `next` returned.
     pub fn observe(&mut self, seen: &Observation<G::Op, G::Ret>) {
         if !matches!(seen.kind, Kind::Invoke(_)) {
             let (answered, unknown) = (matches!(seen.kind, Kind::Ok(_)), matches!(seen.kind, Kind::Info(_)));
@@ -273,7 +274,7 @@ impl<G: Generator> ClientSlots<G> {
         self.generator.observe(seen);
     }
 
-    /// The system no longer accepts the login of this process.
+    /// Notifies the generator that this process's login is no longer valid.
     pub fn end_login(&mut self, process: Process) {
         self.generator.end_login(process);
     }
@@ -283,7 +284,7 @@ impl<G: Generator> ClientSlots<G> {
         self.generator.prefer(ops);
     }
 
-    /// The faults are healed and no op is open: from now on, only the final reads.
+    /// Switches to the final reads. Call this once all faults are healed and no op is open.
     pub fn conclude(&mut self) {
         assert!(self.idle(), "all ops end before the final reads");
         self.slots.closed = false;
@@ -302,7 +303,8 @@ impl<G: Generator> ClientSlots<G> {
     }
 }
 
-/// The backoff in nanoseconds: none after `ok`, then doubling up to the longest.
+/// Returns the exponential backoff in nanoseconds for this many consecutive failures, or 0 if there were
+/// none.
 fn backoff(failures: u32) -> u64 {
     let backoff = match failures {
         0 => Duration::ZERO,

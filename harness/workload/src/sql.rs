@@ -1,20 +1,21 @@
-//! What a SQL database must know of a workload. The statements themselves are part of the runner.
+//! Describes a workload's tables and transaction settings for SQL databases. The runner has the SQL
+//! statements.
 
 use checker::bank::Bank;
 use transactions::Isolation;
 
-/// How a SQL database carries out an op.
+/// The settings for executing an op on a SQL database.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Terms {
-    /// The table that it is about.
+    /// The table that the op uses.
     pub table: Table,
-    /// What transactions ask the database for.
+    /// The isolation level to request for transactions.
     pub isolation: Isolation,
-    /// How many others commit before it ends, if it is a transaction.
+    /// The number of other transactions that should commit while this one stays open.
     pub stays_open: u32,
 }
 
-/// The table that the ops of a workload are about.
+/// The table that a workload's ops use.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Table {
     /// A value for each key.
@@ -31,9 +32,9 @@ pub enum Table {
     Lists,
     /// The holders of locks.
     Locks {
-        /// After how many milliseconds a lock expires.
+        /// A lock's TTL in milliseconds.
         expiry_ms: u64,
-        /// Whether each holder gets a greater number than those before it.
+        /// True if each holder gets an increasing fencing token.
         fencing: bool,
     },
 }

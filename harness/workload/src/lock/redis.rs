@@ -1,5 +1,5 @@
-//! A lock is a key with the number of its hold, which expires. What it protects is another key, with the number of the last
-//! write.
+//! Locks on Redis. A lock is an expiring key whose value is the hold ID. The protected resource is a second
+//! key, which stores the fencing token of the latest write.
 
 use checker::lock::{Op, Ret};
 use history::Key;
@@ -8,15 +8,15 @@ use super::{Locks, register};
 use crate::redis::{Command, Commands, Dialect, Reply};
 use crate::store::{InvalidResponse, object};
 
-/// Deletes the lock if it still has the number of this hold.
+/// Deletes the lock if it still contains this hold ID.
 const RELEASE: &str =
     "if redis.call('GET', KEYS[1]) ~= ARGV[1] then return 0 end return redis.call('DEL', KEYS[1])";
 
-/// Takes the lock, and returns the next number; 0 if it is held.
+/// Takes the lock and returns the next fencing token, or returns 0 if the lock is already held.
 const ACQUIRE: &str = "if redis.call('SET', KEYS[1], ARGV[1], 'NX', 'PX', ARGV[2]) then \
     return redis.call('INCR', KEYS[2]) end return 0";
 
-/// Writes to a register, unless it has seen a greater number.
+/// Writes a fencing token to the register, unless the register holds a greater token.
 const WRITE: &str = "if tonumber(redis.call('GET', KEYS[1]) or 0) > tonumber(ARGV[1]) then return 0 end \
     redis.call('SET', KEYS[1], ARGV[1]) return 1";
 
@@ -25,7 +25,7 @@ impl Commands for Locks {
         let key = object(key);
         match op {
             Op::Acquire(hold) if self.fencing => {
-                // The tag puts both keys into one slot of a cluster.
+                // The hash tag puts both keys in the same cluster slot.
                 let keys = [key, &format!("{{{key}}}-holders")];
                 Command::script(ACQUIRE, &keys, [hold.to_string(), self.expiry_ms.to_string()])
             }
@@ -33,7 +33,7 @@ impl Commands for Locks {
             Op::Acquire(hold) => {
                 Command::changing(["SET", key, &hold.to_string(), "NX", "PX", &self.expiry_ms.to_string()])
             }
-            // The lock expires at once.
+            // Emulate a conditional delete by making the lock expire in 1 ms.
             Op::Release(hold) if dialect == Dialect::Cache => {
                 Command::changing(["SET", key, "0", "IFEQ", &hold.to_string(), "PX", "1"])
             }

@@ -1,8 +1,8 @@
-//! A lock is a key with the number of its hold, and belongs to a lease with that number as its id. To release it is to
-//! revoke the lease. Holders do not renew it.
+//! Locks on an etcd-like store. A lock is a key whose value is the hold ID, attached to a lease with the same
+//! ID. A holder releases the lock by revoking the lease, and never renews it.
 //!
-//! A client that finds a lock taken puts another key with the holder's lease, on the condition that the lock is
-//! unchanged. If the store does not know that lease, the lock has outlived it.
+//! A client that finds a lock taken tests the holder's lease by attaching a probe key to it, on the condition
+//! that the lock is unchanged. If the store doesn't know the lease, the lock has wrongly outlived it.
 
 use bytes::Bytes;
 use checker::lock::{Op, Ret};
@@ -16,7 +16,7 @@ use crate::store::{
     Step, Txn,
 };
 
-/// What the call in flight is for.
+/// The step of an op whose request is in flight.
 #[derive(Clone, Copy, Debug)]
 pub enum Stage {
     /// Reading the lock or the register.
@@ -96,7 +96,7 @@ impl Asking for Locks {
                 Asked::Over(Outcome::Fail("the lease ended before it was used".to_owned()))
             }
             (_, Stage::Changing) => {
-                // A revision is greater than all before it.
+                // Revisions only increase, so they work as fencing tokens.
                 let token = reply.revision.0.unsigned_abs();
                 let done =
                     if matches!(op, Op::Acquire(_)) && self.fencing { Ret::Token(token) } else { Ret::Done };

@@ -1,15 +1,15 @@
-//! Counts the anomalies of a history by their kind, and makes a verdict of them.
+//! Counts a history's anomalies by kind, and derives the verdict from them.
 //!
-//! Every kind is reported, with one example: the first contradiction alone may be an allowed one that hides another.
-//! Each forbidden kind becomes a finding, unless it only follows from another. For example, a consumer has to skip a
-//! message that the broker has lost.
+//! Every kind is reported with one example, because the first anomaly might be an allowed one that hides a
+//! violation. Each forbidden kind becomes a finding, unless it is only a consequence of another. For example,
+//! a consumer has to skip a message that the broker has lost.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use checker::{Assessment, By, Caveat, Fates, Verdict, Witness};
 use history::{Attempt, Operation};
 
-/// What can go wrong with a message, the worst first.
+/// The kinds of messaging anomaly, most severe first.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, strum::Display)]
 #[strum(serialize_all = "kebab-case")]
 pub(crate) enum Anomaly {
@@ -32,10 +32,10 @@ pub(crate) enum Anomaly {
     Unseen,
     /// A node has not returned a log up to its end.
     Unread,
-    /// Only an answer that the history lacks could decide what has become of a message.
+    /// The message's fate depends on a response that is missing from the history.
     Unanswered,
     Repeated,
-    /// A message came again after a consumer had given it back.
+    /// A message was redelivered after a consumer had requeued it.
     RepeatedAfterReturn,
     OvertakenByRedelivery,
     /// A skip or rewind between two polls of a member of a consumer group.
@@ -67,9 +67,9 @@ impl Anomaly {
 /// How well one occurrence of an anomaly serves as its example.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Relevance {
-    /// It follows from a different anomaly.
+    /// The occurrence is a consequence of a different anomaly.
     Consequence,
-    /// It concerns a message whose send wasn't acknowledged.
+    /// The occurrence involves a message whose send wasn't acknowledged.
     Unacknowledged,
     Full,
 }
@@ -81,7 +81,7 @@ struct Occurrences {
     example: Example,
 }
 
-/// What an anomaly means for the verdict.
+/// The effect of an anomaly on the verdict.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Ruling {
     Invalid,
@@ -91,7 +91,7 @@ pub(crate) enum Ruling {
     AllowedWithout(&'static str),
 }
 
-/// An anomaly in a sentence, and the positions of the ops that show it.
+/// A description of an anomaly, and the history positions of the ops involved.
 pub(crate) type Example = (String, Vec<usize>);
 
 /// The anomalies of a history.
@@ -106,7 +106,8 @@ pub(crate) struct Findings {
 }
 
 impl Findings {
-    /// Runs an analysis. It finds losses last, so it is repeated if they may explain other anomalies.
+    /// Runs an analysis. Losses are found last but can explain other anomalies, so the analysis runs a second
+    /// time if there were any.
     pub(crate) fn collect(analyze: impl Fn(&mut Findings)) -> Findings {
         let mut findings = Findings::default();
         analyze(&mut findings);
@@ -149,7 +150,7 @@ impl Findings {
         self.found.keys().copied().collect()
     }
 
-    /// `rule` says what each kind means, and what Jepsen calls it.
+    /// Builds the assessment. `rule` returns each kind's ruling, and Jepsen's name for that kind.
     pub(crate) fn assess<O: Operation>(
         self,
         attempts: &[Attempt<O, O::Ret>],
@@ -201,7 +202,7 @@ impl Findings {
     }
 }
 
-/// `process 3's dequeue at n1 (index 17)`.
+/// Describes an op, as in `process 3's dequeue at n1 (index 17)`.
 pub(crate) fn named<O: Operation>(attempt: &Attempt<O, O::Ret>) -> String {
     let node =
         attempt.node.map(|node| format!(" at {}", history::printable(&node.name()))).unwrap_or_default();
@@ -214,7 +215,7 @@ pub(crate) fn is_before<O, R>(first: &Attempt<O, R>, second: &Attempt<O, R>) -> 
     acknowledged(first).is_some_and(|index| index < second.invoked.index)
 }
 
-/// The line that acknowledges an op.
+/// Returns the history index of the op's completion, if the op succeeded.
 pub(crate) fn acknowledged<O, R>(attempt: &Attempt<O, R>) -> Option<u64> {
     attempt.ret().and(attempt.completed).map(|at| at.index)
 }

@@ -1,4 +1,4 @@
-//! What is known of each message of one queue or log, and the anomalies that both can have.
+//! Tracks each message of a queue or log, and detects the anomalies that queues and logs have in common.
 
 use std::collections::hash_map::Entry as Slot;
 
@@ -8,10 +8,10 @@ use rustc_hash::FxHashMap;
 use super::findings::{Anomaly, Findings, Relevance, acknowledged, named};
 use super::values::{Message, Offset};
 
-/// The messages of one queue or log. Ops are named by their positions in the history.
+/// The messages of one queue or log. Ops are identified by their positions in the history.
 pub(crate) struct Ledger<'a, O: Operation> {
     attempts: &'a [Attempt<O, O::Ret>],
-    /// In the order of their sends; phantoms come last.
+    /// One entry per message, in send order. Phantom messages come last.
     pub(crate) entries: Vec<Entry<'a>>,
     positions: FxHashMap<&'a Message, usize>,
     /// The first message that was seen at each offset, and the op that saw it there.
@@ -24,9 +24,9 @@ pub(crate) struct Entry<'a> {
     pub(crate) send: Option<usize>,
     /// The delivery that ended first.
     pub(crate) delivery: Option<usize>,
-    /// Its first offset, and the op that saw it there.
+    /// The first offset reported for the message, and the op that reported it.
     pub(crate) offset: Option<(Offset, usize)>,
-    /// Whether it has been counted as stored twice, and as being in conflict.
+    /// These two flags ensure that each anomaly is counted only once per message.
     is_stored_twice: bool,
     has_conflict: bool,
 }
@@ -47,7 +47,7 @@ impl<'a, O: Operation> Ledger<'a, O> {
         self.positions.reserve(messages);
     }
 
-    /// The position of a message in `entries`.
+    /// Returns the message's position in `entries`, adding an entry if the message is new.
     pub(crate) fn position(&mut self, message: &'a Message) -> usize {
         *self.positions.entry(message).or_insert_with(|| {
             self.entries.push(Entry {
@@ -62,7 +62,7 @@ impl<'a, O: Operation> Ledger<'a, O> {
         })
     }
 
-    /// The op that has sent a message.
+    /// Returns the op that sent this message.
     pub(crate) fn send_of(&self, message: &Message) -> Option<usize> {
         self.entries[*self.positions.get(message)?].send
     }
@@ -72,13 +72,14 @@ impl<'a, O: Operation> Ledger<'a, O> {
         self.at_offset.keys().copied()
     }
 
-    /// The message at such an offset, and the op that saw it there.
+    /// Returns the message at a known offset, and the op that saw it there.
     pub(crate) fn at(&self, offset: Offset) -> (&Entry<'a>, usize) {
         let (entry, op) = self.at_offset[&offset];
         (&self.entries[entry], op)
     }
 
-    /// All sends come before all deliveries. A message may be sent again after its send has failed.
+    /// Records a send. All sends must be recorded before any delivery. A message may only be sent again if
+    /// its earlier send failed.
     pub(crate) fn sent(
         &mut self,
         message: &'a Message,
@@ -102,7 +103,8 @@ impl<'a, O: Operation> Ledger<'a, O> {
         }
     }
 
-    /// Returns the position of the message. Deliveries come in the order in which they ended.
+    /// Records a delivery, and returns the message's position. Deliveries must be recorded in completion
+    /// order.
     pub(crate) fn delivered(
         &mut self,
         message: &'a Message,
@@ -141,7 +143,7 @@ impl<'a, O: Operation> Ledger<'a, O> {
         findings.add(anomaly, || (format!("{}, but {} {what}", returned(), named(sender)), vec![send, op]));
     }
 
-    /// An op has seen a message at an offset.
+    /// Records that an op saw a message at this offset, and checks that against the offsets seen so far.
     fn placed(&mut self, entry: usize, offset: Offset, op: usize, findings: &mut Findings) {
         let message = self.entries[entry].message;
         let of = |op: usize| named(&self.attempts[op]);
@@ -179,8 +181,9 @@ impl<'a, O: Operation> Ledger<'a, O> {
         }
     }
 
-    /// Counts the acknowledged messages. Returns the positions of the messages that were stored and are not kept, each
-    /// with its send. A delivery proves that a message was stored, even if the outcome of its send is unknown.
+    /// Counts the acknowledged messages. Returns the entry and send positions of each stored message for
+    /// which `is_kept` is false. A delivery proves that a message was stored, even if the outcome of its send
+    /// is unknown.
     pub(crate) fn undelivered(
         &self,
         is_kept: impl Fn(usize, &Entry<'a>) -> bool,
@@ -204,8 +207,8 @@ impl<'a, O: Operation> Ledger<'a, O> {
         undelivered
     }
 
-    /// Counts an undelivered message as lost if `proof` has an op that shows it, and otherwise as unseen. `why` ends the
-    /// sentence.
+    /// Counts an undelivered message as lost if `proof` names an op that proves the loss, and as unseen
+    /// otherwise. The result of `why` is appended to the description.
     pub(crate) fn missing(
         &self,
         (entry, send): (&Entry<'a>, usize),

@@ -1,7 +1,7 @@
-//! What the workloads [`queue`](crate::queue) and [`topic`](crate::topic) share: messages with offsets, the anomalies that
-//! both can have, and how these are reported.
+//! Code shared by the [`queue`](crate::queue) and [`topic`](crate::topic) workloads: messages, offsets, and
+//! the detection and reporting of their common anomalies.
 //!
-//! Each message is sent once, so a delivery tells which send it belongs to, and no search is needed.
+//! Messages are unique, so each delivery identifies its send and the checker doesn't need to search.
 
 mod findings;
 mod ledger;

@@ -1,4 +1,4 @@
-//! Runs a workload against a model of a broker, with random delays, refusals and timeouts.
+//! Runs a workload against a model broker, with random delays, failures and timeouts.
 
 use history::{History, Kind, Line, NodeId, Observation, Outcome, Pairing, Process, Reader};
 use rand::{RngExt as _, SeedableRng as _};
@@ -9,7 +9,7 @@ use crate::slots::{ClientSlots, Turn};
 
 pub(crate) const MILLISECOND: u64 = 1_000_000;
 
-/// What a broker knows of the op that it carries out.
+/// The context in which the broker executes an op.
 pub(crate) struct Call<'a> {
     pub(crate) now: u64,
     pub(crate) process: Process,
@@ -26,7 +26,7 @@ struct Flight<W: Workload> {
     outcome: Option<Outcome<W::Ret>>,
 }
 
-/// The history of about `ops` ops, and of the final reads.
+/// Runs about `ops` ops followed by the final reads, and returns the history.
 pub(crate) fn run<W: Workload>(
     workload: &W,
     seed: u64,
@@ -107,7 +107,8 @@ pub(crate) fn run<W: Workload>(
     history.finish()
 }
 
-/// A history of whole ops, one after the other, a second apart. Each is `PROCESS F VALUE -> TYPE VALUE [FIELDS]` in JSON.
+/// Builds a history of sequential ops, one second apart. Each op is written `PROCESS F VALUE -> TYPE VALUE
+/// [FIELDS]`, with JSON values.
 pub(crate) fn script<O: history::Operation>(ops: &[&str]) -> Result<History<O, O::Ret>, String> {
     let mut text = String::new();
     for (op, second) in ops.iter().zip(0_u64..) {

@@ -1,4 +1,4 @@
-//! Messages and offsets, as histories write them.
+//! The representation of messages and offsets in histories.
 
 use std::fmt;
 use std::sync::Arc;
@@ -6,7 +6,8 @@ use std::sync::Arc;
 use history::{Answered, Unreadable, printable};
 use serde_json::{Map, Value, json};
 
-/// The identity of a message: a number, or a text. Brokers return bytes, so a text of digits is its number.
+/// A message's identity, which is a number or a string. Brokers return bytes, so `"7"` and `7` are the same
+/// message.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub(crate) enum Message {
     Number(i64),
@@ -27,7 +28,7 @@ impl Message {
         }
     }
 
-    /// What a broker has returned in the place of a message.
+    /// Parses a delivered value. Unlike `read`, this accepts any JSON.
     pub(crate) fn delivered(value: &Value) -> Message {
         Message::read(value).unwrap_or_else(|| Message::Other(value.to_string().into()))
     }
@@ -51,12 +52,13 @@ impl fmt::Display for Message {
     }
 }
 
-/// The number that is written exactly like this text.
+/// Parses an integer in canonical form. For example, accepts `7` but not `07`.
 fn number_in(text: &str) -> Option<i64> {
     text.parse().ok().filter(|number: &i64| number.to_string() == text)
 }
 
-/// A position in a log: a number, or a pair such as the ids of Redis. Offsets may begin anywhere, and have gaps.
+/// A position in a log, either a number or a pair such as a Redis stream ID. Offsets may start anywhere and
+/// have gaps.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub(crate) struct Offset(i64, Option<u32>);
 
@@ -97,7 +99,7 @@ impl fmt::Display for Offset {
     }
 }
 
-/// What an answer says beside its value.
+/// The optional metadata of a response.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Details {
     pub(crate) offset: Option<Offset>,
@@ -106,7 +108,7 @@ pub(crate) struct Details {
 }
 
 impl Details {
-    /// Reads the result of an answer to `f`, which may have only the fields in `allowed`.
+    /// Parses the `result` field of a response to `f`. Rejects fields that aren't named in `allowed`.
     pub(crate) fn read(f: &str, answered: &Answered, allowed: &'static str) -> Result<Details, Unreadable> {
         let mut details = Details::default();
         let fields = match &answered.result {
@@ -148,12 +150,12 @@ pub(crate) fn bad(field: &'static str, f: &str, expected: &'static str, found: &
     Unreadable::BadValue { field, f: f.to_owned(), expected, found: found.to_string() }
 }
 
-/// The message in the value of an op.
+/// Parses an op's value as a message.
 pub(crate) fn message_of(f: &str, value: &Value) -> Result<Message, Unreadable> {
     Message::read(value).ok_or_else(|| bad("value", f, Message::EXPECTED, value))
 }
 
-/// Refuses an answer that names another message than its op.
+/// Rejects a completion that names a different message from its invocation.
 pub(crate) fn check_repeated(f: &str, message: &Message, answered: &Answered) -> Result<(), Unreadable> {
     if answered.value.is_null() || Message::read(&answered.value).as_ref() == Some(message) {
         return Ok(());

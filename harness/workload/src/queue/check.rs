@@ -1,4 +1,4 @@
-//! The checker of queues.
+//! The queue checker.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -25,7 +25,7 @@ impl Checker<Op, Ret> for Queue {
         self.find(&history.attempts).assess(&history.attempts, |anomaly| self.rule(anomaly))
     }
 
-    /// Without times, only a `drain` proves a loss.
+    /// Without timestamps, only a `drain` can prove a loss.
     fn time_use(&self, _: &Op) -> TimeUse {
         TimeUse::Optional
     }
@@ -56,14 +56,16 @@ impl Queue {
             for ops in queues_of(attempts).into_values() {
                 let analysis = Analysis::of(self, attempts, ops, findings);
                 let taken_unseen = analysis.find_overtaken(findings);
-                // Only a queue that promises an order needs timeouts to explain it.
+                // A timeout that explains a reordering can't also explain a loss. Only a FIFO queue needs
+                // reorderings explained.
                 analysis.find_missing(if self.is_fifo { taken_unseen } else { 0 }, findings);
             }
         })
     }
 }
 
-/// The ops of each queue. Each key is a queue of its own, but a close belongs to all queues that its process has consumed.
+/// Groups the ops by queue, with one queue per key. A close belongs to every queue that its process has
+/// consumed from.
 fn queues_of(attempts: &Attempts) -> BTreeMap<Option<&Key>, Vec<usize>> {
     let mut queues: BTreeMap<_, Vec<usize>> = BTreeMap::new();
     let mut consumed: BTreeMap<Process, BTreeSet<Option<&Key>>> = BTreeMap::new();

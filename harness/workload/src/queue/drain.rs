@@ -1,9 +1,12 @@
-//! Whether a queue is proven to be empty. The generator drains until it is, and the checker calls nothing lost before.
+//! Decides when a queue is provably empty. The generator drains until then, and the checker needs this proof
+//! to report a loss.
 //!
-//! A dequeue that timed out may have taken a message, which is then invisible until the broker delivers it again. So each
-//! node that serves dequeues must answer "empty" for longer than that takes. A timeout at any node is not "empty": the
-//! time begins anew for all. A node whose last dequeue was not answered, such as a replica, does not count.
-//! Its quick errors are not timeouts, even if a recorder calls their outcome unknown.
+//! A dequeue that timed out may have taken a message, which stays invisible until the broker redelivers it.
+//! Every node that serves dequeues must therefore report "empty" for longer than the redelivery time. A
+//! timeout on any node restarts that period for all nodes.
+//!
+//! A node whose latest dequeue didn't succeed, such as a replica, is ignored. Its fast errors don't count as
+//! timeouts, even if the history records them as `info`.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -13,10 +16,10 @@ use history::{NodeId, Outcome};
 
 use super::op::{Op, Ret};
 
-/// An error within so many nanoseconds is no timeout.
-const QUICK: u64 = 250_000_000;
+/// The latency in nanoseconds below which an error is not treated as a timeout.
+const MIN_TIMEOUT: u64 = 250_000_000;
 
-/// The empty answers since the last message was enqueued, delivered or given back.
+/// Tracks the empty dequeues since a message was last enqueued, delivered or requeued.
 #[derive(Debug, Default)]
 pub(super) struct Drain {
     nodes: BTreeMap<Option<NodeId>, Node>,
@@ -24,14 +27,14 @@ pub(super) struct Drain {
 
 #[derive(Debug, Default)]
 struct Node {
-    /// Whether its last dequeue was answered.
+    /// True if the node's latest dequeue succeeded.
     serves: bool,
-    /// When the first of its empty dequeues in a row ended, and when the last one began.
+    /// For the current streak of empty dequeues, the end time of the first and the start time of the last.
     empty: Option<(u64, u64)>,
 }
 
 impl Drain {
-    /// Takes an op that has lasted for these nanoseconds. Ops come in the order in which they ended.
+    /// Records an op that ran during `lasted`, in nanoseconds. Ops must be recorded in completion order.
     pub(super) fn observe(
         &mut self,
         node: Option<NodeId>,
@@ -42,7 +45,7 @@ impl Drain {
         let may_hold_messages = matches!(outcome, Outcome::Ok(Ret::Enqueued(_) | Ret::Delivered { .. }))
             || op.may_have_returned(outcome);
         let serves = self.nodes.get(&node).is_some_and(|node| node.serves);
-        let is_refusal = !serves && lasted.end.saturating_sub(lasted.start) < QUICK;
+        let is_refusal = !serves && lasted.end.saturating_sub(lasted.start) < MIN_TIMEOUT;
         if may_hold_messages || (op.may_have_taken(outcome) && !is_refusal) {
             self.nodes.values_mut().for_each(|node| node.empty = None);
         }
@@ -57,7 +60,7 @@ impl Drain {
         }
     }
 
-    /// For how long every node that serves has been empty; none if no node serves.
+    /// Returns how long all serving nodes have been empty, or `None` if no node serves dequeues.
     pub(super) fn empty_for(&self) -> Option<Duration> {
         let serving = self.nodes.values().filter(|node| node.serves);
         serving

@@ -14,15 +14,15 @@ use super::op::{Batch, Op, Ret, Wanted};
 use crate::generator::{Generator, Next, Now};
 use crate::messages::Message;
 
-/// Producers are faster than consumers until so many messages wait. A consumer that keeps up would hide a loss, by taking
-/// each message before the failover.
+/// Producers outpace consumers until the backlog reaches this size. Consumers that kept up would hide losses,
+/// by taking each message before a failover could lose it.
 const MAX_BACKLOG: u64 = 2000;
 
-/// How long a client waits after an empty answer during the drain, in nanoseconds.
+/// The delay after an empty dequeue during the drain, in nanoseconds.
 const EMPTY_PAUSE: u64 = 100_000_000;
 
-/// The time between two messages that consumers abandon, in nanoseconds. Each costs the start of a client, and may hold up
-/// an ordered queue.
+/// The interval between abandoned messages, in nanoseconds. Abandoning a message requires a client restart,
+/// and may stall an ordered queue.
 const ABANDON_INTERVAL: Range<u64> = 500_000_000..1_500_000_000;
 
 pub(super) struct Clients {
@@ -31,9 +31,9 @@ pub(super) struct Clients {
     has_acks: bool,
     /// How many messages were enqueued and not delivered, roughly.
     backlog: u64,
-    /// What each consumer has to do next with the messages that it has taken, from the end.
+    /// The acks or the close that each consumer still has to send, in reverse order.
     due: BTreeMap<Process, Vec<Op>>,
-    /// From when on the next message is abandoned; none if no more are.
+    /// The earliest time to abandon the next message, or `None` if no more should be abandoned.
     abandons_from: Option<u64>,
     /// The open op of each process, and when it began.
     open: BTreeMap<Process, (Op, u64)>,
@@ -67,7 +67,7 @@ impl Clients {
         Clients { has_acks: false, ..self }
     }
 
-    /// What the consumer does next, in reverse.
+    /// Returns the ops that a consumer sends after receiving this batch, in reverse order.
     fn after_delivery(&mut self, batch: &Batch, now: u64) -> Vec<Op> {
         if !self.has_acks {
             return Vec::new();

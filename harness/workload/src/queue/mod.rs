@@ -1,9 +1,11 @@
 //! Queues: producers enqueue unique messages, and consumers dequeue and acknowledge them.
 //!
-//! By default, the checker asks for what brokers promise: each acknowledged message is delivered at least once. `ack` is
-//! an op of its own, so a dequeue that times out consumes nothing. Now and then a consumer ends without an ack, and its
-//! message must come again. A message is *lost* only if the queue is
-//! [proven to be empty](drain) at the end; otherwise it is *unseen*, and the verdict is *unknown*.
+//! By default, the checker verifies at-least-once delivery of every acknowledged enqueue, which is what
+//! brokers promise. `ack` is a separate op, so a dequeue that times out consumes nothing. Occasionally a
+//! consumer disconnects without an ack, and its message must be redelivered.
+//!
+//! A missing message is *lost* only if the queue is [proven to be empty](drain) at the end. Otherwise it is
+//! *unseen*, and the verdict is *unknown*.
 
 mod analysis;
 mod check;
@@ -37,7 +39,7 @@ const FLAGGED_REPEATS: Flag =
 const ALWAYS_ACK: Flag =
     Flag::new("always-ack", "Make consumers acknowledge every message; for a queue that never redelivers");
 
-/// The final reads of a run must end within a minute.
+/// The redelivery time. It is capped because a run's final reads must finish within a minute.
 const REDELIVERY: Flag = Flag::seconds(
     "redelivery",
     "How long a queue may take to redeliver an unacknowledged message; only after that can the message \
@@ -47,7 +49,7 @@ const REDELIVERY: Flag = Flag::seconds(
 );
 const DEFAULT_REDELIVERY: u32 = 3;
 
-/// A queue must be empty for this much longer than its time of redelivery.
+/// The safety margin added to the redelivery time before a queue counts as empty.
 const MARGIN: Duration = Duration::from_secs(1);
 
 pub(crate) fn definition() -> Definition<Queue> {
@@ -58,7 +60,8 @@ pub(crate) fn definition() -> Definition<Queue> {
         .for_programs()
 }
 
-/// The workload `queue` with its default settings. Its ops can be read and answered in the form that histories have.
+/// Returns the `queue` workload with its default settings. Its ops and results are accessible in their
+/// history format.
 pub fn queue() -> impl Workload + Clone {
     let redelivery = Duration::from_secs(DEFAULT_REDELIVERY.into());
     Queue {
@@ -79,7 +82,7 @@ pub(crate) struct Queue {
     is_exactly_once: bool,
     flags_repeats: bool,
     redelivery: Duration,
-    /// Whether some consumers end without an ack.
+    /// True if consumers sometimes disconnect without an ack.
     abandons: bool,
     /// True if the queue may lose a message with each dequeue whose response is missing.
     is_at_most_once: bool,
@@ -92,7 +95,7 @@ impl Queue {
             is_exactly_once: choice.has(EXACTLY_ONCE),
             flags_repeats: choice.has(FLAGGED_REPEATS),
             redelivery: choice.duration(REDELIVERY),
-            // A queue may keep its promise of exactly one delivery by never repeating one.
+            // An exactly-once queue might never redeliver, so don't abandon its messages.
             abandons: !choice.has(ALWAYS_ACK) && !choice.has(EXACTLY_ONCE),
             is_at_most_once: false,
         }

@@ -15,20 +15,20 @@ pub(crate) enum Op {
     Dequeue(Wanted),
     /// Acknowledges messages that this client has taken.
     Ack(Batch),
-    /// Gives them back.
+    /// Requeues messages that this client has taken.
     Nack(Batch),
-    /// Ends the connection of this client, which gives back all that it has not acknowledged, in every queue.
+    /// Closes this client's connection, which requeues its unacknowledged messages in every queue.
     Close,
     /// Takes all messages. Jepsen's tests end with it.
     Drain,
 }
 
-/// What the invocation of a dequeue says.
+/// The argument of a dequeue.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Wanted {
     Any,
     AtMost(usize),
-    /// Some recorders fill in the answer.
+    /// The dequeued message itself, which some recorders copy into the invocation.
     Announced(Message),
 }
 
@@ -39,20 +39,20 @@ pub(crate) enum Batch {
     Several(Box<[Message]>),
 }
 
-/// The answer to such an op.
+/// The result of a queue op.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Ret {
     Enqueued(Option<Offset>),
     Empty,
     Delivered {
         batch: Batch,
-        /// Only a single message has one.
+        /// The message's offset. A list of messages has no offset.
         offset: Option<Offset>,
-        /// Whether the broker says that it may have delivered them before.
+        /// The broker's redelivery flag, if it reports one.
         redelivered: Option<bool>,
     },
     Acked {
-        /// Whether the broker has answered the ack.
+        /// True if the broker confirmed the ack.
         confirmed: bool,
     },
     Done,
@@ -82,12 +82,12 @@ impl Batch {
 }
 
 impl Op {
-    /// Whether it may have taken messages without showing them.
+    /// True if the op may have taken messages without reporting them.
     pub(super) fn may_have_taken(&self, outcome: &Outcome<Ret>) -> bool {
         matches!((self, outcome), (Op::Dequeue(_) | Op::Drain, Outcome::Info(_)))
     }
 
-    /// Whether it may have made messages available again.
+    /// True if the op may have requeued messages.
     pub(super) fn may_have_returned(&self, outcome: &Outcome<Ret>) -> bool {
         matches!(self, Op::Nack(_) | Op::Close) && !matches!(outcome, Outcome::Fail(_))
     }

@@ -1,4 +1,4 @@
-//! The checker against a model of a broker, with and without bugs, and against short histories.
+//! Tests the checker on short scripted histories, and against a model broker with and without bugs.
 
 use checker::{Budget, Caveat, Verdict};
 use history::{History, Outcome};
@@ -22,11 +22,11 @@ const STRICT: Queue = Queue { is_fifo: true, flags_repeats: true, ..AT_LEAST_ONC
 struct Stored {
     message: Message,
     offset: Offset,
-    /// Present once it has been delivered.
+    /// The time at which the message can be redelivered. `None` before its first delivery.
     hidden_until: Option<u64>,
 }
 
-/// A queue that delivers a message again after three seconds. Its bug strikes now and then.
+/// A model queue that redelivers a message after three seconds. Its optional bug triggers at random.
 #[derive(Default)]
 struct Broker {
     bug: Option<Anomaly>,
@@ -158,7 +158,7 @@ fn broker_that_forgets_what_it_has_delivered_loses_messages() {
     let verdict_of = |queue: Queue| {
         let mut broker = Broker::default();
         let history = run(&queue, 1, 100, |call, op| {
-            // Lost answers would show the bug, too.
+            // Skip calls whose response is lost, so that only abandoned messages can expose the bug.
             let outcome = if call.is_answer_lost { Outcome::Ok(Ret::Empty) } else { broker.serve(call, op) };
             broker.messages.retain(|stored| stored.hidden_until.is_none());
             outcome
@@ -170,7 +170,7 @@ fn broker_that_forgets_what_it_has_delivered_loses_messages() {
 }
 
 #[test]
-fn message_that_was_given_back_must_come_again() {
+fn requeued_message_must_be_redelivered() {
     const EMPTY: &str = "2 dequeue null -> ok null";
     let exactly_once = Queue { is_exactly_once: true, ..AT_LEAST_ONCE };
     let after = |ops: &[&str], empty_answers: usize| {
@@ -194,7 +194,7 @@ fn message_that_was_given_back_must_come_again() {
 }
 
 #[test]
-fn timeout_excuses_only_the_messages_that_it_could_take() {
+fn timeout_explains_only_the_messages_that_it_could_take() {
     let fifo = Queue { is_fifo: true, ..AT_LEAST_ONCE };
     let verdict_of = |ops: &str| {
         let enqueues = (1..=4).map(|message| format!("0 enqueue {message} -> ok {message}"));
@@ -224,7 +224,7 @@ fn timeout_excuses_only_the_messages_that_it_could_take() {
 }
 
 #[test]
-fn digits_are_their_number_and_any_other_answer_is_a_phantom() {
+fn numeric_string_matches_its_number_and_other_values_are_phantoms() {
     let after = |answer: &str| {
         let dequeue = format!("1 dequeue null -> ok {answer}");
         verdict(AT_LEAST_ONCE, &script(&[r#"0 enqueue 7 -> ok "7" "offset":-1"#, &dequeue]).unwrap())
@@ -276,7 +276,7 @@ fn loss_needs_proof() {
 }
 
 #[test]
-fn timeout_at_one_node_restarts_the_drain_at_all() {
+fn timeout_on_one_node_restarts_the_drain_on_all_nodes() {
     let (empty, unknown) = (Outcome::Ok(Ret::Empty), Outcome::Info(String::new()));
     let empty_for = |unknown_since: u64| {
         let mut drain = drain::Drain::default();
@@ -309,7 +309,7 @@ fn expected_guarantees_also_hold_in_drains_and_without_flags() {
 }
 
 #[test]
-fn details_are_read_in_both_forms_or_refused() {
+fn details_are_read_in_both_forms_or_rejected() {
     let read = |fields: &str| {
         script::<Op>(&[&format!("0 dequeue null -> ok 7 {fields}")]).map(|history| history.attempts)
     };
@@ -328,7 +328,7 @@ fn details_are_read_in_both_forms_or_refused() {
     }
 }
 
-/// The ops, and then enough empty answers to prove a loss.
+/// Builds a history of these ops, followed by enough empty dequeues to prove a loss.
 fn drained(ops: &[&str]) -> History<Op, Ret> {
     script(&[ops, &["9 dequeue null -> ok null"; 5]].concat()).unwrap()
 }

@@ -1,4 +1,4 @@
-//! The answers of a server in the protocol of Redis, RESP2 or RESP3, and which errors mean that a command did nothing.
+//! Parses Redis responses in RESP2 or RESP3, and recognizes the errors that mean a command had no effect.
 //!
 //! All input is checked and bounded, so that a broken server cannot exhaust the memory or the stack of the harness.
 
@@ -6,14 +6,14 @@ use bytes::Bytes;
 
 use super::Reply;
 
-/// The longest answer, in bytes.
+/// The maximum size of a response, in bytes.
 pub const LONGEST: usize = 64 << 20;
-/// How deep lists may be nested.
-const DEEPEST: usize = 8;
+/// The maximum nesting depth of lists.
+const MAX_DEPTH: usize = 8;
 
-/// The codes of errors after which a command certainly did nothing: the server refused it as a whole.
+/// Error codes that mean the server rejected the whole command, so it definitely had no effect.
 ///
-/// `ERR` is missing, because a script that fails half-way returns it too.
+/// `ERR` is excluded, because a script that fails halfway returns it too.
 pub const DEFINITE: [&str; 13] = [
     "ASK",
     "BUSY",
@@ -34,24 +34,24 @@ pub const DEFINITE: [&str; 13] = [
 const NOT_UPGRADED: [&str; 2] =
     ["cache-server has strings and hashes, and no", "lists, sets, sorted sets and pub/sub are not enabled"];
 
-/// How many nodes are asked for one op at most, if each redirects the client to another one.
+/// The maximum number of nodes to try for one op when following redirects.
 pub const REDIRECTIONS: usize = 5;
 
-/// The answer of a server.
+/// A server's response.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Answer {
     /// The reply to a command that was executed.
     Reply(Reply),
-    /// The command was not executed, or not completely: the server's error message.
+    /// The server's error message. The command was not executed, or only in part.
     Error(String),
 }
 
-/// The bytes are no answer in this protocol.
+/// The error for bytes that are not a valid RESP response.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("not a valid Redis response: `{0}`")]
 pub struct NotAnAnswer(String);
 
-/// Whether a command certainly did nothing if it was answered with this error.
+/// True if this error means that the command definitely had no effect.
 pub fn is_definite(error: &str) -> bool {
     error.split(' ').next().is_some_and(|code| DEFINITE.contains(&code))
         || NOT_UPGRADED.iter().any(|text| error.contains(text))
@@ -62,18 +62,19 @@ pub(super) fn is_unsupported(error: &str) -> bool {
     error.starts_with("ERR unknown command") || NOT_UPGRADED.iter().any(|text| error.contains(text))
 }
 
-/// The address in `MOVED 3999 127.0.0.1:6381`: the node that serves the key.
+/// Extracts the address of the key's owner from an error such as `MOVED 3999 127.0.0.1:6381`.
 pub fn moved(error: &str) -> Option<&str> {
     error.strip_prefix("MOVED ")?.split(' ').nth(1)
 }
 
 impl Answer {
-    /// The answer at the beginning of these bytes and its length; none if it is incomplete.
+    /// Parses the first response in `bytes`. Returns the response and its length, or `None` if it is
+    /// incomplete.
     ///
     /// # Errors
-    /// The bytes do not begin with an answer.
+    /// Fails if the bytes don't start with a valid response.
     pub fn parse(bytes: &[u8]) -> Result<Option<(Answer, usize)>, NotAnAnswer> {
-        parse(bytes, DEEPEST)
+        parse(bytes, MAX_DEPTH)
     }
 }
 
@@ -105,7 +106,7 @@ fn parse(bytes: &[u8], depth: usize) -> Result<Option<(Answer, usize)>, NotAnAns
             let reply = Reply::Text(Bytes::copy_from_slice(&rest[..length]));
             return Ok(Some((Answer::Reply(reply), end + 2 + length + 2)));
         }
-        // RESP3: a map is a list of keys and values. A set, and what a server says unasked, are lists, too.
+        // RESP3 maps are flattened into lists of keys and values. Sets and push messages also become lists.
         b'%' if depth > 0 => {
             let pairs = text.parse::<usize>().ok().and_then(|pairs| pairs.checked_mul(2));
             return list(rest, pairs.ok_or_else(|| bad(bytes))?, end + 2, depth - 1);
@@ -130,7 +131,7 @@ fn list(
         at += length;
         match answer {
             Answer::Reply(reply) => replies.push(reply),
-            // An error of one of several commands in a transaction: the one that the client wanted.
+            // If a command in a transaction failed, report the first error as the whole response.
             Answer::Error(error) => failed = failed.or(Some(error)),
         }
     }
@@ -143,7 +144,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn answers_are_parsed_once_they_are_complete() {
+    fn responses_are_parsed_once_complete() {
         let text = |text: &'static str| Reply::Text(text.into());
         for (bytes, expected) in [
             ("+OK\r\n", Answer::Reply(text("OK"))),
@@ -167,7 +168,7 @@ mod tests {
     }
 
     #[test]
-    fn other_bytes_are_refused() {
+    fn invalid_responses_are_rejected() {
         let deep = "*1\r\n".repeat(100);
         for bytes in
             ["HTTP/1.1 400 Bad Request\r\n", "\r\n", ":x\r\n", "$999999999999\r\n", "$1\r\nabc\r\n", &deep]

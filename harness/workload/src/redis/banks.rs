@@ -7,7 +7,8 @@ use super::{Command, Commands, Dialect, InvalidResponse, Reply, string_banks};
 use crate::Banks;
 use crate::store::object;
 
-/// Its arguments: from, to, amount, the opening balance, and 1 if accounts may be overdrawn.
+/// The transfer script. Its arguments are the source, the destination, the amount, the opening balance, and 1
+/// if overdrafts are allowed.
 const TRANSFER: &str = "\
 local function balance(account) return tonumber(redis.call('HGET', KEYS[1], account) or ARGV[4]) end
 local from, to, amount = ARGV[1], ARGV[2], tonumber(ARGV[3])

@@ -34,8 +34,8 @@ impl Commands for Sets {
         })
     }
 
-    /// `SADD` returns how many elements were new. An add whose element exists already is `ok` too: clients add
-    /// each element once, and Redis executes a command once.
+    /// Ignores the number of new elements that `SADD` returns. An add is `ok` even if its element already
+    /// exists, since clients add each element once and Redis executes each command once.
     fn replied(&self, op: &set::Op, reply: Reply) -> Result<set::Ret, InvalidResponse> {
         Ok(match op {
             set::Op::Add(_) => reply.integer().map(|_| set::Ret::Added)?,

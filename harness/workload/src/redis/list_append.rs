@@ -5,7 +5,8 @@ use history::{Key, MicroOp, Seen, Txn, TxnRead};
 use super::{Command, Commands, Dialect, InvalidResponse, Reply};
 use crate::ListAppend;
 
-/// One key and one argument for each step: the element to append, or an empty text for a read.
+/// The transaction script, which takes one key and one argument per step. The argument is the element to
+/// append, or an empty string for a read.
 const TRANSACTION: &str = "\
 local read = {}
 for step, key in ipairs(KEYS) do

@@ -1,7 +1,8 @@
-//! Which command of Redis carries out an op: one for each.
+//! Maps each op to a Redis command.
 //!
-//! Redis has types that [a store like etcd](crate::store) lacks, and scripts, which are atomic. So no op has to
-//! read before it changes something, and none fails because of a conflict, except where `WATCH` itself is tested.
+//! Unlike [a store like etcd](crate::store), Redis has rich data types and atomic scripts. Ops therefore
+//! don't have to read before they write, and never fail because of a conflict, except where `WATCH` itself is
+//! tested.
 //!
 //! | Workload | Stored as | Changed by | Read by |
 //! |---|---|---|---|
@@ -39,17 +40,18 @@ use crate::store::InvalidResponse;
 
 pub use answer::{Answer, DEFINITE, LONGEST, NotAnAnswer, REDIRECTIONS, is_definite, moved};
 
-/// Which commands a server has.
+/// The command set that a server supports.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Dialect {
-    /// Those of Redis 7.
+    /// The commands of Redis 7.
     Redis,
-    /// Those of `cache-server`. A compare-and-set is `SET … IFEQ`, and the keys of a transaction share a hash tag.
+    /// The commands of `cache-server`. A compare-and-set is `SET … IFEQ`, and the keys of a transaction share
+    /// a hash tag.
     Cache,
 }
 
 impl Dialect {
-    /// Whether a server with these commands can carry out this workload.
+    /// True if a server with this dialect can run the workload.
     pub fn supports(self, workload: &Entry) -> bool {
         let unsupported: &[&str] = match self {
             Dialect::Redis => &["async-set", "list-queue", "set-queue"],
@@ -58,7 +60,7 @@ impl Dialect {
         workload.offers(Via::Redis) && !unsupported.contains(&workload.name())
     }
 
-    /// The workloads that it supports and that have a [`Name`].
+    /// Returns the supported workloads that have a [`Name`].
     pub fn workloads(self) -> &'static [Name] {
         match self {
             Dialect::Redis => &[
@@ -91,7 +93,7 @@ impl Dialect {
 
 /// A workload whose ops are Redis commands.
 pub trait Commands: Workload {
-    /// The command that carries out this op, in a dialect that [supports the workload](Dialect::supports).
+    /// Returns the command that executes this op. The dialect must [support the workload](Dialect::supports).
     fn command(&self, op: &Self::Op, key: Option<&Key>, dialect: Dialect) -> Command;
 
     /// Returns another command for this op, to send after `cache-server` has rejected the usual command with `error`.
@@ -100,17 +102,17 @@ pub trait Commands: Workload {
         None
     }
 
-    /// The result of the op for this reply.
+    /// Converts the server's reply into the op's result.
     ///
     /// # Errors
-    /// The response is invalid: a correct server never returns it.
+    /// Fails on a reply that a correct server would never send.
     fn replied(&self, op: &Self::Op, reply: Reply) -> Result<Self::Ret, InvalidResponse>;
 
-    /// If the op's command is `WATCH`: the commands between `MULTI` and `EXEC`, for these values of the watched keys. The
-    /// reply to the op is that to `EXEC`.
+    /// Returns the commands to send between `MULTI` and `EXEC`, given the values of the watched keys. Called
+    /// only if the op's command is `WATCH`. The reply to `EXEC` becomes the op's reply.
     ///
     /// # Errors
-    /// The values are invalid.
+    /// Fails if the watched values are invalid.
     fn transaction(
         &self,
         _op: &Self::Op,
@@ -120,22 +122,22 @@ pub trait Commands: Workload {
         Ok(Vec::new())
     }
 
-    /// Whether clients keep the values that they have read, until the server says that these are outdated.
+    /// True if clients cache the values that they read until the server invalidates them.
     fn keeps_values(&self) -> bool {
         false
     }
 }
 
-/// A command as it is sent.
+/// A Redis command, ready to be sent.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Command {
-    /// Its name and its arguments.
+    /// The command's name, followed by its arguments.
     pub words: Vec<Bytes>,
-    /// Whether it could change something.
+    /// True if the command may modify data.
     pub changes: bool,
 }
 
-/// A reply of Redis that is no error.
+/// A successful Redis reply.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Reply {
     /// A string, or a status such as `OK`.
@@ -176,7 +178,7 @@ fn word(text: &str) -> Bytes {
 }
 
 impl Reply {
-    /// `OK`.
+    /// Checks that the reply is `OK`.
     fn ok(&self) -> Result<(), InvalidResponse> {
         if *self == Reply::Text(Bytes::from_static(b"OK")) { Ok(()) } else { Err(self.is_not("OK")) }
     }
@@ -188,12 +190,13 @@ impl Reply {
         }
     }
 
-    /// Whether a conditional command was executed: `OK` or 1, not nil or 0.
+    /// Parses the reply to a conditional command. `OK` or 1 means that it was applied, and nil or 0 that it
+    /// wasn't.
     pub(crate) fn done(&self) -> Result<bool, InvalidResponse> {
         if *self == Reply::Nil { Ok(false) } else { self.ok().map(|()| true).or_else(|_| self.truth()) }
     }
 
-    /// 0 or 1.
+    /// Parses 0 or 1 as a boolean.
     fn truth(&self) -> Result<bool, InvalidResponse> {
         match self {
             Reply::Integer(number @ 0..=1) => Ok(*number == 1),
@@ -201,12 +204,12 @@ impl Reply {
         }
     }
 
-    /// A number that a client wrote, or nil.
+    /// Like `written`, but returns `None` for nil.
     fn number<N: FromStr>(&self) -> Result<Option<N>, InvalidResponse> {
         if *self == Reply::Nil { Ok(None) } else { self.written().map(Some) }
     }
 
-    /// A number that a client wrote.
+    /// Parses a number that a client stored as a string.
     pub(crate) fn written<N: FromStr>(&self) -> Result<N, InvalidResponse> {
         let number = match self {
             Reply::Text(text) => str::from_utf8(text).ok().and_then(|text| text.parse().ok()),
@@ -215,7 +218,7 @@ impl Reply {
         number.ok_or_else(|| self.is_not("a number that a client wrote"))
     }
 
-    /// The words of a text, or the entries of a list.
+    /// Returns the space-separated words of a string, or the elements of a list.
     pub(crate) fn words(&self) -> Result<Vec<Reply>, InvalidResponse> {
         Ok(match self {
             Reply::Nil => Vec::new(),
@@ -239,7 +242,7 @@ impl Reply {
         InvalidResponse(format!("something other than {expected}: `{}`", self.describe()))
     }
 
-    /// For example, `["a", 1, nil]`.
+    /// Formats the reply for an error message, as in `["a", 1, nil]`.
     fn describe(&self) -> String {
         match self {
             Reply::Text(bytes) => format!("\"{}\"", bytes.escape_ascii()),

@@ -1,4 +1,4 @@
-//! A register is a string. Redis 7 has no command that compares and sets, so that is a script.
+//! A register is a Redis string. Redis 7 has no compare-and-set command, so that op uses a script.
 
 use checker::register::{Op, Ret};
 use history::Key;

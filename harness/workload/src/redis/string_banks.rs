@@ -1,6 +1,8 @@
-//! A bank is a tag, with a string for each account that has changed. A transfer is a transaction with `WATCH`, or a script.
+//! Stores each account as a string, with one hash tag per bank. An account's key is created on its first
+//! write. A transfer is either a `WATCH` transaction or a script.
 //!
-//! A transfer that finds too little money writes, too. Otherwise a replica of Redis would answer it, from old balances.
+//! A transfer with insufficient funds still writes. Otherwise, a Redis replica could serve it from stale
+//! balances.
 
 use checker::bank::{Bank, Op, Ret};
 use history::Key;
@@ -8,8 +10,9 @@ use history::Key;
 use super::{Command, InvalidResponse, Reply};
 use crate::store::object;
 
-/// Its keys: from, to, and a receipt, which differs between copies that each run the script. Its arguments: the amount, the
-/// opening balance, and 1 if accounts may be overdrawn.
+/// The transfer script. Its keys are the source, the destination and a receipt. The receipt is random, so
+/// replicas that each ran the script would diverge. The arguments are the amount, the opening balance, and 1
+/// if overdrafts are allowed.
 const TRANSFER: &str = "\
 local function balance(key) return tonumber(redis.call('GET', key) or ARGV[2]) end
 local moves = ARGV[3] == '1' or balance(KEYS[1]) >= tonumber(ARGV[1])
@@ -24,7 +27,8 @@ pub(super) fn command(bank: Bank, op: &Op, key: Option<&Key>) -> Command {
         read.words.extend((0..bank.accounts).map(|account| tagged(key, account).into()));
         return read;
     };
-    // About half of the transfers. The op decides, so that a history tells which way it took.
+    // About half of the transfers use `WATCH`. The choice depends only on the op, so it can be derived from
+    // the history.
     let watches = from != to && (u32::from(from ^ to) ^ amount).is_multiple_of(2);
     let (from, to) = (tagged(key, from), tagged(key, to));
     if watches {
@@ -38,7 +42,8 @@ pub(super) fn command(bank: Bank, op: &Op, key: Option<&Key>) -> Command {
     )
 }
 
-/// Two writes if the money moves; otherwise one, which changes nothing.
+/// Returns the commands of a `WATCH` transfer: two writes if the money moves, or one no-op write if it
+/// doesn't.
 pub(super) fn transaction(
     bank: Bank,
     op: &Op,

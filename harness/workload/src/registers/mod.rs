@@ -2,9 +2,9 @@
 //!
 //! [`Keys`] chooses the keys and replaces them, and [`per_key`] reads every one of them at the end.
 //!
-//! `register` writes each value once in the whole run, so a read tells which write it saw, and the evidence can
-//! name that write. `cas-register` writes few values, so that a compare-and-set often finds the expected one.
-//! Equal values hide which write was seen, so its keys are replaced sooner.
+//! `register` writes unique values, so each read identifies the write that it saw, and a witness can name
+//! that write. `cas-register` uses only a few values, so that compare-and-sets often succeed. Repeated values
+//! make reads ambiguous and checking harder, so its keys are replaced sooner.
 
 mod sessions;
 
@@ -27,9 +27,9 @@ pub struct Registers {
     pub hot: usize,
     /// How many quiet keys are in use at a time. They share the other half.
     pub quiet: usize,
-    /// After how many ops a key is replaced.
+    /// The number of ops after which a key is replaced.
     pub ops_per_key: u32,
-    /// After how many unanswered writes a key is replaced.
+    /// The number of writes with an unknown outcome after which a key is replaced.
     pub unanswered_per_key: u32,
     /// The values, and whether there is a compare-and-set.
     pub values: Values,
@@ -38,9 +38,9 @@ pub struct Registers {
 /// The values that are written.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Values {
-    /// Each value once in the whole run. No compare-and-set.
+    /// Every write has a unique value. There are no compare-and-sets.
     Unique,
-    /// Values below this one, repeatedly, and half of the changes by compare-and-set.
+    /// Random values below this bound. Half of the writes are compare-and-sets.
     Below(u64),
 }
 

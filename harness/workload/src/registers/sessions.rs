@@ -1,9 +1,9 @@
-//! Guarantees of sessions, for stores that allow stale reads: monotonic reads, and read your writes.
+//! Checks two session guarantees for stores that allow stale reads: monotonic reads and read-your-writes.
 //!
-//! A session is a process. Each value is written once, so a read tells which write it saw. Both guarantees then say that
-//! one version is not older than another: what a session reads is at least as new as what it has read, or written,
-//! before. Writes are taken to be ordered as in real time. The history is valid if one order of the versions satisfies all
-//! of that, which is the case if the graph of these constraints has no cycle.
+//! Each process is a session. Values are unique, so each read identifies the write that it saw. Both
+//! guarantees constrain the order of versions: a read must return a version at least as new as the session
+//! last read, or last wrote. Writes are assumed to respect real-time order. The history is valid if some
+//! order of the versions satisfies all constraints, that is, if the constraint graph is acyclic.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -26,10 +26,10 @@ pub(super) const READ_YOUR_WRITES: Flag = Flag::guarantee(
 
 type Step = Attempt<Op, Ret>;
 
-/// A violation in a sentence, and its ops.
+/// A description of a violation, and the ops involved.
 type Violation<'a> = (String, Vec<&'a Step>);
 
-/// The checker, if the flags ask for it.
+/// Returns the session checker if the flags enable either guarantee.
 pub(super) fn checker(choice: &Choice) -> Option<Box<dyn Checker<Op, Ret>>> {
     let sessions = Sessions {
         monotonic_reads: choice.has(MONOTONIC_READS),
@@ -95,9 +95,10 @@ struct Versions<'a> {
     /// The position of each value in `writes`.
     positions: BTreeMap<u64, usize>,
     writes: Vec<&'a Step>,
-    /// For each write, the line by which it is known to have happened: its acknowledgement, or the first read of it.
+    /// For each write, the history index by which it must have happened. This is its acknowledgement or the
+    /// first read of its value, whichever is earlier.
     known_by: Vec<u64>,
-    /// What sessions demand: the two versions, and the two ops of the session.
+    /// The session constraints, as (older version, newer version, the two ops that require this order).
     constraints: Vec<(usize, usize, [&'a Step; 2])>,
     /// How many reads were compared with an earlier op of their session.
     compared: usize,
@@ -135,10 +136,11 @@ impl<'a> Versions<'a> {
         Ok(versions)
     }
 
-    /// Collects the constraints of all sessions. Returns the first one that real time alone contradicts.
+    /// Collects the constraints of all sessions. Stops at the first read that returns an unwritten value or
+    /// directly contradicts real-time order.
     fn constrain(&mut self, steps: &[&'a Step], sessions: Sessions) -> Option<Violation<'a>> {
-        // For each session, the versions that its next read must not be older than. Without monotonic reads, that is its
-        // last write for ever.
+        // For each session, the last version read and the last version written. Both are lower bounds for its
+        // next read. A read doesn't clear the write's bound, because reads may not be monotonic.
         let mut floors: BTreeMap<Process, [Option<(usize, &Step)>; 2]> = BTreeMap::new();
         for &step in steps {
             let [read, written] = floors.entry(step.process).or_default();
@@ -203,8 +205,10 @@ impl<'a> Versions<'a> {
         (sentence, [earlier, step].into_iter().chain(writes).collect())
     }
 
-    /// The edges that leave each node, each with its constraint if it has one. The versions come first. Real time needs
-    /// no edge for each pair of them: one more node for each version stands for the moment by which it is known.
+    /// Builds the graph as adjacency lists, in which a session edge carries its constraint's index.
+    ///
+    /// The first nodes are the versions. They are followed by a chain of time nodes, one for each `known_by`
+    /// entry. The chain encodes real-time order without an edge for every pair of versions.
     fn graph(&self) -> Vec<Vec<(usize, Option<usize>)>> {
         let count = self.writes.len();
         let mut edges = vec![Vec::new(); 2 * count];
@@ -225,7 +229,7 @@ impl<'a> Versions<'a> {
         edges
     }
 
-    /// Constraints that no order of the versions satisfies together.
+    /// Finds a cycle of constraints, which no order of the versions can satisfy.
     fn cycle(&self) -> Option<Violation<'a>> {
         let edges = self.graph();
         let mut incoming = vec![0_usize; edges.len()];
@@ -238,7 +242,8 @@ impl<'a> Versions<'a> {
             }
         }
 
-        // Each node that is left has a predecessor that is left, so a walk backwards must end in a cycle.
+        // Every node that the topological sort left behind has a predecessor that was also left, so walking
+        // backwards must reach a cycle.
         let mut predecessors = BTreeMap::new();
         for from in (0..edges.len()).filter(|node| incoming[*node] > 0) {
             for (to, constraint) in &edges[from] {
@@ -283,7 +288,7 @@ mod tests {
 
     use super::*;
 
-    /// Three processes, up to four writes, and reads of any value.
+    /// Generates a history with three processes, up to four writes, and reads that may be stale.
     fn random_history(rng: &mut ChaCha8Rng) -> History<Op, Ret> {
         let (mut history, mut open, mut written) = (Pairing::default(), BTreeMap::new(), 0);
         for index in 0..rng.random_range(4..20) {
@@ -311,7 +316,7 @@ mod tests {
         history.finish()
     }
 
-    /// Tries all ranks of the four values.
+    /// Checks a history by trying every order of the four values.
     fn brute_force(steps: &[Step], sessions: Sessions) -> bool {
         let value = |step: &Step| match (step.op, step.ret()) {
             (Op::Write(value), _) => Some(value),

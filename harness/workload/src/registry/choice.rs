@@ -17,18 +17,18 @@ pub struct Choice {
 }
 
 impl Choice {
-    /// This workload without flags.
+    /// Selects this workload, with no flags.
     pub fn new(entry: &'static Entry) -> Choice {
         Choice { entry, flags: Vec::new(), ops: Arc::default() }
     }
 
-    /// The same with these flags, which [may not belong to it](Choice::check).
+    /// Sets the flags, without [checking](Choice::check) that they belong to the workload.
     #[must_use]
     pub fn with_flags(self, flags: impl IntoIterator<Item = Flag>) -> Choice {
         Choice { flags: flags.into_iter().collect(), ..self }
     }
 
-    /// The same with the ops that a system file defines.
+    /// Sets the ops that a system file defines.
     #[must_use]
     pub fn with_ops(self, ops: Arc<Ops>) -> Choice {
         Choice { ops, ..self }
@@ -61,7 +61,7 @@ impl Choice {
         }
     }
 
-    /// Refuses a flag of another workload, and a time that would switch a check off.
+    /// Rejects flags that belong to other workloads, and a zero duration that would disable a check.
     pub fn check(&self) -> Result<(), String> {
         if let Some(flag) = self.flags.iter().find(|flag| flag.is_too_short()) {
             return Err(format!("{flag}: must be at least 1 s"));

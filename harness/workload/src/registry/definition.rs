@@ -1,4 +1,4 @@
-//! What a workload tells the registry about itself.
+//! The metadata and constructor that each workload registers.
 
 use std::fmt;
 
@@ -12,7 +12,8 @@ use crate::generator::Workload;
 use crate::sql::Table;
 use crate::{redis, store};
 
-/// A form in which a workload offers its ops. Any client can also take them as the history records them.
+/// An interface through which a workload's ops can be executed. Any client can also use the ops in their
+/// history format.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub enum Via {
@@ -26,7 +27,7 @@ pub enum Via {
     Sql,
 }
 
-/// A workload of the registry, without the types of its ops.
+/// A registered workload, with its op and result types erased.
 #[derive(Debug)]
 pub struct Entry {
     name: &'static str,
@@ -39,42 +40,42 @@ pub struct Entry {
 }
 
 impl Entry {
-    /// Its name on the command line.
+    /// The workload's name on the command line.
     pub fn name(&self) -> &'static str {
         self.name
     }
 
-    /// What its clients do and which guarantee is checked, in one line.
+    /// A one-line description of the workload's ops and the guarantee that it checks.
     pub fn description(&self) -> &'static str {
         self.description
     }
 
-    /// Its own flags.
+    /// The flags that are specific to this workload.
     pub fn flags(&self) -> &'static [Flag] {
         self.flags
     }
 
-    /// Whether this flag is one of them.
+    /// True if the workload accepts this flag.
     pub fn takes(&self, flag: Flag) -> bool {
         self.flags.iter().any(|own| own.name() == flag.name())
     }
 
-    /// Whether it is checked against an isolation level.
+    /// True if the workload is checked against an isolation level.
     pub fn has_levels(&self) -> bool {
         self.has_levels
     }
 
-    /// Whether it offers its ops in this form.
+    /// True if the workload supports this interface.
     pub fn offers(&self, form: Via) -> bool {
         self.forms.contains(&form)
     }
 
-    /// Whether it has an op with this name.
+    /// True if the workload has an op with this name.
     pub fn has_op(&self, f: &str) -> bool {
         (self.has_op)(f)
     }
 
-    /// The names of its ops, as a list in words.
+    /// The op names as an English list, such as "add and read".
     pub fn ops(&self) -> &'static str {
         self.ops
     }
@@ -86,10 +87,10 @@ impl fmt::Display for Entry {
     }
 }
 
-/// The checker that the flags of a workload ask for, if not its usual one.
+/// A function that returns an alternative checker if the workload's flags select one.
 pub type OtherChecker<W> = fn(&Choice) -> Option<Box<dyn Checker<<W as Workload>::Op, <W as Workload>::Ret>>>;
 
-/// A workload of the registry, with the types of its ops.
+/// A registered workload, with its concrete op and result types.
 pub struct Definition<W: Workload> {
     pub(super) entry: Entry,
     build: fn(&Choice) -> W,
@@ -121,7 +122,8 @@ impl<W: Workload> Definition<W> {
         self
     }
 
-    /// Its ops have any name, or those of another workload, so no name shows that a history belongs to it.
+    /// Prevents the workload from being detected by the op names in a history. Use this if its op names are
+    /// arbitrary or shared with another workload.
     pub(crate) fn with_any_ops(mut self) -> Self {
         self.entry.has_op = |_| false;
         self
@@ -156,23 +158,23 @@ impl<W: Workload> Definition<W> {
         self
     }
 
-    /// The workload with these flags.
+    /// Creates the workload with the chosen flags.
     pub fn build(&self, choice: &Choice) -> W {
         (self.build)(choice)
     }
 
-    /// Finds the checker that replaces those of the workload, if the flags ask for one.
+    /// Returns the function that selects an alternative checker from the flags.
     pub fn other_checker(&self) -> OtherChecker<W> {
         self.other_checker
     }
 
-    /// Its ops in the terms of the protocols that it supports.
+    /// Returns the mappings from the workload's ops to each supported protocol.
     pub fn translations(&self) -> Translations<W> {
         self.translations
     }
 }
 
-/// Each type of ops lists its names when it refuses an unknown one.
+/// Gets the op names from the error for an unknown op, which lists them.
 fn names_of_ops<O: Operation>() -> &'static str {
     match O::read_ask(&Asked { f: String::new(), value: ().into() }) {
         Err(Unreadable::UnknownF { known, .. }) => known,

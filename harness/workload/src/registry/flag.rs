@@ -12,7 +12,7 @@ pub struct Flag {
     may_be_zero: bool,
 }
 
-/// How a flag is written.
+/// A flag's command-line syntax.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub enum Form {
@@ -24,7 +24,7 @@ pub enum Form {
     Seconds {
         /// The given value, or else the default.
         value: u32,
-        /// The greatest value.
+        /// The maximum value.
         max: u32,
     },
 }
@@ -54,27 +54,27 @@ impl Flag {
         Flag { is_for_runs: false, ..self }
     }
 
-    /// Whether a run takes it. If not, it describes the clients that have recorded a history.
+    /// True if `harness run` accepts the flag. Other flags describe how an existing history was recorded.
     pub fn is_for_runs(self) -> bool {
         self.is_for_runs
     }
 
-    /// Its name without dashes.
+    /// The flag's name, without leading dashes.
     pub fn name(self) -> &'static str {
         self.name
     }
 
-    /// Its text in `--help`.
+    /// The flag's description in `--help`.
     pub fn help(self) -> &'static str {
         self.help
     }
 
-    /// How it is written.
+    /// The flag's command-line syntax.
     pub fn form(self) -> Form {
         self.form
     }
 
-    /// The same flag with this value, if it takes one.
+    /// Sets the value, if the flag takes a number of seconds.
     #[must_use]
     pub fn with_seconds(self, value: u32) -> Flag {
         match self.form {
@@ -83,7 +83,7 @@ impl Flag {
         }
     }
 
-    /// How a run records it: `NAME`, or `NAME=VALUE`.
+    /// Formats the flag for a run's record, as `NAME` or `NAME=VALUE`.
     pub fn to_record(self) -> String {
         match self.form {
             Form::Seconds { value, .. } => format!("{}={value}", self.name),
@@ -91,7 +91,8 @@ impl Flag {
         }
     }
 
-    /// This flag as a run has [recorded](Flag::to_record) it; none if the text is about another one.
+    /// Parses this flag from its [recorded](Flag::to_record) form. Returns `None` for a different flag or an
+    /// invalid value.
     pub fn recorded(self, text: &str) -> Option<Flag> {
         match text.split_once('=') {
             Some((name, value)) if name == self.name => Some(self.with_seconds(value.parse().ok()?)),
@@ -101,7 +102,7 @@ impl Flag {
 }
 
 impl fmt::Display for Flag {
-    /// As on a command line.
+    /// Formats the flag as it appears on a command line.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.form {
             Form::Switch => write!(f, "--{}", self.name),

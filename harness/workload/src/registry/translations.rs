@@ -1,4 +1,5 @@
-//! The ops of a workload in the terms of protocols. A workload has only the translations that make sense for it.
+//! Translates a workload's ops into protocol requests. Each workload supports only the protocols that suit
+//! it.
 
 use std::ops::ControlFlow;
 
@@ -12,7 +13,7 @@ use crate::store::{Asking, Call, InvalidResponse, Reply, Request};
 type Begin<W> = fn(&W, &<W as Workload>::Op, Option<&Key>) -> (Request, Box<dyn Exchange<W>>);
 type RedisCommands<W> = dyn Commands<Op = <W as Workload>::Op, Ret = <W as Workload>::Ret>;
 
-/// The translations of a workload of the type `W`.
+/// The protocol translations for workload `W`.
 pub struct Translations<W: Workload> {
     store: Option<Begin<W>>,
     redis: Option<fn(&W) -> &RedisCommands<W>>,
@@ -43,7 +44,7 @@ impl<W: Workload> Translations<W> {
         self.table = Some(table);
     }
 
-    /// The first call to a store for this op, and what takes the replies.
+    /// Returns the op's first store request, and the `Exchange` that handles the replies.
     pub fn begin(
         &self,
         workload: &W,
@@ -66,7 +67,8 @@ impl<W: Workload> Translations<W> {
 
 #[doc(hidden)]
 impl<W: crate::Askable> Translations<W> {
-    /// For a workload that is not in the registry, as programs of earlier releases have them.
+    /// Creates the translations for an unregistered workload. Programs written against earlier releases need
+    /// this.
     pub fn of_askable() -> Translations<W> {
         let mut translations = Translations::NONE;
         translations.add_store();
@@ -75,7 +77,7 @@ impl<W: crate::Askable> Translations<W> {
     }
 }
 
-// `derive` would demand the same of `W`.
+// Implemented by hand, because `derive` would require `W: Copy`.
 impl<W: Workload> Copy for Translations<W> {}
 
 impl<W: Workload> Clone for Translations<W> {
@@ -84,9 +86,9 @@ impl<W: Workload> Clone for Translations<W> {
     }
 }
 
-/// The calls to a store that carry out one op.
+/// The sequence of store calls that executes one op.
 pub trait Exchange<W: Workload>: Send {
-    /// Takes the reply to the last call. Continues with the next call, or ends with the outcome of the op.
+    /// Handles the reply to the latest request. Returns either the next request or the op's outcome.
     fn replied(
         &mut self,
         workload: &W,
@@ -95,7 +97,7 @@ pub trait Exchange<W: Workload>: Send {
         reply: Reply,
     ) -> Result<ControlFlow<Outcome<W::Ret>, Request>, InvalidResponse>;
 
-    /// The same, but the next call may be of any kind.
+    /// Like `replied`, but can continue with any `Call`, including a lease renewal.
     fn advance(
         &mut self,
         workload: &W,
@@ -107,7 +109,7 @@ pub trait Exchange<W: Workload>: Send {
     }
 }
 
-/// What the workload remembers while a call is in flight.
+/// The workload's state for an op while a call is in flight.
 struct InFlight<W: Asking>(Option<W::Open>);
 
 impl<W: Asking> Exchange<W> for InFlight<W> {

@@ -1,6 +1,7 @@
-//! What has become of each message of one queue.
+//! Determines what happened to each message in one queue.
 //!
-//! This file follows the deliveries, and finds the repeats. `order` and `losses` then look at the result.
+//! This file tracks deliveries and finds duplicates. `order` and `losses` use the result to find reordered
+//! and lost messages.
 
 mod losses;
 mod order;
@@ -13,19 +14,19 @@ use super::op::{Op, Ret, Wanted};
 use super::returns::Returns;
 use crate::messages::{Anomaly, Findings, Ledger, Message, Offset, acknowledged, is_before, named};
 
-/// Ops are named by their positions in the history.
+/// The analysis of one queue. Ops are identified by their positions in the history.
 pub(super) struct Analysis<'a> {
     queue: &'a Queue,
     attempts: &'a Attempts,
     /// The ops of this queue, in the order in which they ended.
     ops: Vec<usize>,
     ledger: Ledger<'a, Op>,
-    /// For each entry of the ledger.
+    /// The delivery state of each ledger entry.
     seen: Vec<Seen>,
     /// For each entry with several deliveries, all but the one that ended last.
     earlier_deliveries: FxHashMap<usize, Vec<usize>>,
     returns: Returns<'a>,
-    /// The dequeues and drains without an answer, in the order of their invocations.
+    /// The dequeues and drains with an unknown outcome, in invocation order.
     unanswered: Vec<usize>,
     /// Whether consumers acknowledge messages. If not, a dequeue removes its message.
     has_acks: bool,
@@ -33,10 +34,11 @@ pub(super) struct Analysis<'a> {
     largest_batch: usize,
 }
 
-/// What consumers have done with a message.
+/// The deliveries and acks of one message.
 #[derive(Clone, Copy, Default)]
 struct Seen {
-    /// How many deliveries ended before its first one. This orders those of one batch, too.
+    /// The number of deliveries that completed before this message's first delivery. This also orders the
+    /// messages within a batch.
     rank: usize,
     /// The delivery that began first, and the one that ended last.
     earliest: Option<usize>,
@@ -45,12 +47,12 @@ struct Seen {
     unflagged: Option<usize>,
     /// The first confirmed ack.
     ack: Option<usize>,
-    /// Whether a drain or an ack may have removed it.
+    /// True if a drain or an ack may have removed the message.
     may_be_removed: bool,
 }
 
 impl<'a> Analysis<'a> {
-    /// `ops` are in the order of their invocations.
+    /// Analyzes one queue's `ops`, which must be in invocation order.
     pub(super) fn of(
         queue: &'a Queue,
         attempts: &'a Attempts,
@@ -97,7 +99,7 @@ impl<'a> Analysis<'a> {
         }
     }
 
-    /// Returns the line by which an op had ended.
+    /// Returns the history index by which an op must have completed.
     ///
     /// In a history that was merged by timestamp, a dequeue can overlap the nack that follows it. That dequeue must still
     /// come before the dequeue that gets the message next.
@@ -165,7 +167,7 @@ impl<'a> Analysis<'a> {
         &mut self.seen[entry]
     }
 
-    /// The op that may have given a message back after this delivery.
+    /// Returns the nack or close that may have requeued the message after this delivery.
     fn return_after(&self, delivery: usize, message: &'a Message) -> Option<usize> {
         self.returns.after(delivery, self.attempts[delivery].process, message)
     }
@@ -197,7 +199,7 @@ impl<'a> Analysis<'a> {
 
         if let Some(previous) = before.latest {
             self.earlier_deliveries.entry(entry).or_default().push(previous);
-            // A message that was given back has to come again.
+            // A requeued message is expected to be delivered again.
             let given_back = self.return_after(previous, message).filter(|_| !before.may_be_removed);
             let is_due = given_back
                 .is_some_and(|back| Some(attempts[back].invoked.index) < acknowledged(&attempts[op]));
@@ -215,7 +217,7 @@ impl<'a> Analysis<'a> {
             });
         }
 
-        // A missing flag says nothing, unless the user expects flags.
+        // Ignore a missing `redelivered` flag, unless the user expects redeliveries to be flagged.
         let lacks_flag = redelivered.is_none() && self.queue.flags_repeats && attempts[op].op != Op::Drain;
         if redelivered == Some(false) || lacks_flag {
             let first = self.ledger.entries[entry].delivery;

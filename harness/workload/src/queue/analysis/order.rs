@@ -1,19 +1,21 @@
 //! Finds the messages that were overtaken: enqueued before another message, but first delivered after it.
 //!
-//! Such a message is in order if an earlier dequeue has taken it without showing it. One without an answer may have. If
-//! the broker marks the message as redelivered, so may one that has failed or was empty, since a client that stops
-//! waiting may report that. Each explains only as many messages as it could have returned.
+//! This isn't a violation if an earlier dequeue took the message without reporting it. A dequeue with an
+//! unknown outcome may have done so. If the broker marks the message as redelivered, a failed or empty
+//! dequeue may have too, because some clients report a timeout that way. Each dequeue explains only as many
+//! messages as it could have returned.
 
 use super::Analysis;
 use crate::messages::{Anomaly, Findings, Message, acknowledged, is_before, named};
 use crate::queue::op::{Op, Ret};
 use crate::queue::timeouts::{ALL_NEEDED, Allowance, Excuse, UNKNOWN_BATCH};
 
-/// Ends the sentence about a message whose first delivery cannot be in the history. A prefetch would explain it.
+/// The hint for a redelivered message whose first delivery can't be in the history. Prefetching would explain
+/// it.
 const UNEXPLAINED_MARK: &str = ", marked as redelivered, although no earlier dequeue could have taken \
                                 it; if clients prefetch messages, disable prefetching";
 
-/// A message that was delivered, with the op that sent it and two of those that returned it.
+/// A delivered message with its send, and the deliveries that completed first and began first.
 #[derive(Clone, Copy)]
 struct Delivered<'a> {
     message: &'a Message,
@@ -24,11 +26,12 @@ struct Delivered<'a> {
 }
 
 impl<'a> Analysis<'a> {
-    /// Returns how many messages the dequeues without an answer must have taken to explain the order.
+    /// Reports overtaken messages. Returns the number of messages that dequeues with an unknown outcome must
+    /// have taken to explain the order.
     pub(in crate::queue) fn find_overtaken(&self, findings: &mut Findings) -> usize {
         let attempts = self.attempts;
-        // A dequeue may have taken a message unseen, if it began before that message was overtaken. So the earliest
-        // cases have the fewest dequeues to choose from, and come first.
+        // A dequeue can only explain a message if it began before the message was overtaken. The earliest
+        // cases have the fewest candidates, so match them first.
         let mut pairs = self.overtaken();
         if pairs.is_empty() {
             return 0;
@@ -77,7 +80,8 @@ impl<'a> Analysis<'a> {
         by_timeouts
     }
 
-    /// In the order of their invocations. Drains without an answer are among them.
+    /// Returns the failed and empty dequeues, plus the dequeues and drains with an unknown outcome, in
+    /// invocation order.
     fn dequeues_without_messages(&self) -> Vec<usize> {
         let is_without = |op: &usize| {
             let attempt = &self.attempts[*op];
@@ -89,7 +93,7 @@ impl<'a> Analysis<'a> {
         ops
     }
 
-    /// Each such message, with the first delivery among the messages that were enqueued after it.
+    /// Pairs each overtaken message with the earliest-delivered message that was enqueued after it.
     fn overtaken(&self) -> Vec<(Delivered<'a>, Delivered<'a>)> {
         let attempts = self.attempts;
         let entries = self.ledger.entries.iter().zip(&self.seen);
@@ -106,7 +110,7 @@ impl<'a> Analysis<'a> {
             .collect();
         delivered.sort_unstable_by_key(|one| one.send);
 
-        // For each position, the position of the first delivery among the messages from there on.
+        // `earliest[i]` is the position of the earliest-delivered message in `delivered[i..]`.
         let mut earliest: Vec<usize> = (0..delivered.len()).collect();
         for at in (1..delivered.len()).rev() {
             if delivered[earliest[at]].rank < delivered[at - 1].rank {
@@ -114,7 +118,7 @@ impl<'a> Analysis<'a> {
             }
         }
 
-        // The lines of the sends lie close together in memory, which makes the searches fast.
+        // Copy the sends' indexes into a contiguous array, so that the binary searches are cache-friendly.
         let invoked: Vec<u64> = delivered.iter().map(|one| attempts[one.send].invoked.index).collect();
         let pair = |one: &Delivered<'a>| {
             let sent = acknowledged(&attempts[one.send])?;
