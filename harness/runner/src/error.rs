@@ -1,4 +1,4 @@
-//! Why a run could not be carried out. Never a verdict on the system.
+//! Errors that keep a run from completing. They are never a verdict on the system under test.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -11,7 +11,7 @@ use nemesis_net::{LaunchError, NetworkError};
 
 use crate::containers::ContainerError;
 
-/// The exit code for wrong input.
+/// The exit code for a usage error.
 const WRONG: u8 = 254;
 
 /// A run that ended without a verdict.
@@ -20,7 +20,7 @@ pub enum Error {
     /// The plan names something unknown, or a combination that is not possible.
     #[error("{0}")]
     Plan(String),
-    /// A node ended while the cluster started.
+    /// A node exited during startup.
     #[error("{node} exited during startup ({}){}; from {}:\n{output}", describe(*status), hint(*status), stderr.display())]
     Start {
         /// The node.
@@ -29,18 +29,18 @@ pub enum Error {
         status: ExitStatus,
         /// The file with its output.
         stderr: PathBuf,
-        /// The first and the last lines of it.
+        /// The first and last lines of the output.
         output: String,
     },
     /// The `setup` command of a system file failed.
     #[error("the system's setup command failed ({how}); its output:\n{output}")]
     Setup {
-        /// Its exit status, or that it took too long.
+        /// The exit status, or a timeout message.
         how: String,
         /// The first and the last lines of its output.
         output: String,
     },
-    /// A system that the user described does not start.
+    /// A user-defined system failed to start.
     #[error(transparent)]
     OwnSystem(Box<Error>),
     /// The nodes run, but do not serve clients.
@@ -71,10 +71,10 @@ pub enum Error {
         /// The cause.
         source: io::Error,
     },
-    /// The user's client program does not keep to the protocol.
+    /// The user's client program violated the client protocol.
     #[error("client program: {0}")]
     Client(String),
-    /// A node ended by itself during a benchmark.
+    /// A node exited unexpectedly during a benchmark.
     #[error("{system}: {exit_report}; the benchmark needs all nodes")]
     Died {
         /// The system.
@@ -90,18 +90,18 @@ pub enum Error {
         /// The cause.
         what: String,
     },
-    /// The run's folder cannot be created.
+    /// The run directory cannot be created.
     #[error("{}: {source}", path.display())]
     Out {
-        /// The folder.
+        /// The directory.
         path: PathBuf,
         /// The cause.
         source: io::Error,
     },
-    /// A file or folder cannot be read or written.
+    /// A file or directory cannot be read or written.
     #[error("{}: {source}", path.display())]
     File {
-        /// The file or folder.
+        /// The file or directory.
         path: PathBuf,
         /// The cause.
         source: io::Error,
@@ -109,7 +109,7 @@ pub enum Error {
     /// The machine cannot provide something, such as a port.
     #[error("{what}: {source}")]
     Machine {
-        /// What failed.
+        /// The resource or step that failed.
         what: &'static str,
         /// The cause.
         source: io::Error,
@@ -138,8 +138,8 @@ fn hint(status: ExitStatus) -> &'static str {
 }
 
 impl Error {
-    /// Whether the user can avoid it with other input. A node can say so too, with exit code 254, which means
-    /// the same in all programs of this workspace.
+    /// True for a usage error, which the user can fix by changing the input. This includes a node that exits
+    /// with 254 during startup, because all programs in this workspace use that code for usage errors.
     pub fn is_users(&self) -> bool {
         match self {
             Error::Plan(_)
@@ -154,7 +154,7 @@ impl Error {
         }
     }
 
-    /// The exit code of the program: 254 for wrong input, 255 for all other errors.
+    /// The process exit code: 254 for a usage error, and 255 otherwise.
     pub fn exit_code(&self) -> u8 {
         if self.is_users() { WRONG } else { 255 }
     }
@@ -174,7 +174,7 @@ impl Error {
         self
     }
 
-    /// For `map_err`: an error about this file.
+    /// Returns a closure for `map_err` that adds this path to an I/O error.
     pub(crate) fn file(path: &Path) -> impl FnOnce(io::Error) -> Error {
         let path = path.to_owned();
         |source| Error::File { path, source }

@@ -1,16 +1,23 @@
-//! A whole run: from a plan to its settings, through the course of the run, to the report.
+//! Executes a whole run, from the plan to the report.
 //!
-//! A verdict is *valid* only if the run could have found something: if faults were requested, one must have had
-//! an effect; if a kind of op was invoked ten times, one must have succeeded; no node may have ended by itself;
-//! the cluster must have recovered after the heal; a failover that the system promises must have happened; and every final read must have been answered. The history
-//! itself must [be able to show a violation](checker::proof). Otherwise a history without a contradiction is
-//! *unknown*, with the reason, and so is one of a workload without a checker. A contradiction is *invalid*
-//! whatever else went wrong. So are a response with data that no client wrote, and nodes that hold different
-//! data at the same revision at the end, or that all serve and never agree, a node that does not start after a power
-//! failure, and a line of a node that the system file calls a finding. Only if the harness's own file system has failed, nothing is a finding.
+//! The verdict is *invalid* if any of the following happened, whatever else went wrong:
 //!
-//! If one kind of fault had no effect and others had, the verdict stays as it is, and the report names that
-//! kind.
+//! - A checker found a violation, or a response contained data that no client wrote.
+//! - At the end, nodes hold different data at the same revision, or they all serve but never converge.
+//! - A node doesn't start after a power failure.
+//! - A node printed a line that the system file declares to be a finding.
+//!
+//! The exception is a failure of the harness's own file system, after which nothing counts as a finding.
+//!
+//! Otherwise the verdict is *valid* only if the run could have found a bug. It is *unknown*, with a reason,
+//! unless all of the following hold:
+//!
+//! - If faults were requested, at least one had an effect. The report names the kinds that had none.
+//! - Every kind of op that was invoked at least ten times succeeded at least once.
+//! - No node exited unexpectedly, and the cluster recovered after the heal.
+//! - Any failover that the system promises took place.
+//! - Every final read got a response.
+//! - The workload has a checker, and the history [could have shown a violation](checker::proof).
 
 use std::io;
 use std::panic::{AssertUnwindSafe, resume_unwind};
@@ -65,7 +72,7 @@ async fn start(
     progress: Arc<dyn Progress>,
     cancel: CancellationToken,
 ) -> Result<RealRun, Error> {
-    // Find the system, and lay the user's choices over its own.
+    // Look up the system, and apply the user's settings on top of its defaults.
     requested.move_password(&mut overrides)?;
     let system = requested.check_with(&overrides)?;
     let layout = requested.layout(&*system)?;
@@ -74,7 +81,7 @@ async fn start(
     supplied_secrets::learn(&plan, &layout);
     let settings = Settings::new(plan, overrides, layout);
 
-    // From here on, the run has a folder, and may have something to undo.
+    // From here on, the run has a directory and may need cleanup.
     let name = system.name().to_owned();
     let lasting_path = OnceLock::new();
     let create_folder = |started| {
@@ -108,7 +115,7 @@ async fn start(
         } else {
             (outcome?, folder.clone())
         };
-        // The recorded schedule has the faults as long as they were, so a repetition needs the longer run.
+        // The recorded schedule has the faults' actual durations, so a replay needs the extended time limit.
         requested.time_limit += Duration::from_secs_f64(outcome.recorder.overtime().as_secs_f64().ceil());
         let Commands { check, same_faults, repeat } = Commands::of_run(&requested, &settings, folder.path());
         conclude(
@@ -127,7 +134,7 @@ async fn start(
         other => other,
     });
 
-    // A run that has ended in order has cleaned up already.
+    // Clean up after an error or a panic. A run that ended normally has already done so.
     let had_faults = cleanup.has_faults();
     let left = cleanup.finish().await;
     if let Some(path) = lasting_path.get() {
@@ -157,7 +164,7 @@ fn save_system_file(settings: &Settings, folder: &Folder) -> Result<(), Error> {
     saved_file::save(Path::new(&settings.plan.system), &settings.layout.secrets, folder)
 }
 
-/// Returns the folder for a run in virtual time.
+/// Begins a run in virtual time, and returns its directory inside the machine.
 fn begin_in_machine(plan: &Plan) -> Result<Folder, Error> {
     if !is_in_virtual_time() {
         return Err(Error::Plan("a run in virtual time must be made inside a machine".to_owned()));
@@ -168,7 +175,8 @@ fn begin_in_machine(plan: &Plan) -> Result<Folder, Error> {
     Folder::named(Path::new(files), group, name)
 }
 
-/// Copies that folder to a lasting one, after the last thing that must repeat.
+/// Copies the machine's run directory to a permanent one. Call this only after the deterministic part of the
+/// run.
 fn leave_machine(
     outcome: Result<Outcome, Error>,
     folder: &Folder,
@@ -197,7 +205,7 @@ fn machine_failed(source: io::Error) -> Error {
     Error::Machine { what: "virtual time", source }
 }
 
-/// Begins to note when the nodes print.
+/// Starts recording when the nodes write output.
 fn follow_output(settings: &Settings, folder: &Folder) -> Result<Follower, Error> {
     let nodes = settings.layout.roles.nodes().into_iter();
     let files = nodes.flat_map(|node| folder.output_of(node).map(|path| Growth::new(node, path)));

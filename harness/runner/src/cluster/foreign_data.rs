@@ -1,8 +1,9 @@
-//! The tables or keys that a run creates in a system which it has not started, and must leave as it found it.
+//! The tables or keys that a run creates in an external cluster, which it must leave as it found it.
 //!
-//! Built-in clients use only names with a prefix that is new in each run, and [`cleanup`](super::cleanup) removes these.
-//! A prefix keeps a run away from the data of others, but not from what reacts to all data: a subscriber of all tables
-//! stops at the first row of a table that it lacks. So each node is surveyed before anything is created.
+//! Built-in clients give every name a prefix that is unique to the run, and [`cleanup`](super::cleanup)
+//! removes everything with that prefix. This protects other users' data, but not features that react to all
+//! data. For example, a replication subscriber to all tables stops at the first row of a table that it lacks.
+//! So each node is checked for such hazards before anything is created.
 
 use std::fmt;
 use std::hash::{BuildHasher as _, RandomState};
@@ -20,13 +21,13 @@ use crate::error::Error;
 #[derive(Clone, Debug)]
 pub(crate) struct ForeignData {
     pub(crate) remote: Remote,
-    /// What the names of all tables or keys of the run begin with.
+    /// The prefix of all of the run's table or key names.
     pub(crate) prefix: String,
     client: ForRunning,
 }
 
 impl ForeignData {
-    /// None if this client cannot work beside the data of others.
+    /// Returns `None` if the client doesn't support external clusters.
     pub(crate) fn new(remote: Remote, prefix: String, client: &ClientEntry) -> Option<ForeignData> {
         Some(ForeignData { remote, prefix, client: client.for_running? })
     }
@@ -36,7 +37,7 @@ impl ForeignData {
         (self.client.create)(self.remote.login.clone(), &self.prefix)
     }
 
-    /// Returns warnings, or why the run must not begin. A node that cannot be surveyed is such a reason.
+    /// Checks each node for hazards, and returns warnings. Fails if a node has a hazard or can't be checked.
     pub(crate) async fn survey(&self, addresses: &[SocketAddr]) -> Result<Vec<String>, Error> {
         let login = &self.remote.login;
         let mut warnings = Vec::new();
@@ -58,7 +59,7 @@ impl ForeignData {
 }
 
 impl fmt::Display for ForeignData {
-    /// Such as `the tables harness_0c1f44a2_* in postgres://tester@db:5432/scratch`.
+    /// Formats the data like `the tables harness_0c1f44a2_* in postgres://tester@db:5432/scratch`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let url = &self.remote.url;
         let objects = if url.is_sql() { "tables" } else { "keys" };
@@ -71,7 +72,7 @@ pub(crate) fn new_prefix() -> String {
     format!("harness_{:08x}_", RandomState::new().hash_one(()) >> 32)
 }
 
-/// Whether [`new_prefix`] can have returned this text.
+/// True if `text` has the format that [`new_prefix`] produces.
 pub(crate) fn is_prefix(text: &str) -> bool {
     let random = text.strip_prefix("harness_").and_then(|rest| rest.strip_suffix('_'));
     random.is_some_and(|random| random.len() == 8 && random.bytes().all(|byte| byte.is_ascii_hexdigit()))

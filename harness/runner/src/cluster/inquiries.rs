@@ -1,4 +1,4 @@
-//! Commands of a system file that ask about the whole cluster: whether its nodes agree, and which version they run.
+//! Runs a system file's `agree` and `version` commands, which query the whole cluster.
 
 use std::fs::{self, File};
 use std::io::{Read as _, Seek as _, SeekFrom};
@@ -12,12 +12,13 @@ use super::Cluster;
 use crate::logs::quotes::LastWords;
 
 impl Cluster {
-    /// Whether the system file has a command that tells whether the nodes agree.
+    /// True if the system file has an `agree` command.
     pub(crate) fn has_agree_command(&self) -> bool {
         self.agree.is_some()
     }
 
-    /// Runs that command once. The error says how it ended, with a fatal line of its output, or the last one.
+    /// Runs the `agree` command once, if there is one. The error has its exit status, and a fatal line or the
+    /// last line of its output.
     pub(crate) async fn agrees(&self) -> Result<(), String> {
         match &self.agree {
             Some(agree) => self.output_of(agree).await.map(drop),
@@ -25,14 +26,14 @@ impl Cluster {
         }
     }
 
-    /// The version that the command of the system file prints; none without such a command.
+    /// Runs the `version` command and extracts the version. Returns `None` if there is no such command.
     pub(crate) async fn version(&self) -> Option<Result<String, String>> {
         let output = self.output_of(self.version.as_ref()?).await;
         Some(output.and_then(|text| version_in(&text).ok_or_else(|| "it printed no version".to_owned())))
     }
 
     async fn output_of(&self, launch: &Launch) -> Result<String, String> {
-        // Output is appended, and only that of this attempt counts.
+        // Output is appended to the file, so clear the previous attempt's output.
         fs::write(&launch.stdout, "").map_err(|error| format!("{}: {error}", launch.stdout.display()))?;
         let limit = self.layout.timeouts.for_setup();
         let Ok(status) = timeout(limit, self.programs.run(launch)).await else {
@@ -52,7 +53,7 @@ impl Cluster {
     }
 }
 
-/// The last line of a program's output that is not empty, or its last MiB.
+/// Returns the last non-empty line of an output file. Reads only the last MiB.
 pub(crate) fn last_line(path: &Path) -> Option<String> {
     let mut file = File::open(path).ok()?;
     let length = file.metadata().ok()?.len();

@@ -11,7 +11,7 @@ use tokio_util::task::AbortOnDropHandle;
 
 use crate::cluster::probe::Leadership;
 
-/// The most observations that are recorded, which bounds the memory of a very long run.
+/// The maximum number of observations to record, which bounds memory use in a very long run.
 const MOST: usize = 100_000;
 
 /// A change of leadership.
@@ -20,7 +20,7 @@ pub struct LeaderChange {
     /// When it was observed.
     #[serde(rename = "seconds", serialize_with = "to_seconds", deserialize_with = "from_seconds")]
     pub at: Time,
-    /// The new leader, which is another node than the previous one.
+    /// The new leader, which always differs from the previous one.
     pub leader: NodeId,
 }
 
@@ -34,7 +34,7 @@ fn from_seconds<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Time, D::E
     Ok(Time::default().after(since_start.map_err(serde::de::Error::custom)?))
 }
 
-/// Which node led from which time on; none while no leader was known.
+/// The leader over time. Each entry holds until the next, and `None` means that no leader was known.
 pub(crate) type Observations = Vec<(Time, Option<NodeId>)>;
 
 /// Records every observation until it is dropped.
@@ -69,8 +69,8 @@ impl Leaders {
     }
 }
 
-/// Each change of leadership, after the node that led before it. A node that is elected again, or is found again after a
-/// partition, has replaced no leader.
+/// Returns each change of leader, paired with the previous leader. A node that is reelected, or reappears
+/// after a partition, doesn't count as a change.
 pub(crate) fn successions(observations: &Observations) -> Vec<(NodeId, LeaderChange)> {
     let known = observations.iter().filter_map(|&(at, leader)| Some(LeaderChange { at, leader: leader? }));
     let pairs = known.tuple_windows().map(|(before, change)| (before.leader, change));

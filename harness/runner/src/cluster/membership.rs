@@ -7,27 +7,30 @@ use nemesis::{Joining, NodeId, ProcessExit, ProcessStart, Removal, Span};
 
 use crate::cluster::Cluster;
 
-/// Replaces members. These calls block, as those of [`Target`](nemesis::Target).
+/// Replaces cluster members. Like the methods of [`Target`](nemesis::Target), these methods block.
 pub(crate) trait Membership: Send + Sync {
-    /// As [`Target::remove`](nemesis::Target::remove), while all nodes have a member. `leader` is the current one, if known.
+    /// Implements [`Target::remove`](nemesis::Target::remove). Called only while every slot has a member.
+    /// `leader` is the current leader, if known.
     fn remove(&self, cluster: &mut Cluster, node: NodeId, leader: Option<NodeId>) -> io::Result<Removed>;
 
-    /// As [`Target::join`](nemesis::Target::join).
+    /// Implements [`Target::join`](nemesis::Target::join).
     fn join(&self, cluster: &mut Cluster, node: NodeId) -> io::Result<(Option<Joining>, Vec<ProcessStart>)>;
 
-    /// Makes all nodes write to their disks, without an effect on clients. Only for systems that may not do so for
-    /// minutes: a fault of their disks would have no effect.
+    /// Makes every node write to its disk, without affecting clients. Needed only for systems that can go
+    /// minutes without writing, because a disk fault would otherwise have no effect.
     fn use_disks(&self, _cluster: &Cluster) {}
 }
 
-/// The [`Membership`] for a protocol that has none of its own. Protocols of earlier releases rely on one that is chosen by
-/// the name of the system. That choice names clients, so `released.rs` implements this trait for [`Cluster`].
+/// Provides the [`Membership`] for a protocol that doesn't define one. Protocols written for earlier releases
+/// expect it to be chosen by system name. That choice depends on the client modules, so `released.rs`
+/// implements this trait for [`Cluster`].
 pub(crate) trait DefaultMembership {
     fn default_membership(&self) -> Option<&'static dyn Membership>;
 }
 
 impl Cluster {
-    /// As [`Target::remove`](nemesis::Target::remove): the steps that all protocols share, around those of `members`.
+    /// Implements the protocol-independent part of [`Target::remove`](nemesis::Target::remove), and delegates
+    /// the rest to `members`.
     pub(crate) fn remove_member(
         &mut self,
         members: &dyn Membership,
@@ -48,7 +51,7 @@ impl Cluster {
     }
 }
 
-/// Whether a member was removed. Its name may be unknown, and then it is empty.
+/// The result of removing a member. `member` is empty if its name is unknown.
 pub(crate) enum Removed {
     Yes { member: String },
     No { member: String, why: String },
@@ -61,7 +64,7 @@ impl Removed {
     }
 }
 
-/// The time since then.
+/// Returns the time elapsed since `moment`.
 pub(crate) fn since(moment: Instant) -> Span {
     Span::millis(u64::try_from(moment.elapsed().as_millis()).unwrap_or(u64::MAX))
 }

@@ -1,8 +1,8 @@
-//! In which order the links of a partition are restored.
+//! Chooses the order in which a partition's links are restored.
 //!
-//! In a real network they do not come back all at once. The worst order is the one in which a leader that was replaced
-//! first hears from its followers, and only then from its successor: their answers are old, and may seem to confirm that it
-//! still leads.
+//! In a real network, links don't all recover at the same time. In the worst order, a deposed leader hears
+//! from its followers before its successor. Their delayed responses may seem to confirm that it is still the
+//! leader.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -15,15 +15,16 @@ use super::Cluster;
 use crate::cluster::addresses::Links;
 use crate::cluster::interface::protocol::NodeStatus;
 
-/// How long nodes may take to say whether they lead: the links must not stay cut for longer.
+/// The timeout for asking nodes who leads. It is short because the links stay cut meanwhile.
 const PATIENCE: Duration = Duration::from_millis(250);
-/// How long a replaced leader hears only its followers.
+/// How long a deposed leader hears only from its followers.
 const FOLLOWERS_FIRST: Duration = Duration::from_millis(250);
 
 impl Cluster {
-    /// Restores these links, and returns what each kept from arriving.
+    /// Restores these links, and returns how much traffic was blocked on each.
     pub(super) fn mend_in_order(&mut self, links: &BTreeSet<Link>) -> io::Result<BTreeMap<Link, LinkCounts>> {
-        // Otherwise a link has the connections that a node opened, on which it may also hear the other one.
+        // Ordering needs per-pair links. Otherwise a link covers the connections that a node opened, which
+        // may carry traffic in both directions.
         if self.system.links() != Links::PerPair {
             return self.place.mend(links);
         }
@@ -45,7 +46,8 @@ impl Cluster {
     }
 }
 
-/// The links to restore first, and those from leaders, if several nodes believe that they lead.
+/// Splits the links into those to restore first and last. If several nodes claim leadership, their outgoing
+/// links come last.
 fn in_order(links: &BTreeSet<Link>, statuses: &[(NodeId, NodeStatus)]) -> (BTreeSet<Link>, BTreeSet<Link>) {
     let leaders = statuses.iter().filter(|(_, status)| status.leader == status.member);
     let leaders: Nodes = leaders.map(|(node, _)| *node).collect();

@@ -1,6 +1,6 @@
 //! The nodes of a run: starts, kills, pauses, disconnects and stops them.
 //!
-//! Faults act on a cluster. All processes end when the cluster is dropped or the harness ends.
+//! Faults act on a [`Cluster`]. All of its processes are killed when it is dropped or the harness exits.
 
 pub(crate) mod addresses;
 pub(crate) mod claims;
@@ -69,34 +69,34 @@ use crate::settings::layout::Layout;
 const RESTART: Duration = Duration::from_secs(10);
 /// How long a node may take to shut down, at the end of a run or for the fault `restart`.
 const STOP: Duration = Duration::from_secs(5);
-/// The interval of checks while waiting.
+/// The polling interval while waiting for nodes.
 const POLL: Duration = Duration::from_millis(20);
 
 /// The nodes of a run.
 pub struct Cluster {
     pub(crate) system: Arc<dyn System>,
-    /// Its time limits are those of the run.
+    /// The cluster's roles and nodes, with the run's timeouts.
     pub(crate) layout: Layout,
-    /// The commands of a system file that ask about the cluster, and what runs them.
+    /// The system file's `agree` command. `programs` runs it and the `version` command.
     agree: Option<Launch>,
     version: Option<Launch>,
     programs: Programs,
-    /// Those of a system file, until the run takes them.
+    /// The system file's invariants, until the run takes ownership of them.
     pub(crate) invariants: Vec<Invariant>,
     /// The maintenance commands, by node and name.
     maintenance: BTreeMap<(NodeId, String), Launch>,
     own_faults: BTreeMap<String, OwnFault>,
-    /// Records these faults while they are active, if they could outlive the nodes.
+    /// Records active custom faults, if they could outlive the nodes.
     cleanup: Option<Cleanup>,
-    /// What the clients create in a system that belongs to others.
+    /// The tables or keys that clients create in an external cluster.
     foreign_data: Option<ForeignData>,
     identity_check: Option<IdentityCheck>,
     pub(crate) runtime: Handle,
-    /// Dropped before the members: a process that waits for its disk cannot end.
+    /// Must be dropped before `members`, because a process that is blocked on its disk can't exit.
     pub(crate) mounted: MountedDisks,
     members: BTreeMap<NodeId, Member>,
     place: Box<dyn Place>,
-    /// The links of clients that are cut. Probes use them, too.
+    /// The client links that are currently cut. Probes use the same links.
     cut_from_clients: BTreeSet<Link>,
     /// Notes from the startup, the network and the disks. They are complete once the cluster has stopped.
     pub(crate) closing_notes: Vec<String>,
@@ -126,12 +126,12 @@ pub struct Started<'a> {
 
 struct Member {
     launch: Launch,
-    /// Starts a new member in its place.
+    /// The command that starts a replacement member in this slot.
     joining: Launch,
-    /// Its address for the other nodes.
+    /// The URL at which peers reach this member.
     url: String,
     endpoints: Endpoints,
-    /// For systems that do not make their clocks wrong themselves.
+    /// Injects clock faults, if the system can't simulate them itself.
     clock: Option<ForeignClock>,
     is_supervised: bool,
     /// None before the start, and while a fault keeps the node down.
@@ -140,21 +140,21 @@ struct Member {
 }
 
 impl Member {
-    /// The file that says why it has ended. Some programs write everything to standard output.
+    /// The output file most likely to explain an exit: stderr, unless the program wrote only to stdout.
     fn log(&self) -> &Path {
         let has_errors = fs::metadata(&self.launch.stderr).is_ok_and(|file| file.len() > 0);
         let has_output = fs::metadata(&self.launch.stdout).is_ok_and(|file| file.len() > 0);
         if has_output && !has_errors { &self.launch.stdout } else { &self.launch.stderr }
     }
 
-    /// Starts its process, and returns the id.
+    /// Starts the member's process and returns its PID.
     fn start(
         &mut self,
         node: NodeId,
         place: &dyn Place,
         disks: &mut MountedDisks,
     ) -> Result<u32, LaunchError> {
-        // Dropping a process ends it, which must not hit a container that has started again.
+        // Drop the old handle first. Dropping it later would kill the restarted container.
         self.process = None;
         self.incarnation = Incarnation::begin(&self.launch);
         let mut launch = self.launch.clone();
@@ -172,8 +172,8 @@ impl Member {
 }
 
 impl Cluster {
-    /// Waits until all nodes that run serve clients, but no longer than this. Returns the nodes that do not.
-    /// Time spent waiting for the scheduled health check of a container doesn't count.
+    /// Waits up to `patience` for all running nodes to serve clients, and returns the nodes that aren't
+    /// serving. Time spent waiting for a container's scheduled health check doesn't count.
     pub async fn await_health(&mut self, patience: Duration) -> Vec<NodeId> {
         self.place.refresh_health();
         let mut deadline = Deadline::new(patience, Instant::now());
@@ -194,7 +194,7 @@ impl Cluster {
         self.place.health_error(node)
     }
 
-    /// The time from one question to these nodes to the next: `preferred`, unless their place needs more.
+    /// The interval for probing these nodes: `preferred`, unless their environment requires a longer one.
     pub(crate) fn poll_interval(&self, nodes: &Nodes, preferred: Duration) -> Duration {
         nodes.iter().map(|node| self.place.min_poll_interval(*node)).fold(preferred, Duration::max)
     }
@@ -204,30 +204,29 @@ impl Cluster {
         self.system.loses_data()
     }
 
-    /// Why it proves nothing if data is lost after these nodes have ended together.
+    /// Explains why the system is allowed to lose data after these nodes went down together, if it is.
     pub(crate) fn excuse(&self, ended: &Nodes) -> Option<String> {
         excuse_for_memory(self.system.name(), ended).filter(|_| self.loses_data())
     }
 
-    /// A report on every node that ended by itself, including those that were started again when a fault was
-    /// healed.
+    /// Describes every unexpected node exit, even if the node was restarted when a fault was healed.
     pub fn unexpected_exits(&mut self) -> Vec<String> {
         self.exit_failures().into_iter().map(|failure| failure.finding.sentence).collect()
     }
 
-    /// Other reasons why a history without a contradiction proves nothing, such as a member that could not
-    /// join.
+    /// Other reasons why a run without violations is inconclusive, such as a member that couldn't join.
     pub fn doubts(&self) -> Vec<String> {
         let doubts = self.slots.doubts().iter().cloned().chain(self.breakdown());
         doubts.chain(self.mounted.overflows()).chain(self.missed_upgrades()).collect()
     }
 
-    /// Why the links are not disturbed any more, if so.
+    /// The reason, if any, why network faults can no longer be injected.
     pub(crate) fn breakdown(&self) -> Option<String> {
         self.place.breakdown()
     }
 
-    /// Why nothing that the nodes did is a finding, if so.
+    /// Describes a failure of the harness or the environment, after which the nodes' behavior doesn't count
+    /// as a finding.
     pub(crate) fn own_failure(&self) -> Option<String> {
         self.mounted.failure().or_else(|| self.place.obstacle())
     }
@@ -242,12 +241,13 @@ impl Cluster {
         self.place.record(node)
     }
 
-    /// Adds a line to the record of the traffic, if there is one.
+    /// Adds a comment to the packet capture, if there is one.
     pub(crate) fn comment(&self, line: &str) {
         self.place.comment(line);
     }
 
-    /// How much unsynced data was lost in kills, in one sentence; none without lossy disks.
+    /// Describes how much unsynced data was lost in kills. Returns `None` if no node with a lossy disk was
+    /// killed.
     pub fn losses(&self) -> Option<String> {
         if self.lost.is_empty() {
             return None;
@@ -256,7 +256,7 @@ impl Cluster {
         Some(format!("unsynced bytes lost in kills, at most: {}", each.format(", ")))
     }
 
-    /// Whether a fault explains that a process of this node has ended by itself with this status.
+    /// True if a fault explains why the node's process exited with this status.
     fn may_end(&self, node: NodeId, status: ExitStatus) -> bool {
         let has_sick_disk = self.mounted.get(node).is_some_and(NodeDisk::explains_exit);
         self.slots.is_doubtful(node) || self.halted_by_disk(node, status) || has_sick_disk
@@ -297,7 +297,8 @@ impl Cluster {
         })
     }
 
-    /// The nodes whose process has ended, with its status, except those that a fault ended.
+    /// The nodes whose process has exited, with the exit status. Excludes processes that a fault killed or
+    /// stopped.
     fn ended(&mut self) -> Vec<(NodeId, ExitStatus)> {
         let members = self.members.iter_mut();
         let ended = members.filter_map(|(node, member)| {
@@ -333,24 +334,24 @@ impl Cluster {
         Ok(self.member(node)?.url.clone())
     }
 
-    /// The node's data folder.
+    /// The node's data directory.
     pub(crate) fn data(&mut self, node: NodeId) -> io::Result<PathBuf> {
         Ok(self.member(node)?.endpoints.data())
     }
 
-    /// Takes the node's process out of the cluster, in order to end it.
+    /// Takes the node's process handle, so that the caller can stop or kill it.
     pub(crate) fn take(&mut self, node: NodeId) -> io::Result<Option<Box<dyn NodeProcess>>> {
         Ok(self.member(node)?.process.take_if(|process| !process.has_finished()))
     }
 
-    /// Ends the process of a removed member, and deletes its data.
+    /// Kills a removed member's process and deletes its data.
     pub(crate) fn clear_slot(&mut self, node: NodeId) -> io::Result<Vec<ProcessExit>> {
         self.slots.empty.insert(node);
         let mut deaths = Vec::new();
         let _passes = self.mounted.guards(&[node].into(), Disk::pass_syncs);
         if let Some(mut process) = self.take(node)? {
             let ending = process.kill()?;
-            // A member that has learned of its removal may have stopped by itself before.
+            // A member that learned of its removal may have exited already.
             let (pid, status) = (process.pid(), describe(ending.status));
             deaths.push(ProcessExit { node, pid, status, killed: ending.killed() });
         }
@@ -389,7 +390,7 @@ impl Cluster {
         }
     }
 
-    /// Blocks until the future is ready. Not for threads of the async runtime.
+    /// Blocks until the future completes. Must not be called from async code.
     pub(crate) fn wait_for<T>(&self, answer: impl Future<Output = T>) -> T {
         self.runtime.block_on(answer)
     }
@@ -398,12 +399,12 @@ impl Cluster {
         self.members.get_mut(&node).ok_or_else(|| unknown(node))
     }
 
-    /// The folder of each of these nodes through which its clocks and its disk are made to fail.
+    /// Returns the fault control directory of each of these nodes.
     fn fault_folders(&mut self, nodes: &Nodes) -> io::Result<Folders> {
         nodes.iter().map(|node| Ok((*node, self.member(*node)?.endpoints.faults()))).collect()
     }
 
-    /// The result of `ask` for the processes of these nodes, without those that have ended.
+    /// Calls `ask` on each node's process and collects the process states. Skips processes that have exited.
     fn ask(
         &mut self,
         nodes: &Nodes,
@@ -425,7 +426,8 @@ fn unknown(node: NodeId) -> io::Error {
     io::Error::new(io::ErrorKind::NotFound, format!("there is no {node}"))
 }
 
-/// A system that keeps its data only in memory must survive the end of one node, but not of several.
+/// Returns the exemption for an in-memory system, which must survive the crash of one node but may lose data
+/// if several crash.
 fn excuse_for_memory(system: &str, ended: &Nodes) -> Option<String> {
     let nodes = ended.iter().join(" ");
     let excuse = format!("{nodes} went down at the same time, and {system} keeps its data only in memory");

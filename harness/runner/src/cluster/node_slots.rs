@@ -1,20 +1,22 @@
 //! Node slots whose member was removed or replaced during a run.
 //!
-//! A node of a run, such as `n2`, is a slot: a name, ports and proxies. Its member can be removed from the
-//! cluster, and a new one takes the slot, at the same address, with an empty data folder and a new member id.
-//! So clients, links and roles know all nodes from the start, and a schedule that replaced a member can be
-//! repeated. The [protocol](super::interface::protocol::Protocol) says how members are changed.
+//! A node such as `n2` is a slot that consists of a name, ports and proxies. When its member is removed from
+//! the cluster, a new member takes over the slot, with the same address, an empty data directory and a new
+//! member ID. The set of nodes therefore never changes for clients, links and roles, and a schedule that
+//! replaces a member can be replayed. The [protocol](super::interface::protocol::Protocol) implements the
+//! membership changes.
 
 use std::collections::BTreeSet;
 
 use nemesis::NodeId;
 
-/// The slots that are not as at the start.
+/// The slots with an unfinished or failed membership change.
 #[derive(Debug, Default)]
 pub(crate) struct NodeSlots {
     /// Slots without a member.
     pub(crate) empty: BTreeSet<NodeId>,
-    /// Slots whose member may have been removed: the request was refused or lost, and may still take effect.
+    /// Slots whose member may have been removed. The request failed or got no response, but may still take
+    /// effect.
     pub(crate) doubtful: BTreeSet<NodeId>,
     /// Reasons for the verdict *unknown*.
     pub(crate) doubts: Vec<String>,
@@ -26,12 +28,13 @@ impl NodeSlots {
         self.empty.contains(&node)
     }
 
-    /// Whether the member may have been removed, and may end because of that.
+    /// True if the member may have been removed, in which case it is allowed to exit.
     pub(crate) fn is_doubtful(&self, node: NodeId) -> bool {
         self.doubtful.contains(&node)
     }
 
-    /// Slots that stayed empty and members that got no vote, each with the reason.
+    /// Describes the failed membership changes, such as a slot that stayed empty or a member that never
+    /// became a voter.
     pub(crate) fn doubts(&self) -> &[String] {
         &self.doubts
     }

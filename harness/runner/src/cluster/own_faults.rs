@@ -1,6 +1,6 @@
-//! Runs the commands of a user's faults and of maintenance.
+//! Runs the commands for custom faults and maintenance.
 //!
-//! They run on the host of the clients, once for each node of the fault.
+//! Each command runs on the clients' host, once per target node.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -16,17 +16,17 @@ use tokio_util::task::AbortOnDropHandle;
 use super::Cluster;
 use crate::cluster::cleanup::{Cleanup, Item};
 
-/// A fault of a system file.
+/// A custom fault that a system file defines.
 #[derive(Debug)]
 pub(crate) struct OwnFault {
-    /// Whether it takes a leader away, so that a run waits for a failover.
+    /// True if the fault takes down a leader that it targets, so that the run waits for a failover.
     pub(crate) causes_failover: bool,
     pub(crate) commands: BTreeMap<NodeId, FaultCommands<Launch>>,
 }
 
 /// These calls block, so they must not come from a thread of the async runtime.
 impl Cluster {
-    /// From now on, the user's faults are recorded there while they are active, if they can outlive the nodes.
+    /// Starts recording active custom faults in `cleanup`, if they can outlive the nodes.
     pub(crate) fn record_own_faults_in(&mut self, cleanup: &Cleanup) {
         self.cleanup = self.place.addresses_outlive_run().then(|| cleanup.clone());
     }
@@ -43,7 +43,7 @@ impl Cluster {
         self.own_faults.get(name).is_some_and(|fault| fault.causes_failover)
     }
 
-    /// If this fails, the fault must still be healed: a part of it may have begun.
+    /// Injects a custom fault. The caller must heal it even after an error, because it may be partly active.
     pub(crate) fn begin_own_fault(&self, name: &str, nodes: &Nodes) -> io::Result<()> {
         if let Some(cleanup) = &self.cleanup {
             nodes
@@ -55,7 +55,7 @@ impl Cluster {
         results.into_values().try_for_each(|result| result.map(drop)).map_err(io::Error::other)
     }
 
-    /// Heals as many nodes as possible.
+    /// Heals a custom fault on as many nodes as possible, and returns the first error.
     pub(crate) fn heal_own_fault(&self, name: &str, nodes: &Nodes) -> io::Result<()> {
         let mut outcome = Ok(());
         for (node, result) in self.run_on_each(name, nodes, |commands| Some(&commands.heal)) {
@@ -68,7 +68,8 @@ impl Cluster {
         outcome
     }
 
-    /// What the command `effect` has printed for the nodes, or how it has failed. None without that command.
+    /// Runs the fault's `effect` command for these nodes, and returns its output or error. Returns `None` if
+    /// there is no such command.
     pub(crate) fn effect_of_own_fault(&self, name: &str, nodes: &Nodes) -> Option<Result<String, String>> {
         let results = self.run_on_each(name, nodes, |commands| commands.effect.as_ref());
         let lines: Result<Vec<Option<String>>, String> = results.values().cloned().try_collect();
@@ -105,7 +106,7 @@ impl Cluster {
         Item::fault(name, node, &self.own_faults[name].commands[&node].heal, self.layout.timeouts.for_setup())
     }
 
-    /// Runs one of the commands for all nodes at once.
+    /// Runs one of a fault's commands concurrently for all of these nodes.
     fn run_on_each(
         &self,
         name: &str,

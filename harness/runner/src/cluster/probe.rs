@@ -1,8 +1,8 @@
-//! Which nodes serve clients, and which one leads.
+//! Finds out which nodes serve clients, and which node is the leader.
 //!
-//! Some faults hit the leader. All nodes are asked repeatedly, because a leader that was cut off still claims
-//! to lead: the answer with the highest term counts. The result can be outdated when it is used, so a fault
-//! records the names of the nodes that it hit.
+//! Some faults target the leader. A partitioned leader still claims leadership, so all nodes are polled and
+//! the response with the highest term wins. The result may be stale by the time it is used, so a fault
+//! records the nodes that it actually hit.
 
 use std::fmt;
 use std::net::SocketAddr;
@@ -21,7 +21,7 @@ use crate::cluster::addresses::Endpoints;
 use crate::cluster::interface::protocol::{NodeStatus, Probe};
 use crate::cluster::interface::system::System;
 
-/// How often all nodes are asked.
+/// The default interval between polls of all nodes.
 pub(crate) const ROUND: Duration = Duration::from_millis(100);
 
 /// The leader of a term.
@@ -34,7 +34,7 @@ pub struct TermLeader {
 }
 
 impl fmt::Display for TermLeader {
-    /// `n2@t3`.
+    /// Formats the leader and term like `n2@t3`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}@t{}", self.leader, self.term)
     }
@@ -66,13 +66,13 @@ impl Probes {
         &*found.expect("every node has a probe").1
     }
 
-    /// The status of all nodes that answer.
+    /// Returns the status of every node that responds.
     pub async fn statuses(&self) -> Vec<(NodeId, NodeStatus)> {
         let all = self.0.iter().map(async |(node, probe)| Some((*node, probe.status().await?)));
         join_all(all).await.into_iter().flatten().collect()
     }
 
-    /// The status of those of these nodes that answer within this time.
+    /// Returns the status of each given node that responds within `patience`.
     pub(crate) async fn statuses_within(
         &self,
         nodes: Nodes,
@@ -101,7 +101,7 @@ impl Probes {
         self.watch_every(ROUND, changes_to).await;
     }
 
-    /// The same, with this time from one question to the next.
+    /// Like [`Probes::watch`], but with a custom polling interval.
     pub(crate) async fn watch_every(self, interval: Duration, changes_to: watch::Sender<Leadership>) {
         let mut round = tokio::time::interval(interval);
         round.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
@@ -113,7 +113,7 @@ impl Probes {
     }
 }
 
-/// A probe for a node of an unknown protocol: it only knows the address.
+/// A probe that only checks whether a node accepts connections, for protocols without a status query.
 pub(crate) struct Listening {
     node: NodeId,
     assumed_leader: Option<NodeId>,
@@ -126,7 +126,7 @@ impl Listening {
         Listening { node, assumed_leader, address, transport: Transport::default() }
     }
 
-    /// The same for a node that is reached in this way.
+    /// Makes the probe connect through `transport`.
     pub(crate) fn by(self, transport: Transport) -> Listening {
         Listening { transport, ..self }
     }
@@ -171,8 +171,8 @@ pub struct Leadership {
 }
 
 impl Leadership {
-    /// Takes a new observation. A term below an earlier one comes from a node that is behind; then the leader
-    /// is unknown. Returns whether anything changed.
+    /// Records an observation, and returns true if anything changed. A term lower than one seen before comes
+    /// from a lagging node, and makes the leader unknown.
     fn update(&mut self, seen: Option<TermLeader>) -> bool {
         let before = *self;
         let seen = seen.filter(|seen| self.latest.is_none_or(|latest| seen.term >= latest.term));
@@ -185,7 +185,7 @@ impl Leadership {
     }
 }
 
-/// The leader that the highest term names, if it is one of the nodes that answered.
+/// Returns the leader reported with the highest term, provided that this leader responded too.
 fn leader_of_the_highest_term(statuses: &[(NodeId, NodeStatus)]) -> Option<TermLeader> {
     let all = statuses.iter().map(|(_, status)| status);
     let named = all.filter(|status| status.leader != 0).max_by_key(|status| status.term)?;

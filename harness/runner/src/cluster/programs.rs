@@ -1,4 +1,4 @@
-//! Programs of the user beside the nodes: clients, and commands that ask about the cluster.
+//! Runs the user's programs other than nodes, such as clients and commands that query the cluster.
 
 use std::process::ExitStatus;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -12,15 +12,16 @@ use nemesis_net::{Launch, Process, Supervisor};
 use super::inquiries::last_line;
 use crate::settings::secrets::Secrets;
 
-/// The interval of checks whether a program has ended.
+/// The polling interval while waiting for a program to exit.
 const POLL: Duration = Duration::from_millis(5);
 
-/// Starts such programs. They end with the harness, as nodes do. Clones share one thread.
+/// Starts the user's programs. Like nodes, they are killed when the harness exits. Clones share one
+/// supervisor thread.
 #[derive(Clone, Default)]
 pub(crate) struct Programs(Arc<Mutex<Option<Supervisor>>>);
 
 impl Programs {
-    /// The supervisor of all of them. It starts with the first program.
+    /// Returns the shared supervisor, starting it on first use.
     pub(crate) fn supervisor(&self) -> Result<Supervisor, LaunchError> {
         let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         match &*known {
@@ -29,22 +30,24 @@ impl Programs {
         }
     }
 
-    /// Runs a program to its end. It is killed if the future is dropped.
+    /// Runs a program to completion. Dropping the future kills it.
     pub(crate) async fn run(&self, launch: &Launch) -> io::Result<ExitStatus> {
         let process = self.supervisor().and_then(|supervisor| supervisor.spawn(launch.clone()));
         exit_status(process.map_err(io::Error::other)?).await
     }
 
-    /// Runs a command of a user's fault, and returns the last line of its output. The error says how it has failed.
+    /// Runs a custom fault or maintenance command, and returns the last line of its output.
     ///
-    /// What it starts in the background goes on: that may be a server which the fault has stopped.
+    /// Background processes that the command starts keep running, because a heal may restart a server that
+    /// the fault stopped.
     pub(crate) async fn run_for_user(
         &self,
         launch: &Launch,
         limit: Duration,
         secrets: &Secrets,
     ) -> Result<Option<String>, String> {
-        // Only the output of this attempt counts. If the disk is full, the command must still run.
+        // Clear the previous attempt's output. Ignore errors, because the command must run even if the disk
+        // is full.
         drop(fs::write(&launch.stdout, ""));
         let ended = async {
             let mut process = self.supervisor()?.spawn(launch.clone())?;
@@ -72,7 +75,7 @@ impl Programs {
     }
 }
 
-/// Waits for the end of a process. It is killed if the future is dropped.
+/// Waits for a process to exit. Dropping the future kills it.
 pub(crate) async fn exit_status(mut process: Process) -> io::Result<ExitStatus> {
     loop {
         if let Some(status) = process.ended()? {

@@ -1,4 +1,4 @@
-//! Starts a cluster: network, processes, and the wait until all nodes serve.
+//! Starts a cluster: sets up the network, starts the processes, and waits until all nodes serve.
 
 use std::collections::BTreeMap;
 use std::fs::DirBuilder;
@@ -40,7 +40,7 @@ use crate::settings::Settings;
 use crate::settings::overrides::Overrides;
 use crate::settings::plan::Plan;
 
-/// The interval of checks that run a command of the system file.
+/// The polling interval for checks that run a command from the system file.
 const SETTLE_POLL: Duration = Duration::from_millis(500);
 
 impl Member {
@@ -49,7 +49,7 @@ impl Member {
         let endpoints = map.nodes[&node].clone();
         let mut launch = system.launch(node, map, &settings.plan);
 
-        // A system that does not make its clocks wrong itself gets them from outside.
+        // If the system can't simulate clock faults itself, inject them from outside.
         let mut clock = None;
         if settings.faults.kinds().as_slice().contains(&Kind::Clock) && !system.reads_fault_dir() {
             if Capabilities::of(&settings.overrides).has_own_clock() {
@@ -83,7 +83,7 @@ impl Cluster {
         cluster.come_up(stages, folder).await
     }
 
-    /// The same for a run.
+    /// Like [`Cluster::start`], but uses a run's settings and cleanup list.
     pub(crate) async fn start_for_run(
         system: Arc<dyn System>,
         settings: &Settings,
@@ -91,7 +91,8 @@ impl Cluster {
         cleanup: &Cleanup,
     ) -> Result<Cluster, Error> {
         let (cluster, stages) = Cluster::open(system, settings, folder, Some(cleanup)).await?;
-        // A run in its own machine is logged before it begins, since it must not depend on whether there is a log.
+        // A run in virtual time was logged before it began, so that its execution doesn't depend on whether
+        // there is a log.
         if Capabilities::of(&settings.overrides).has_own_machine() {
             return cluster.come_up(stages, folder).await;
         }
@@ -100,7 +101,8 @@ impl Cluster {
             log(kind, &settings.plan)?;
             return cluster.come_up(stages, folder).await;
         }
-        // A system that refuses the connection has had no run.
+        // Log an external cluster's run only after connecting, because a failed connection doesn't count as a
+        // run.
         let cluster = cluster.come_up(stages, folder).await?;
         log(kind, &settings.plan)?;
         Ok(cluster)
@@ -115,7 +117,7 @@ impl Cluster {
     ) -> Result<(Cluster, Vec<Stage>), Error> {
         let Settings { plan, overrides, layout, .. } = settings;
 
-        // The place gives each node its addresses, which all commands depend on.
+        // Open the environment first, because the commands depend on the addresses that it assigns.
         let (place, map) =
             places::open(places::Opening { system: &*system, settings, folder, cleanup }).await?;
         let Commands {
@@ -137,7 +139,7 @@ impl Cluster {
             );
         }
 
-        // Prepare what observes the nodes, and what faults need.
+        // Prepare the probes and the state that faults need.
         let probes = Probes::new(&*system, members.iter().map(|(node, member)| (*node, &member.endpoints)));
         let probes = probes.map(|node, probe| place.probe(node, probe));
         let disk_settings = needs_mounts(plan, &*system, overrides).map(|_| overrides.disks);
@@ -176,7 +178,7 @@ impl Cluster {
         Ok((cluster, stages))
     }
 
-    /// If a system of the user does not start, that is wrong input.
+    /// Runs the startup stages. If a user-defined system fails to start, that is a usage error.
     async fn come_up(mut self, stages: Vec<Stage>, folder: &Folder) -> Result<Cluster, Error> {
         match self.start_stages(stages, folder).await {
             Ok(()) => Ok(self),
@@ -209,7 +211,7 @@ impl Cluster {
     async fn start_stage(&mut self, stage: Stage, folder: &Folder) -> Result<(), Error> {
         let Stage { nodes, prepare, setup, before_setup } = &stage;
         for node in nodes {
-            // Not every program creates its data folder.
+            // Not every program creates its own data directory.
             let data = self.members[node].endpoints.data();
             DirBuilder::new().recursive(true).mode(0o700).create(&data).map_err(Error::file(&data))?;
         }
@@ -226,7 +228,8 @@ impl Cluster {
             self.await_start(nodes, &Readiness::Listening).await?;
             match self.await_start(nodes, before_setup).await {
                 Ok(()) => {}
-                // With some settings, the nodes can't serve until `setup` has run. The wait after it decides.
+                // With some settings, the nodes can't serve until `setup` has run. Only the wait after
+                // `setup` is fatal.
                 Err(Error::NotReady { seconds, .. }) => tracing::warn!(
                     "a node did not serve within {seconds} s, so `setup` runs anyway; \
                      to skip this wait, give the role of {} a `ready` check",
@@ -263,7 +266,7 @@ impl Cluster {
         }
     }
 
-    /// Runs a command on the host of a node. Returns how it has failed, if so.
+    /// Runs a command on a node's host. Returns a description of the failure, or `None` on success.
     async fn run_on(&self, node: NodeId, launch: Launch, output: &Path) -> Result<Option<String>, Error> {
         let process = self.place.spawn(node, with_output(launch, output.to_owned()))?;
         let limit = self.layout.timeouts.for_setup();
@@ -274,7 +277,8 @@ impl Cluster {
         Ok((!status.success()).then(|| describe(status)))
     }
 
-    /// Waits for what else the system file can tell: that a node leads, and that all agree.
+    /// Waits until the environment has started, a leader exists if one is required, and the `agree` command
+    /// succeeds.
     async fn await_settled(&mut self) -> Result<(), Error> {
         let limit = self.layout.timeouts.for_start();
         let mut deadline = Deadline::new(limit, Instant::now());
@@ -325,7 +329,7 @@ impl Cluster {
         output.lines().last().map_or_else(String::new, |line| format!(" (`{check}` of {node}: {line})"))
     }
 
-    /// The nodes among these that are not that far.
+    /// Returns the given nodes that haven't reached `readiness` yet.
     async fn behind(&self, nodes: &Nodes, readiness: &Readiness) -> Vec<NodeId> {
         match readiness {
             Readiness::Serving => self.probes.only(nodes).missing().await,
@@ -345,7 +349,7 @@ impl Cluster {
         }
     }
 
-    /// What is known of a node that does not serve.
+    /// Describes the state of a node that isn't serving, for the startup error.
     async fn why_not_ready(&self, node: NodeId) -> String {
         let Endpoints { client, folder, .. } = &self.members[&node].endpoints;
         let listening = self.place.listening(node);
@@ -376,7 +380,7 @@ impl Cluster {
         format!("{node} {state}, and its output is in {}{restarts}", folder.display())
     }
 
-    /// Fails if a node has ended.
+    /// Fails if a node has exited.
     fn check_running(&mut self) -> Result<(), Error> {
         let ended = self.ended();
         self.place.pending_startup()?;
@@ -411,7 +415,8 @@ impl Cluster {
                 return Err(Error::NotReady { seconds: limit.as_secs(), missing });
             }
             self.check_ready_dependencies().await;
-            // A check that starts a program must leave processor time for the nodes. A slow start needs few checks.
+            // Back off after an expensive check, to leave CPU time for the nodes. Also poll less often as
+            // startup drags on.
             let pause = asked.elapsed().max(began.elapsed() / 25);
             tokio::time::sleep(pause.clamp(POLL, SETTLE_POLL)).await;
         }

@@ -1,4 +1,4 @@
-//! What faults do to a cluster.
+//! Implements [`Target`], through which the nemesis injects faults into a cluster.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -140,7 +140,7 @@ impl Target for Cluster {
 
     fn pause(&mut self, nodes: &Nodes) -> io::Result<Vec<ProcessState>> {
         self.halt(nodes)?;
-        // A node that is held at a call gets the signal first, and stops as soon as that call returns.
+        // Signal first, so that a node whose disk call is being held stops as soon as that call returns.
         for (node, member) in self.members.iter_mut().filter(|(node, _)| nodes.contains(node)) {
             if let Some(process) = member.process.as_mut().filter(|_| self.mounted.get(*node).is_some()) {
                 process.suspend()?;

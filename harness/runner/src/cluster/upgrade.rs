@@ -1,7 +1,8 @@
-//! A rolling upgrade: the first `restart` of each node that clients use starts another program on the same data.
+//! Rolling upgrades. The first `restart` of each client-facing node starts the new program on the existing
+//! data.
 //!
-//! A start script may ignore the program that it is given. So an upgrade counts only if the new program differs from the old
-//! one, and if its file was opened, as it is when it runs.
+//! A start script may ignore the program that it is given. So an upgrade counts only if the new program
+//! differs from the old one, and inotify shows that its file was opened.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -19,12 +20,12 @@ use crate::cluster::interface::system::System;
 use crate::paths::{find_program_of, is_program};
 use crate::settings::plan::Plan;
 
-/// How far an upgrade has come.
+/// The progress of a rolling upgrade.
 #[derive(Default)]
 pub(super) struct Upgrade {
     /// The new command of each node that still runs the old program.
     pending: BTreeMap<NodeId, Launch>,
-    /// The others.
+    /// The nodes that have switched to the new program.
     done: BTreeMap<NodeId, Switch>,
 }
 
@@ -33,7 +34,7 @@ struct Switch {
     old: PathBuf,
     new: PathBuf,
     is_same_program: bool,
-    /// None if the new program is no file, like the name of an image.
+    /// Detects when the new program is opened. `None` if it isn't a file, for example a container image.
     opened: Option<nix::Result<Inotify>>,
     was_opened: AtomicBool,
 }
@@ -51,7 +52,7 @@ impl Switch {
         Switch { old, new, is_same_program, opened, was_opened: AtomicBool::new(false) }
     }
 
-    /// Why it was no upgrade, if so.
+    /// The reason, if any, why this switch doesn't count as an upgrade.
     fn objection(&self) -> Option<String> {
         let new = self.new.display();
         if self.is_same_program {
@@ -62,14 +63,15 @@ impl Switch {
             Some(Ok(opened)) => opened.read_events().is_ok(),
             Some(Err(error)) => return Some(format!("it is unknown whether {new} ran (inotify: {error})")),
         };
-        // An event can be read only once.
+        // Remember the event, because it can be read only once.
         self.was_opened.fetch_or(is_opened_now, Ordering::Relaxed);
         let never_ran = || format!("{new} never ran; `start` must run `{{program}}` or $HARNESS_PROGRAM");
         (!self.was_opened.load(Ordering::Relaxed)).then(never_ran)
     }
 }
 
-/// Whether two paths lead to one file, or to copies of a program. Equal scripts can start the different programs beside them.
+/// True if the paths are the same file or identical binaries. Identical scripts don't count, because each may
+/// start a different binary from its own directory.
 fn is_same_program(old: &Path, new: &Path) -> io::Result<bool> {
     if old.canonicalize()? == new.canonicalize()? {
         return Ok(true);
@@ -100,7 +102,7 @@ fn upgraded(plan: &Plan, to: &Path) -> Plan {
     Plan { bin: Some(to.to_owned()), ..plan.clone() }
 }
 
-/// Why a run of this plan cannot upgrade to this program.
+/// Returns the reason, if any, why this plan can't upgrade to the program `to`.
 pub(crate) fn obstacle(plan: &Plan, system: &dyn System, to: &Path) -> Option<String> {
     let faults = plan.faults();
     if !faults.as_slice().contains(&Kind::Restart) {
@@ -108,18 +110,18 @@ pub(crate) fn obstacle(plan: &Plan, system: &dyn System, to: &Path) -> Option<St
             "--upgrade-to needs the fault `upgrade`, or a schedule that restarts each node".to_owned(),
         );
     }
-    // The way to a wrong clock depends on the program.
+    // The mechanism for clock faults depends on the program, and is chosen only once.
     if faults.as_slice().contains(&Kind::Clock) && !system.reads_fault_dir() {
         return Some(format!(
             "--upgrade-to: {} does not support clock faults during an upgrade",
             system.name()
         ));
     }
-    // Our own servers look for their program only when they start.
+    // A bundled system wouldn't notice a missing program until it starts a node.
     if system.is_bundled() && !is_program(&find_program_of(to)) {
         return Some(format!("--upgrade-to {}: there is no such program", to.display()));
     }
-    // An error that the old program has, too, is reported as usual.
+    // If the old program fails the check too, leave the error to the usual validation.
     system.check(plan).ok()?;
     let error = system.check(&upgraded(plan, to)).err()?;
     Some(error.to_string().replace("--bin", "--upgrade-to"))
@@ -137,7 +139,7 @@ impl Cluster {
         member.joining = self.system.joining(member.launch.clone());
     }
 
-    /// Why the upgrade is not complete.
+    /// Explains why the upgrade is incomplete, if it is.
     pub(crate) fn missed_upgrades(&self) -> Option<String> {
         for (node, switch) in &self.upgrade.done {
             if let Some(why) = switch.objection() {

@@ -1,8 +1,8 @@
-//! Carries out the ops of a generator: [`ClientSlots`](workload::ClientSlots) choose process and node, a client sends
-//! the op, the recorder writes it down.
+//! Executes a generator's ops. [`ClientSlots`](workload::ClientSlots) picks the process and node, a client
+//! sends the op, and the recorder adds it to the history.
 //!
-//! A client is a connection that belongs to one process. The process that replaces a retired one opens a new
-//! connection, so that it cannot receive an answer to the old op.
+//! Each client is a connection that belongs to one process. When a process is retired, its replacement opens
+//! a new connection, so that it can't receive a late response to the old op.
 
 use std::collections::BTreeMap;
 use std::ops::DerefMut;
@@ -28,7 +28,7 @@ use crate::execution::recorder::Recorder;
 /// How long clients continue after a fault that was injected late.
 const MEET_FAULT: Duration = Duration::from_millis(500);
 
-/// What to do when all free processes have ops.
+/// The next step when no more ops can be invoked right now.
 enum Rest {
     /// Wait for an outcome, or until this time, when there may be another op.
     Until(Option<Time>),
@@ -47,7 +47,7 @@ pub enum End {
     Cancelled,
 }
 
-/// An op that has ended, and its client.
+/// A completed op and its client.
 struct Ended {
     process: Process,
     node: NodeId,
@@ -76,12 +76,12 @@ pub struct Drive<'a> {
     /// The leader, if clients connect only to that node.
     leader: Option<watch::Receiver<Leadership>>,
     open: FuturesUnordered<BoxFuture<'static, Ended>>,
-    /// How often a client has stood still on purpose.
+    /// The number of times that a client was deliberately paused.
     pub stood_still: usize,
 }
 
 impl<'a> Drive<'a> {
-    /// Clients of these nodes, which carry out these ops.
+    /// Creates a driver that executes `ops` against these nodes.
     pub(crate) fn of(
         ops: &'a mut dyn Ops,
         connect: impl Fn(NodeId, &Endpoints) -> Box<dyn Client> + Send + Sync + 'a,
@@ -91,7 +91,7 @@ impl<'a> Drive<'a> {
         Drive::holding(Box::new(ops), connect, recorder, nodes)
     }
 
-    /// The same, for ops that it may own.
+    /// Like [`Drive::of`], but can take ownership of the ops.
     pub(crate) fn holding(
         mut ops: HeldOps<'a>,
         connect: impl Fn(NodeId, &Endpoints) -> Box<dyn Client> + Send + Sync + 'a,
@@ -109,9 +109,10 @@ impl<'a> Drive<'a> {
         self.leader = Some(leader);
     }
 
-    /// Gives the clients their first ops, and waits until these have ended.
+    /// Invokes the clients' first ops, and waits for them to complete.
     pub(crate) async fn warm_up(&mut self, cancel: &CancellationToken) -> Result<(), Error> {
-        // Until the first outcome, each op that is due goes to another client, which starts its program.
+        // Until the first op completes, each new op goes to a different client and so starts that client's
+        // program.
         while let Rest::Until(due) = self.hand_out()? {
             let due = due.map(|time| self.recorder.instant(time));
             tokio::select! {
@@ -129,18 +130,19 @@ impl<'a> Drive<'a> {
         Ok(())
     }
 
-    /// Carries out ops until the generator is done or the deadline has passed, and then lets open ops end.
+    /// Executes ops until the generator is done or the deadline passes, then waits for in-flight ops.
     pub async fn run(&mut self, deadline: Instant, cancel: &CancellationToken) -> Result<End, Error> {
         self.run_until(cancel, || deadline).await
     }
 
-    /// The same, but as long as a fault is being injected, clients go on after the deadline, and a little longer: the fault
-    /// is to meet them. They also go on during the overtime of the run.
+    /// Like [`Drive::run`], but extends the deadline by the run's overtime. If a fault is still being
+    /// injected, clients continue until shortly afterwards, so that the fault overlaps with some ops.
     pub async fn run_past(&mut self, deadline: Instant, cancel: &CancellationToken) -> Result<End, Error> {
         self.run_beside_faults(deadline, false, cancel).await
     }
 
-    /// The same. If the run `ends_with_schedule`, it ends shortly after the last heal, too.
+    /// Like [`Drive::run_past`]. If `ends_with_schedule` is set, the phase ends shortly after the schedule's
+    /// last heal.
     pub(crate) async fn run_beside_faults(
         &mut self,
         deadline: Instant,
@@ -169,7 +171,8 @@ impl<'a> Drive<'a> {
         let mut end = End::Done;
         loop {
             let deadline = deadline();
-            // Checked in each turn: outcomes may arrive without a pause.
+            // Check the deadline on every iteration, because a steady stream of outcomes would starve the
+            // timer.
             if end == End::Done && Instant::now() >= deadline {
                 end = End::OutOfTime;
                 self.ops.slots().close();
@@ -185,7 +188,7 @@ impl<'a> Drive<'a> {
         }
     }
 
-    /// Lets the open ops end, and invokes no others.
+    /// Waits for in-flight ops, without invoking new ones.
     pub(crate) async fn drain(&mut self, cancel: &CancellationToken) -> Result<End, Error> {
         self.run(Instant::now(), cancel).await
     }
@@ -216,12 +219,12 @@ impl<'a> Drive<'a> {
         self.ops.can_read_keys()
     }
 
-    /// The [keys on which the final reads leave doubts](checker::Writes::unsettled_keys).
+    /// Returns the [keys whose final reads are inconclusive](checker::Writes::unsettled_keys).
     pub(crate) fn unsettled_keys(&mut self) -> Vec<(Key, Duration)> {
         self.ops.unsettled_keys()
     }
 
-    /// After a phase that ended at its deadline: ops are invoked again.
+    /// Resumes invoking ops after a phase has reached its deadline.
     pub fn go_on(&mut self) {
         self.ops.slots().reopen();
     }
@@ -231,17 +234,17 @@ impl<'a> Drive<'a> {
         self.ops.prefer(ops);
     }
 
-    /// The faults are healed: from now on, only the final reads.
+    /// Switches the workload to its final reads. Call this after all faults are healed.
     pub fn conclude(&mut self) {
         self.ops.conclude();
     }
 
-    /// How many final reads were never answered.
+    /// The number of final reads that never got a response.
     pub fn given_up(&self) -> usize {
         self.ops.given_up()
     }
 
-    /// What the workload says about the pauses of clients so far.
+    /// Returns the workload's note or doubt about the client pauses so far.
     pub(crate) fn remark_on_pauses(&self) -> Option<Remark> {
         self.ops.remark_on_pauses(self.stood_still)
     }
@@ -318,7 +321,7 @@ mod tests {
     /// The op for which [`Scripted`] returns an invalid response.
     const RIDDLE: Op = Op::Write(13);
 
-    /// Answers a read, refuses a compare-and-set, and returns no outcome for a write.
+    /// A mock client: a read is `ok`, a compare-and-set is `fail`, and a write is `info`.
     struct Scripted;
 
     fn scripted(_: NodeId, _: &Endpoints) -> Box<dyn Client> {
@@ -379,7 +382,7 @@ mod tests {
         Arc::new(Recorder::without_copy(tempfile::tempfile().unwrap()))
     }
 
-    /// The ops of `Same` for so many client slots.
+    /// Creates the ops of a `Same` generator with `slots` client slots.
     fn ops(recorder: &Recorder, op: Op, times: usize, slots: usize) -> (OpsOf<'_, Registers>, Seen) {
         let seen = Seen::default();
         let same = Box::new(Same { op, times, seen: Arc::clone(&seen) });
@@ -399,7 +402,7 @@ mod tests {
         nemesis::cluster(3).into_iter().map(|node| (node, endpoints.clone())).collect()
     }
 
-    /// Four client slots on three nodes carry out the same op `times` times.
+    /// Executes `op` a total of `times` times, using four client slots on three nodes.
     async fn asked(op: Op, times: usize) -> (History<Op, Ret>, Vec<Observation<Op, Ret>>) {
         let recorder = recorder();
         let (mut ops, seen) = ops(&recorder, op, times, 4);
@@ -457,7 +460,8 @@ mod tests {
         };
         let (refused, _) = asked(Op::Cas { from: 1, to: 2 }, 8).await;
         assert!(Duration::from_nanos(gap(&refused)) >= FIRST_REST);
-        // Four at a time, always the lowest free process: without a backoff, process 0 has an op again at once.
+        // Ops go to the lowest free process, four at a time. Without backoff, process 0 gets its next op
+        // immediately.
         let (answered, seen) = asked(Op::Read, 8).await;
         assert_eq!(answered.attempts.len(), 8);
         assert!(seen.iter().all(|seen| matches!(seen.kind, Kind::Invoke(_) | Kind::Ok(_))));
@@ -515,7 +519,7 @@ mod tests {
         let shared = Arc::clone(&recorder);
         let fault = std::thread::spawn(move || {
             std::thread::sleep(MEET_FAULT);
-            // Between two answers, the clients see that the fault is still being injected.
+            // Wait for a few responses, so that the driver has seen that the fault is still being injected.
             let (late, before) = (Instant::now(), shared.counts().ok);
             while shared.counts().ok < before + 3 && shared.is_injecting() {
                 std::thread::yield_now();

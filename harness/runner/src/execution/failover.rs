@@ -1,9 +1,11 @@
-//! Makes sure that a fault at the leader causes a failover.
+//! Makes sure that a fault on the leader lasts long enough to cause a failover.
 //!
-//! Faults last 5 s, and many clusters need 20 s to replace a leader. A run in which the old leader simply comes back says
-//! nothing about a failover, which is when most writes are lost. So if the system says how long a failover may take, the
-//! schedule stands still during the first fault of each kind that takes the leader away, until another node leads and
-//! has taken a write. After that fault it stands still again, until the old leader serves.
+//! Faults last 5 s, but many clusters need 20 s to replace a leader. If the old leader simply comes back, the
+//! run doesn't test failover, which is when most writes are lost.
+//!
+//! So if the system declares a failover timeout, the schedule pauses during the first fault of each kind that
+//! takes down the leader. It resumes when another node leads and has accepted a write. After the heal, it
+//! pauses again until the old leader serves.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
@@ -15,21 +17,21 @@ use tokio_util::sync::CancellationToken;
 use super::play::{Played, Player};
 use crate::error::Error;
 
-/// The interval of checks while the schedule stands still.
+/// The polling interval while the schedule is paused.
 const POLL: Duration = Duration::from_millis(50);
 
 /// The failovers of a run.
 #[derive(Default)]
 pub(crate) struct Failovers {
-    /// None if faults keep their durations.
+    /// The settings for waiting, or `None` if faults keep their scheduled durations.
     waiting: Option<Waiting>,
-    /// The kinds of fault that have had their failover.
+    /// The kinds of fault for which the schedule has already waited.
     done: BTreeSet<String>,
     /// The active fault for which the schedule has waited.
     awaited: Option<AnyFault>,
-    /// How long the schedule has stood still.
+    /// The total time for which the schedule has been paused.
     pub(crate) waited: Duration,
-    /// The first fault that took the leader away.
+    /// The first fault that took down the leader.
     pub(crate) first_hit: Option<String>,
     /// A sentence for each failover that did not happen.
     pub(crate) missing: Vec<String>,
@@ -42,7 +44,7 @@ pub(crate) struct Failovers {
 pub(crate) struct Waiting {
     pub(crate) failover: Duration,
     pub(crate) recovery: Duration,
-    /// Whether the run gets longer by the time that it waits.
+    /// True if the time spent waiting is added to the run's time limit.
     pub(crate) extends_run: bool,
 }
 
@@ -53,7 +55,8 @@ impl Failovers {
 }
 
 impl Player {
-    /// Waits for a failover if this fault, which was just injected, is the first of its kind to take `leader` away.
+    /// Waits for a failover if the fault that was just injected is the first of its kind to take down
+    /// `leader`.
     pub(super) fn await_failover(
         &mut self,
         played: &mut Played,
@@ -106,7 +109,8 @@ impl Player {
         Ok(())
     }
 
-    /// Waits until all nodes serve, if this fault has caused a failover. The next fault needs a successor, too.
+    /// If the schedule paused for this fault, waits until all nodes serve again, so that the next failover
+    /// has a candidate too.
     pub(super) fn await_old_leader(
         &mut self,
         played: &mut Played,
@@ -125,7 +129,7 @@ impl Player {
         Ok(())
     }
 
-    /// Stops the clock of the schedule until the condition holds. Returns whether it did so within the limit.
+    /// Pauses the schedule until `condition` holds. Returns false on a timeout, or if the run stops.
     fn hold_schedule(
         &mut self,
         played: &mut Played,

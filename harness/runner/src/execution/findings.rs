@@ -1,4 +1,4 @@
-//! What the course of a run observes, in the form in which the report lists it.
+//! A run's observations, in the form in which the report lists them.
 
 use std::fmt;
 use std::path::PathBuf;
@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 /// The type of some released fields. The alias keeps serde from borrowing them from its input.
 type StaticStr = &'static str;
 
-/// Reads such a field, which leaks a few bytes per record.
+/// Deserializes a `StaticStr` by leaking it, which costs a few bytes per record.
 fn static_str<'de, D: serde::Deserializer<'de>>(deserializer: D) -> Result<StaticStr, D::Error> {
     Ok(String::deserialize(deserializer)?.leak())
 }
@@ -29,7 +29,7 @@ pub struct Program {
 }
 
 impl fmt::Display for Program {
-    /// Such as `etcd 3.5.1 (/usr/bin/etcd)`.
+    /// Formats the program like `etcd 3.5.1 (/usr/bin/etcd)`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.system)?;
         self.version.iter().try_for_each(|version| write!(f, " {version}"))?;
@@ -42,12 +42,12 @@ impl fmt::Display for Program {
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Failings {
-    /// Nodes that ended by themselves, with the last line of their output.
+    /// The nodes that exited unexpectedly, each with a line of its output.
     pub ended: Vec<String>,
-    /// What did not recover after all faults were healed. Slow final reads are not included: the machine may be
-    /// the cause.
+    /// The failures to recover after all faults were healed. Slow final reads aren't included, because a slow
+    /// machine can cause them.
     pub stuck: Vec<String>,
-    /// A difference between the data of two nodes at the same revision, or one that did not end.
+    /// A difference between two nodes' data, either at the same revision or one that never converged.
     pub disagreement: Option<String>,
 }
 
@@ -60,7 +60,7 @@ pub struct Check {
     /// The verdict.
     #[serde(flatten)]
     pub verdict: Verdict,
-    /// What else it has found.
+    /// The checker's additional observations.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub remarks: Vec<String>,
 }
@@ -70,7 +70,7 @@ impl Check {
     pub const DURABILITY: &str = "durability";
 }
 
-/// What a client sent for an op, such as SQL statements.
+/// The requests that a client sent for an op, such as SQL statements.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Sent {
     /// The op: its process, and its lines in the history.
@@ -80,7 +80,7 @@ pub struct Sent {
 }
 
 impl Sent {
-    /// What was sent for this op.
+    /// Labels `requests` with the op's name, process and history indexes.
     pub(crate) fn of(witness: &Witness, op: &WitnessOp, requests: Vec<String>) -> Sent {
         let name = witness.name_of(op).map_or_else(String::new, |name| format!("{name}, "));
         let last = op.completed.map_or_else(String::new, |line| format!(" to {line}"));
@@ -100,7 +100,8 @@ pub struct Untested {
 }
 
 impl Untested {
-    /// Why a kind of fault is untested, if it is. `effects` tells for each injected one whether it had an effect.
+    /// Returns the reason, if any, why a kind of fault is untested. `effects` has one entry per injection,
+    /// which is true if it had an effect.
     pub(crate) fn why(
         missed_moment: bool,
         effects: impl Iterator<Item = bool>,
@@ -128,19 +129,19 @@ pub struct FaultReport {
     /// The fault, with the names of the nodes or links.
     #[serde(flatten)]
     pub fault: Fault,
-    /// When it was requested.
+    /// When the injection was requested.
     pub began: Time,
-    /// When its end was requested.
+    /// When the heal was requested.
     pub heal_requested: Time,
     /// When it was healed completely, and all nodes had been started again.
     pub heal_effective: Time,
-    /// Client ops that were open when it took effect, or began before it ended.
+    /// The number of client ops that overlapped with the fault.
     pub ops: u64,
     /// Whether it took effect.
     pub took_effect: bool,
-    /// The fact that shows it, or that is missing.
+    /// The evidence of the effect, or a description of the missing evidence.
     pub because: String,
-    /// Both, as earlier releases wrote them.
+    /// `took_effect` and `because` in the format of earlier releases.
     #[doc(hidden)]
     pub bite: Standing,
 }
@@ -166,7 +167,7 @@ impl fmt::Display for FaultReport {
     }
 }
 
-/// A fault of the system file that was injected and healed. The fields mean the same as in a [`FaultReport`].
+/// A custom fault that was injected and healed. The fields mean the same as in a [`FaultReport`].
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct OwnFaultReport {
@@ -174,17 +175,17 @@ pub struct OwnFaultReport {
     pub fault: String,
     /// The nodes for which its commands ran.
     pub nodes: Nodes,
-    /// When it was requested.
+    /// When the injection was requested.
     pub began: Time,
-    /// When its end was requested.
+    /// When the heal was requested.
     pub heal_requested: Time,
-    /// When its command `heal` had ended.
+    /// When the `heal` command finished.
     pub heal_effective: Time,
-    /// The client ops that met it.
+    /// The number of client ops that overlapped with the fault.
     pub ops: u64,
     /// Whether it took effect.
     pub took_effect: bool,
-    /// The fact that shows it, or that is missing.
+    /// The evidence of the effect, or a description of the missing evidence.
     pub because: String,
 }
 

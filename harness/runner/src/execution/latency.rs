@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-/// Buckets per doubling, as a power of two.
+/// The base-2 logarithm of the number of buckets per doubling.
 const FINE: u32 = 4;
 const BUCKETS: usize = (64 - FINE as usize + 1) << FINE;
 
@@ -38,7 +38,8 @@ impl Latencies {
         self.count += other.count;
     }
 
-    /// The latency that `share` of a thousand did not exceed; none if the histogram is empty.
+    /// Returns a quantile given in thousandths, such as 990 for p99. Returns `None` if the histogram is
+    /// empty.
     pub fn permille(&self, share: u64) -> Option<Duration> {
         let rank = (self.count * share).div_ceil(1000).max(1);
         let mut seen = 0;
@@ -50,7 +51,8 @@ impl Latencies {
     }
 }
 
-/// The bucket of a number: below 2^FINE the number itself, above that its highest bits.
+/// Returns a latency's bucket index. Small values get a bucket each, and larger ones are grouped by their
+/// highest bits.
 fn bucket(micros: u64) -> usize {
     let doublings = (64 - micros.leading_zeros()).saturating_sub(FINE + 1);
     let index = (u64::from(doublings) << FINE) + (micros >> doublings);

@@ -1,7 +1,7 @@
-//! Watches nodes for the moments that steps of the schedule wait for.
+//! Watches nodes for *moments*: the file operations and output lines that trigger steps of the schedule.
 //!
-//! At a call on a file, the node's disk holds it until the fault has begun. A line of output is only noticed, a few
-//! milliseconds later.
+//! For a file operation, the disk blocks the node until the fault has begun. An output line doesn't block the
+//! node, and is detected a few milliseconds later.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
@@ -15,7 +15,7 @@ use nemesis::{Activity, Moment, Nemesis, NodeId, Nodes, Roles};
 use super::rare_operations::{CALLS, OperationCounter, RareTrap};
 use crate::cluster::Cluster;
 
-/// The interval of checks while a step waits.
+/// The polling interval while a step waits for its moment.
 pub(super) const POLL: Duration = Duration::from_millis(2);
 
 /// How many bytes of output are read at a time. A longer line is split.
@@ -24,11 +24,12 @@ const CHUNK: u64 = 1 << 20;
 /// The moments of a run.
 #[derive(Default)]
 pub(super) struct Moments {
-    /// By the number of the step that waits.
+    /// The active watches, by step index.
     watches: BTreeMap<usize, Watch>,
-    /// The listed steps whose moment has not come, since they last began to wait.
+    /// A message for each step without `max_wait` whose moment hasn't occurred since it last began to wait.
     missed: BTreeMap<usize, String>,
-    /// The listed steps that have waited, and the steps whose moment has come at least once.
+    /// The steps without `max_wait` that have waited. `come` holds the steps whose moment occurred at least
+    /// once.
     waited: BTreeSet<usize>,
     come: BTreeSet<usize>,
     operations: OperationCounter,
@@ -66,25 +67,26 @@ impl Moments {
         self.watches.is_empty()
     }
 
-    /// The steps whose moment has never come.
+    /// The steps that waited for a moment that never occurred.
     pub(super) fn never_come(&self) -> impl Iterator<Item = usize> {
         self.waited.difference(&self.come).copied()
     }
 
-    /// If the nemesis has just given up a step that was waiting, takes the line about its moment.
+    /// If the nemesis has just abandoned a waiting step, removes and returns the message about its missed
+    /// moment.
     pub(super) fn take_given_up(&mut self, nemesis: &Nemesis) -> Option<String> {
         let is_awaited = |step: usize| nemesis.awaited_moments().any(|(awaited, ..)| awaited == step);
         let step = self.watches.keys().find(|step| !is_awaited(**step))?;
         self.missed.remove(step)
     }
 
-    /// Releases all nodes, and returns a line for each moment that has not come.
+    /// Releases all blocked nodes, and returns a message for each missed moment.
     pub(super) fn missed(self) -> impl Iterator<Item = String> {
         self.missed.into_values()
     }
 
-    /// Watches what the nemesis waits for now, and tells it what has happened. This releases the nodes of steps that have
-    /// begun. Returns a line for each moment that has come.
+    /// Watches the moments that the nemesis now waits for, and notifies it of any that occurred. Releases the
+    /// nodes of steps that have begun. Returns a message for each moment that occurred.
     pub(super) fn update(&mut self, nemesis: &mut Nemesis, cluster: &Cluster) -> io::Result<Vec<String>> {
         let mut earlier = std::mem::take(&mut self.watches);
         for (step, moment, nodes) in nemesis.awaited_moments() {
@@ -140,7 +142,7 @@ impl Watch {
         Ok(Watch { moment: moment.clone(), nodes, sources, has_come: false })
     }
 
-    /// What has happened, if the moment has come.
+    /// Describes the triggering event, if it has occurred.
     fn poll(&mut self, roles: &Roles) -> io::Result<Option<String>> {
         for (node, source) in &mut self.sources {
             let node = roles.label(&[*node].into());
@@ -152,7 +154,8 @@ impl Watch {
                 }
                 Source::Rare(trap) => {
                     if let Some((call, activity, pattern)) = trap.caught() {
-                        // Other operations may be rare in a replay, so it waits for this one.
+                        // Record the actual operation, because a replay might consider different operations
+                        // rare.
                         self.moment.activity = activity;
                         self.moment.pattern = pattern;
                         self.moment.nth = 1;

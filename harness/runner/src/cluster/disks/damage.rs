@@ -10,11 +10,13 @@ use rand::Rng;
 use rand::seq::IndexedRandom as _;
 use serde::{Deserialize, Serialize};
 
-/// The first power failure of a node loses everything; later ones draw from these patterns, by their weights.
+/// The loss patterns and their weights. A node's first power failure loses all unsynced data, and later ones
+/// sample from this list.
 const PATTERNS: [(Pattern, u32); 4] =
     [(Pattern::Everything, 2), (Pattern::Nothing, 1), (Pattern::Suffixes, 3), (Pattern::Mix, 4)];
 
-/// The states after the first power failure of a node and after this many of its last ones are kept.
+/// How many of a node's most recent disk images to keep. The image after its first power failure is always
+/// kept.
 const LAST_STATES_KEPT: u32 = 2;
 
 /// Returns the pattern for the power failure with this number, which counts from 1.

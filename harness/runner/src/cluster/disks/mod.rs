@@ -1,8 +1,8 @@
-//! Faults of disks.
+//! Disk faults.
 //!
-//! Any program can get them through a [file system of the harness](mounted) in place of its data folder. Our own servers
-//! also [inject some themselves](cooperative), which works on machines without FUSE. In virtual time,
-//! [the tracer](traced) provides power failures instead.
+//! The harness can inject them into any program by mounting [a FUSE file system](mounted) over its data
+//! directory. The bundled servers can also [simulate some of them](cooperative), which works without FUSE. In
+//! virtual time, [the tracer](traced) provides power failures instead.
 
 mod backing;
 pub(super) mod cooperative;
@@ -27,7 +27,7 @@ use crate::cluster::places::Capabilities;
 use crate::settings::overrides::Overrides;
 use crate::settings::plan::Plan;
 
-/// The part of a run that needs the file system of the harness, if any.
+/// Names the fault or option that requires the FUSE file system, if there is one.
 pub(crate) fn needs_mounts(plan: &Plan, system: &dyn System, overrides: &Overrides) -> Option<String> {
     let faults = overrides.requested_faults(plan);
     if let Some(kind) = faults.kinds().as_slice().iter().find(|kind| is_caused_by_mount(system, **kind)) {
@@ -39,7 +39,7 @@ pub(crate) fn needs_mounts(plan: &Plan, system: &dyn System, overrides: &Overrid
     }
 }
 
-/// Why this run cannot have the file system that it needs.
+/// Returns an error message if the run needs FUSE and this machine doesn't provide it.
 pub(crate) fn obstacle(plan: &Plan, system: &dyn System, overrides: &Overrides) -> Option<String> {
     static OF_MACHINE: OnceLock<Option<String>> = OnceLock::new();
     if Capabilities::of(overrides).has_own_machine() {

@@ -1,6 +1,6 @@
-//! The disks that nodes see in place of their data folders.
+//! The faulty disks that replace the nodes' data directories.
 //!
-//! The harness holds their files in memory. A disk takes over the data folder before the first start of its node, and
+//! The harness holds their files in memory. A disk loads the data directory before its node first starts, and
 //! writes it back when the run ends.
 
 use std::collections::BTreeMap;
@@ -22,13 +22,13 @@ use super::recovery::{Recovery, Repair};
 use super::traced::{DiskRequest, TracedDisk};
 use crate::cluster::addresses::Endpoints;
 
-/// The random stream of disks, apart from those of the schedule.
+/// The RNG stream for disks, which is separate from the schedule's streams.
 const STREAM: u64 = 1 << 50;
 
 /// How many files and names the report lists for each power failure.
 pub(super) const MAX_LISTED: usize = 3;
 
-/// The length and the time of each file below a folder, and the path of each folder.
+/// A recursive directory listing. A file maps to its length and modification time, and a directory to `None`.
 type Listing = BTreeMap<PathBuf, Option<(u64, SystemTime)>>;
 
 /// The disks of a cluster. It has none unless the run needs them.
@@ -46,13 +46,13 @@ pub(crate) struct MountedDisks {
 pub(crate) struct NodeDisk {
     pub(crate) disk: Backing,
     data: PathBuf,
-    /// The plain folder when the disk took it over. The node does not see later changes.
+    /// The underlying directory as it was when the disk loaded it. The node doesn't see later changes to it.
     taken_over: Listing,
-    /// Each active trouble, with what the disk had done when it began.
+    /// The active disk faults, each with the counters at its start.
     troubles: Vec<(Trouble, Counts)>,
-    /// What the disk had done when the node's process started.
+    /// The counters at the start of the node's current process.
     at_start: Counts,
-    /// The number of syncs that had been requested when the latest trouble that caused errors ended.
+    /// The sync count at the end of the latest fault that caused errors.
     syncs_at_last_error: u64,
     /// The last flipped bit.
     flip: Option<Flip>,
@@ -61,11 +61,11 @@ pub(crate) struct NodeDisk {
     /// The number of syncs between that startup and the first power failure.
     pub(super) syncs_before_power_failure: Option<u64>,
     pub(super) power_failures: u32,
-    /// The files that lost bytes in the last of them, until that is reported. The greatest loss comes first.
+    /// The files that lost bytes in the latest power failure, largest loss first. Cleared once reported.
     pub(super) damaged_files: Vec<String>,
     /// The files that were written at startup and never synced, but that its first power failure did not damage.
     pub(super) spared_files: Vec<String>,
-    /// How the node has fared since its last power failure.
+    /// The state of the node's recovery from its latest power failure.
     pub(super) recovery: Option<Recovery>,
 }
 
@@ -83,7 +83,7 @@ impl MountedDisks {
         }
     }
 
-    /// Takes over the data folder of a node, if the run needs that.
+    /// Puts a node's data directory on a faulty disk, if the run needs one.
     pub(crate) fn open(&mut self, node: NodeId, endpoints: &Endpoints) -> io::Result<()> {
         let Some(settings) = self.settings else { return Ok(()) };
         let data = endpoints.data();
@@ -124,7 +124,7 @@ impl MountedDisks {
         self.nodes.get_mut(&node).ok_or_else(missing)
     }
 
-    /// How to start the next process of a node on its disk.
+    /// Adapts `launch` so that the node's next process runs on its faulty disk.
     pub(crate) fn launch(&mut self, node: NodeId, mut launch: Launch) -> Launch {
         let Some(own) = self.nodes.get_mut(&node) else { return launch };
         own.at_start = own.disk.counts();
@@ -187,8 +187,8 @@ impl MountedDisks {
         })
     }
 
-    /// Why a file system has stopped working, or has hidden files from its node. Then nothing that the node did is a
-    /// finding.
+    /// Reports a file system that has failed, or that has hidden a file change from its node. The node's
+    /// behavior then doesn't count as a finding.
     pub(crate) fn failure(&self) -> Option<String> {
         self.nodes.iter().find_map(|(node, own)| {
             if let Some(why) = own.disk.failure() {
@@ -203,7 +203,7 @@ impl MountedDisks {
         })
     }
 
-    /// Names the disks that were full without a fault.
+    /// Describes each disk that ran out of space without an injected fault.
     pub(crate) fn overflows(&self) -> impl Iterator<Item = String> {
         let megabytes = self.settings.map_or(0, |settings| settings.capacity >> 20);
         let full = self.nodes.iter().filter(|(_, own)| own.disk.has_overflowed());
@@ -212,7 +212,7 @@ impl MountedDisks {
         })
     }
 
-    /// Replaces each data folder by the files of its disk. The nodes must have ended.
+    /// Replaces each data directory with the contents of its disk. The nodes must have exited.
     pub(crate) fn write_back(&self) -> io::Result<()> {
         for own in self.nodes.values() {
             let Some(disk) = own.disk.mounted() else { continue };
@@ -224,7 +224,7 @@ impl MountedDisks {
 }
 
 impl NodeDisk {
-    /// A path in the plain folder that another program has created, changed or removed.
+    /// Finds a path in the underlying directory that another program has created, changed or removed.
     fn hidden_change(&self) -> Option<PathBuf> {
         self.disk.mounted()?;
         let Ok(now) = list(&self.data) else { return Some(".".into()) };
@@ -237,7 +237,7 @@ impl NodeDisk {
         self.set(trouble, true);
     }
 
-    /// Returns what the trouble has done.
+    /// Heals a disk fault and returns its effects.
     pub(super) fn end(&mut self, trouble: Trouble) -> DiskCounts {
         self.set(trouble, false);
         let ended = self.troubles.extract_if(.., |(begun, _)| *begun == trouble).last();
@@ -269,7 +269,7 @@ impl NodeDisk {
         }
     }
 
-    /// Whether a process could start on it now.
+    /// True if the disk is neither full nor stuck, so that a process can start on it.
     pub(super) fn is_usable(&self) -> bool {
         !self
             .troubles
@@ -277,8 +277,8 @@ impl NodeDisk {
             .any(|(trouble, _)| matches!(trouble, Trouble::Full | Trouble::Slow(Pace::Stuck)))
     }
 
-    /// Whether the node's process had a right to end: it got an error, or its data may be corrupt. A flipped bit can
-    /// spread to other files, so that holds for the rest of the run.
+    /// True if the node's process is allowed to exit, because it got a disk error or its data may be corrupt.
+    /// Corruption can spread to other files, so a bit flip counts for the rest of the run.
     pub(crate) fn explains_exit(&self) -> bool {
         self.has_returned_errors() || self.flip.is_some() || self.disk.has_overflowed()
     }

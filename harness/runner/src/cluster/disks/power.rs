@@ -13,8 +13,8 @@ use super::recovery::Recovery;
 use crate::cluster::Cluster;
 use crate::folder::AFTER_POWER;
 
-/// How long nodes run on while no sync ends. A node that answers before its sync has ended does so now. A cut at a
-/// random time almost never finds anything unsynced.
+/// How long syncs are blocked before the power is cut. This exposes a node that acknowledges writes before
+/// they are synced. Without it, a power failure would rarely find unsynced data.
 const HOLD: Duration = Duration::from_millis(200);
 
 /// The data that one node has lost in one power failure.

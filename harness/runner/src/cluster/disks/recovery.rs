@@ -1,9 +1,11 @@
-//! Whether nodes start again after a fault of their disks.
+//! Restarts nodes after disk faults, and checks that they recover.
 //!
-//! A node may end after an error of its disk, and may refuse to start with a flipped bit. It is then started again, with
-//! the bit restored, so that the run can go on. But it must start after a power failure. A first attempt may fail for
-//! another reason, such as a peer that is still down, so only a second one in the healed cluster decides.
-//! A node that keeps running without serving may only be slow, so its output is shown, but it is no finding.
+//! A node may exit after a disk error, or fail to start after a bit flip. The harness then restores any
+//! flipped bit and restarts the node, so that the run can continue.
+//!
+//! After a power failure, however, a node must start. The first attempt may fail for another reason, such as
+//! a peer that is still down, so only a second failure in the healed cluster is a finding. A node that runs
+//! but doesn't serve may just be slow, so the report shows its output without counting it as a finding.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -19,7 +21,7 @@ use super::mounted::NodeDisk;
 use crate::cluster::Cluster;
 use crate::cluster::failures::NodeFailure;
 
-/// The interval of checks whether a node serves again. A check may start a program.
+/// The interval between readiness checks. Each check may start a program.
 const POLL: Duration = Duration::from_millis(250);
 /// How many lines of its output the report shows for a node that does not start.
 const LAST_LINES: usize = 6;
@@ -48,7 +50,7 @@ pub(crate) struct Repair {
 }
 
 impl Cluster {
-    /// Called when a process of this node has been started.
+    /// Counts a start attempt after a power failure, and polls the node in the background until it serves.
     pub(in crate::cluster) fn watch_recovery(&mut self, node: NodeId) {
         let Some(recovery) = self.mounted.nodes.get_mut(&node).and_then(|own| own.recovery.as_mut()) else {
             return;
@@ -63,7 +65,8 @@ impl Cluster {
         })));
     }
 
-    /// How often a node has been started since a power failure without serving; none if it has served.
+    /// The number of start attempts since the node's last power failure. `None` if it had no power failure,
+    /// or has served since.
     fn failed_attempts(&self, node: NodeId) -> Option<u32> {
         let recovery = self.mounted.get(node)?.recovery.as_ref()?;
         (!recovery.has_served.load(Ordering::Relaxed)).then_some(recovery.attempts)
@@ -74,14 +77,14 @@ impl Cluster {
         self.failed_attempts(node) > Some(0)
     }
 
-    /// Those of these nodes that have ended instead of starting on their disks.
+    /// Returns the given nodes that have a faulty disk and have exited, each with a line of its output.
     pub(in crate::cluster) fn refused_starts(&mut self, nodes: &Nodes) -> Vec<Refusal> {
         let ended = self.ended().into_iter().map(|(node, _)| node);
         let refused = ended.filter(|node| nodes.contains(node) && self.mounted.get(*node).is_some());
         refused.map(|node| Refusal { node, words: self.last_words(node).line }).collect()
     }
 
-    /// Those of these nodes that have exited after a disk error or with corrupt data.
+    /// Returns the given nodes that exited after a disk error or with corrupt data.
     pub(crate) fn exits_caused_by_disks(&mut self, nodes: &Nodes) -> Vec<Refusal> {
         let mut exits = self.refused_starts(nodes);
         exits.retain(|exit| self.mounted.get(exit.node).is_some_and(NodeDisk::explains_exit));
@@ -96,7 +99,8 @@ impl Cluster {
             .collect()
     }
 
-    /// Returns the flipped bits that these nodes have read. A node that has refused to start gets its bit back.
+    /// Returns the flipped bits that these nodes have read. If a node failed to start, restores its bits and
+    /// restarts it.
     pub(in crate::cluster) fn end_bit_flips(&mut self, nodes: &Nodes) -> io::Result<BTreeMap<NodeId, Rot>> {
         let refused = self.refused_starts(nodes).into_iter().map(|refusal| refusal.node).collect();
         let read = self.flips_that_were_read(nodes);
@@ -111,8 +115,8 @@ impl Cluster {
         affected.map(|(node, _)| *node).collect()
     }
 
-    /// Starts the nodes that are down because of their disks, except for those in `tried`, and adds them to it. Returns
-    /// whether there were any.
+    /// Restarts the nodes that are down because of disk faults and aren't in `tried`, and adds them to
+    /// `tried`. Returns true if there were any.
     pub(crate) fn revive(&mut self, tried: &mut Nodes) -> io::Result<bool> {
         let ended = self.ended().into_iter().map(|(node, _)| node).filter(|node| !tried.contains(node));
         let is_explained = |node: &NodeId| self.mounted.get(*node).is_some_and(NodeDisk::explains_exit);

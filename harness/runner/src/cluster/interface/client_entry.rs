@@ -1,4 +1,4 @@
-//! What a built-in client offers. The [registry](crate::registry) lists these entries.
+//! Describes a built-in client's capabilities. The [registry](crate::registry) lists these entries.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -34,13 +34,13 @@ pub struct ClientEntry {
     pub(crate) identify: for<'a> fn(&'a Login, SocketAddr) -> BoxFuture<'a, io::Result<Identity>>,
     /// Creates the probe for a Compose service, if it differs from the protocol's usual probe.
     pub(crate) compose_probe: Option<CreateProbe>,
-    /// The client for a system that already runs, if there is one.
+    /// Support for external clusters, if the client has it.
     pub(crate) for_running: Option<ForRunning>,
     /// The client for the statements and queries of a system file, if it speaks SQL.
     pub(crate) for_sql: Option<ForSql>,
 }
 
-/// What a client offers for the SQL of a user.
+/// A client's support for user-defined SQL.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ForSql {
     /// Creates a client whose ops are these transactions.
@@ -73,17 +73,17 @@ pub(crate) enum Identity {
     Unknown,
 }
 
-/// What a client needs to work beside the data of others.
+/// A client's support for external clusters, which may hold other users' data.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ForRunning {
     /// Creates a client that touches only tables or keys with this prefix, and whose `clean_up` removes them all.
     pub(crate) create: fn(Login, &str) -> Box<dyn Protocol>,
-    /// Looks at one node without changing anything.
+    /// Checks one node for hazards, without changing anything.
     pub(crate) survey: for<'a> fn(&'a Login, Surveyed) -> BoxFuture<'a, Result<Survey, String>>,
 }
 
 impl ClientEntry {
-    /// Its name.
+    /// Returns the client's name.
     pub fn name(&self) -> &'static str {
         self.name
     }
@@ -107,7 +107,7 @@ impl ClientEntry {
 /// The free memory, in bytes, that a store with a memory limit needs. A full store rejects writes or evicts keys.
 pub(crate) const MIN_FREE_BYTES: u32 = 64 << 20;
 
-/// A node to look at.
+/// A node to check for hazards.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Surveyed {
     pub(crate) address: SocketAddr,
@@ -115,11 +115,12 @@ pub(crate) struct Surveyed {
     pub(crate) listed: usize,
 }
 
-/// What was found at one node. Each entry is a sentence.
+/// The result of checking one node. Each entry is a message for the user.
 #[derive(Default, Debug)]
 pub(crate) struct Survey {
-    /// What would reach the tables or keys of the run, or suffer from them, with the remedy.
+    /// Ways in which the run's data and the cluster would harm each other, each with a fix. Any hazard
+    /// prevents the run.
     pub(crate) hazards: Vec<String>,
-    /// What may do so, though the server does not tell.
+    /// Possible hazards that the server doesn't let us confirm. They become warnings.
     pub(crate) doubts: Vec<String>,
 }

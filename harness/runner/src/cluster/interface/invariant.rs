@@ -21,7 +21,7 @@ pub(crate) struct Invariant {
     pub(crate) eventually: Option<Duration>,
 }
 
-/// What is asked, and where.
+/// The query or program that evaluates an invariant.
 #[derive(Debug)]
 pub(crate) enum Subject {
     Query { query: BoundQuery, every: Option<Duration> },
@@ -30,7 +30,7 @@ pub(crate) enum Subject {
     Durability { rule: Durability, source: Source },
 }
 
-/// The source of the values that have survived.
+/// The source from which a durability check reads the surviving values.
 #[derive(Debug)]
 pub(crate) enum Source {
     Query(BoundQuery),
@@ -60,25 +60,25 @@ pub(crate) const MAX_ROWS: usize = 200;
 /// A query for the values that have survived returns at most this many rows.
 pub(crate) const MAX_LISTED_ROWS: usize = 5_000_000;
 
-/// The name and the text of each column.
+/// A result row: each column's name and value, with `None` for `NULL`.
 pub(crate) type Row = Vec<(String, Option<String>)>;
 
-/// A query that changes nothing.
+/// A read-only query.
 pub(crate) trait Query: Debug + Send + Sync {
-    /// The query at this address. It connects when it runs.
+    /// Creates a session for this address. It connects on first use.
     fn at(&self, address: SocketAddr) -> Box<dyn QuerySession + '_>;
 }
 
 /// A query with a connection of its own.
 pub(crate) trait QuerySession: Send {
-    /// Runs it once.
+    /// Runs the query once, with `limit` as the timeout.
     fn rows(&mut self, limit: Duration) -> BoxFuture<'_, Result<Vec<Row>, QueryError>>;
 }
 
-/// Why a query has no rows.
+/// The reason why a query failed.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum QueryError {
-    /// A fault can explain it.
+    /// A transient error that a fault can explain, such as a timeout.
     #[error("{0}")]
     Unavailable(String),
     /// The query or the data is wrong.

@@ -1,4 +1,4 @@
-//! Nodes on hosts of their own, in a private network.
+//! Runs each node on its own host in a private network.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -17,7 +17,7 @@ use super::{Opening, Place, PlaceEntry};
 use crate::cluster::addresses::{ClusterMap, Endpoints};
 use crate::error::Error;
 
-/// The file of `--capture` in the folder of a run.
+/// The file in the run directory that `--capture` writes.
 const CAPTURE: &str = "traffic.pcapng";
 
 pub(super) const ENTRY: PlaceEntry = PlaceEntry {
@@ -28,7 +28,7 @@ pub(super) const ENTRY: PlaceEntry = PlaceEntry {
 
 pub(super) struct Private {
     network: private_net::Network,
-    /// A supervisor in the network of each host, and the folder for the host's files.
+    /// For each host, a supervisor in its network namespace and the directory for its files.
     hosts: BTreeMap<NodeId, (Supervisor, PathBuf)>,
     capture: Option<PathBuf>,
 }
@@ -101,13 +101,13 @@ impl Place for Private {
                 .collect(),
             program: "/proc/self/exe".into(),
             name: Some(HELPER.into()),
-            // No program on a host is root.
+            // Programs on these hosts never run as root, so they need no special handling.
             refuses_root: false,
             ..launch
         })
     }
 
-    /// After the run, they mean other machines.
+    /// Outside the private network, the same addresses may belong to unrelated machines.
     fn addresses_outlive_run(&self) -> bool {
         false
     }

@@ -22,9 +22,9 @@ pub(super) const ENTRY: PlaceEntry = PlaceEntry {
 struct Proxies {
     supervisor: Supervisor,
     own: nemesis_net::Network,
-    /// Carries out the faults instead, if the user has such a server.
+    /// The user's Toxiproxy server, if any, which injects the faults instead of our own proxies.
     toxiproxy: Option<Toxiproxy>,
-    /// Reserved for the whole run, so that a restarted node finds its own again.
+    /// The ports stay reserved for the whole run, so that a restarted node can bind them again.
     _ports: Vec<Port>,
 }
 

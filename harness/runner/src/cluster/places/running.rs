@@ -1,7 +1,7 @@
-//! A cluster in which some or all nodes already run, on any hosts.
+//! A cluster in which some or all nodes are external, on any hosts.
 //!
-//! The other nodes run on loopback, and no proxy stands between any two nodes. Only the links from the clients to the
-//! nodes that already run can be disturbed, and they have proxies only in a run that does so.
+//! The remaining nodes run on loopback, with no proxies between nodes. Network faults can affect only the
+//! links from clients to external nodes, and those links get proxies only if the run has such faults.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -17,7 +17,8 @@ use super::{Opening, Place, PlaceEntry};
 use crate::cluster::addresses::{ClusterMap, Endpoints};
 use crate::error::Error;
 
-/// How often a node that already runs is asked. Each question may be a login, which its operators see in the log.
+/// The interval between probes of an external node. Each probe may log in, which shows up in the server's
+/// log.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 pub(super) const ENTRY: PlaceEntry = PlaceEntry {
@@ -27,22 +28,24 @@ pub(super) const ENTRY: PlaceEntry = PlaceEntry {
 };
 
 struct Hosts {
-    /// The host and the system of each node that already runs.
+    /// The host and cluster of each external node.
     running: BTreeMap<NodeId, (Host, Remote)>,
     supervisor: Supervisor,
-    /// None after the run: removing its data must not wait for a transaction on a connection that is held.
+    /// Dropped after the run, so that cleanup doesn't block on a transaction whose connection a proxy is
+    /// holding.
     proxies: Option<Network>,
-    /// Reserved for the whole run, so that a restarted node finds its own again.
+    /// The ports stay reserved for the whole run, so that a restarted node can bind them again.
     _ports: Vec<Port>,
 }
 
-/// The `peer` address of a node that already runs is its real one, and its `client` address may be a proxy.
+/// Assigns the nodes' addresses. An external node's `peer` is its real address, and its `client` may be a
+/// proxy.
 async fn open(run: Opening<'_>, map: &mut ClusterMap) -> Result<Box<dyn Place>, Error> {
     let Opening { system, settings, folder, .. } = run;
     let layout = &settings.layout;
     let plan = &settings.plan;
 
-    // Look up the nodes that already run.
+    // Resolve the external nodes' addresses.
     let mut running = BTreeMap::new();
     let mut real_addresses = BTreeMap::new();
     for (nodes, remote) in &layout.running {
@@ -53,7 +56,7 @@ async fn open(run: Opening<'_>, map: &mut ClusterMap) -> Result<Box<dyn Place>, 
         }
     }
 
-    // Put a proxy in front of each, if the run disturbs links.
+    // If the run has network faults, put a proxy in front of each external node.
     let disturbs_links =
         settings.faults.kinds().as_slice().iter().any(|kind| matches!(kind, Kind::Partition | Kind::Packets));
     if let Some((host, _)) = running.values().find(|(host, _)| disturbs_links && host.socket.is_some()) {
@@ -101,7 +104,8 @@ fn from_clients(node: NodeId) -> Link {
     Link::new(NodeId::CLIENTS, node)
 }
 
-/// Clients open all connections, so one proxy carries both directions.
+/// Maps each link to its client-to-node direction. Clients open all connections, so one proxy carries both
+/// directions.
 fn proxied(links: &BTreeSet<Link>) -> BTreeSet<Link> {
     links.iter().map(|link| if link.to == NodeId::CLIENTS { link.reverse() } else { *link }).collect()
 }

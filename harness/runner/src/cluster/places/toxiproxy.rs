@@ -1,8 +1,8 @@
-//! Faults of links on a Toxiproxy server that the user runs.
+//! Injects network faults through a Toxiproxy server that the user runs.
 //!
-//! Each link leads through a proxy of that server. The harness's own proxy stays in front of it: it finds out
-//! which node opened a connection, counts what reached the link, which Toxiproxy does not report, and leads past
-//! the server if that ends. Then the run proves nothing, but the nodes reach each other again.
+//! Each link passes through the harness's own proxy and then through a Toxiproxy proxy. Our proxy identifies
+//! the node that opened a connection, and counts traffic, which Toxiproxy doesn't report. If the server
+//! fails, our proxy bypasses it. The nodes can then reach each other again, but the verdict can't be *valid*.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -25,13 +25,13 @@ use toxiproxy::client::Error;
 use toxiproxy::effects::{UNTIL_REMOVED, described};
 use toxiproxy::types::{Proxy, Stream, Toxic};
 
-/// How often the server is asked whether it still runs.
+/// The interval between health checks of the server.
 const CHECK_EVERY: Duration = Duration::from_millis(250);
 
 /// How long it may take to remove all proxies.
 const CLOSE: Duration = Duration::from_secs(3);
 
-/// The names of the toxics that hold a cut link begin like this.
+/// The name prefix of the toxics that hold traffic on a partitioned link.
 const HELD: &str = "held_";
 
 /// The proxies of a run on a Toxiproxy server.
@@ -40,15 +40,15 @@ pub(super) struct Toxiproxy {
     runtime: Handle,
     /// The names of the proxies of each link: one for each port of its target.
     proxies: BTreeMap<Link, Vec<String>>,
-    /// The use of each link that a fault works on, when that began.
+    /// Each affected link's traffic counters at the start of the fault.
     before: BTreeMap<(Work, Link), LinkUse>,
-    /// How many toxics the proxies of links with bad conditions have.
+    /// The number of toxics added to each proxy of a degraded link.
     toxics: BTreeMap<Link, usize>,
     breakdown: Breakdown,
     _watch: AbortOnDropHandle<()>,
 }
 
-/// What a fault does to a link. It may be cut while its conditions are bad.
+/// The kind of fault on a link. A link can be cut and degraded at the same time.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 enum Work {
     Hold,
@@ -56,7 +56,7 @@ enum Work {
     Conditions,
 }
 
-/// Why the server is not used any more, once that is so.
+/// The server's first failure, if any, and the routes to change in order to bypass it.
 #[derive(Clone, Debug)]
 struct Breakdown {
     cause: Arc<OnceLock<String>>,
@@ -64,7 +64,7 @@ struct Breakdown {
 }
 
 impl Breakdown {
-    /// Leads all links past the server.
+    /// Records the first failure, and routes all links around the server.
     fn because(&self, error: &Error) {
         if self.cause.set(format!("{error}; the nodes were connected without it")).is_ok() {
             tracing::warn!(
@@ -76,7 +76,7 @@ impl Breakdown {
 }
 
 impl Toxiproxy {
-    /// Opens a proxy on the server for each link and each port of its target, and leads the links there.
+    /// Creates a proxy on the server for each link and target port, and routes the links through them.
     pub(super) async fn open(
         url: &str,
         run: &str,
@@ -114,10 +114,10 @@ impl Toxiproxy {
     ) -> Result<(), crate::error::Error> {
         let names = self.proxies.entry(link).or_default();
         let name = format!("{run}-{}-{}-{}", link.from, link.to, names.len() + 1);
-        // It is removed again even if the answer does not come.
+        // Record the name first, so that the proxy is removed even if the response is lost.
         names.push(name.clone());
         let proxy = self.client.create(&Proxy::new(&name, "127.0.0.1:0", &target.to_string())).await?;
-        // No node listens yet, so the proxy may end the connection at once.
+        // No node is listening yet, so the proxy may reset the connection immediately.
         let reached = TcpStream::connect(&proxy.listen).await;
         if let Err(error) = reached
             && error.kind() != io::ErrorKind::ConnectionReset
@@ -132,18 +132,18 @@ impl Toxiproxy {
         Ok(())
     }
 
-    /// Removes its proxies from the server, if that answers in time.
+    /// Removes the run's proxies from the server, on a best-effort basis.
     async fn close(&mut self) {
         let names = std::mem::take(&mut self.proxies);
         remove(self.client.clone(), names).await;
     }
 
-    /// Why the server is not used any more, if so.
+    /// The reason, if any, why the server is no longer used.
     pub(super) fn breakdown(&self) -> Option<&str> {
         self.breakdown.cause.get().map(String::as_str)
     }
 
-    /// Cuts these links. Blocks, as the other calls do.
+    /// Cuts these links. Like the other fault methods, this blocks.
     pub(super) fn sever(&mut self, network: &Network, links: &BTreeSet<Link>, how: Sever) -> io::Result<()> {
         let work = if how == Sever::Hold { Work::Hold } else { Work::Refuse };
         self.begin(work, network, links)?;
@@ -161,7 +161,7 @@ impl Toxiproxy {
         Ok(())
     }
 
-    /// Restores these links, and returns what reached them meanwhile.
+    /// Restores these links, and returns how much traffic was blocked on each.
     pub(super) fn mend(
         &mut self,
         network: &Network,
@@ -203,11 +203,11 @@ impl Toxiproxy {
         conditions: &LinkConditions,
     ) -> io::Result<()> {
         self.begin(Work::Conditions, network, links)?;
-        // Toxiproxy cannot imitate lost packets, and resets only connections that are opened later. So the proxies in
-        // front of it do that.
+        // Toxiproxy can't simulate packet loss, and resets only new connections, so our own proxies handle
+        // both.
         let toxics = toxics(conditions).into_iter();
         let toxics = toxics.filter(|(_, toxic)| !matches!(toxic.effect, Effect::ResetPeer { .. }));
-        // Two of the same type may be needed, so each has a name of its own.
+        // Give each toxic a unique name, because two may have the same type.
         let named = |(number, toxic)| {
             let toxic = described(&toxic)?;
             Some(Toxic { name: format!("{}_{number}", toxic.name), ..toxic })
@@ -224,7 +224,7 @@ impl Toxiproxy {
         network.disturb(links, &LinkConditions { loss, reset, connections, ..LinkConditions::default() })
     }
 
-    /// Restores the usual conditions, and returns what reached these links meanwhile.
+    /// Removes the injected conditions, and returns how much traffic they affected on each link.
     pub(super) fn calm(
         &mut self,
         network: &Network,
@@ -260,7 +260,8 @@ impl Toxiproxy {
         Ok(())
     }
 
-    /// How much those of these links were used on which such a fault works. After a breakdown, nothing counts.
+    /// Returns the traffic since the fault began, for each link that has this kind of fault. After a server
+    /// failure, all counts are zero.
     fn end(
         &mut self,
         work: Work,
@@ -278,7 +279,7 @@ impl Toxiproxy {
         Ok(used)
     }
 
-    /// Carries this out on the proxies of these links, unless the server has broken down.
+    /// Applies `work` to each proxy of these links, unless the server has failed.
     fn on_each(&self, links: &BTreeSet<Link>, work: &impl AsyncFn(&Client, &str) -> Result<(), Error>) {
         if self.breakdown().is_some() {
             return;
@@ -292,13 +293,13 @@ impl Toxiproxy {
         };
         if let Err(error) = self.runtime.block_on(all) {
             self.breakdown.because(&error);
-            // What is cut would stay so on connections that are open.
+            // Remove the proxies, or connections that are already open would stay blocked.
             self.runtime.block_on(remove(self.client.clone(), self.proxies.clone()));
         }
     }
 }
 
-/// The runtime of a run that has failed is about to end, so the proxies are removed on another one.
+/// Removes the proxies on a new runtime, because a failed run's runtime is about to shut down.
 impl Drop for Toxiproxy {
     fn drop(&mut self) {
         let names = std::mem::take(&mut self.proxies);
@@ -314,13 +315,13 @@ impl Drop for Toxiproxy {
     }
 }
 
-/// The fault of this proxy has ended before its time, so the run proves nothing.
+/// The error for a fault that another Toxiproxy client removed early, which makes the run inconclusive.
 fn changed(client: &Client, proxy: &str) -> Error {
     let (url, request) = (client.url().to_owned(), format!("GET /proxies/{proxy}"));
     Error::InvalidResponse { url, request, cause: "another client has changed the proxy".to_owned() }
 }
 
-/// Removes these proxies, as far as the server answers in time.
+/// Removes these proxies, with a timeout. Failures are only logged.
 async fn remove(client: Client, names: BTreeMap<Link, Vec<String>>) {
     let all = async {
         for name in names.into_values().flatten() {
@@ -334,7 +335,7 @@ async fn remove(client: Client, names: BTreeMap<Link, Vec<String>>) {
     }
 }
 
-/// Notices that the server has ended, also while no fault begins or ends.
+/// Polls the server, so that a failure is detected even between faults.
 async fn watch(client: Client, breakdown: Breakdown) {
     loop {
         sleep(CHECK_EVERY).await;

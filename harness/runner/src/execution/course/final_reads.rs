@@ -18,7 +18,8 @@ use crate::execution::drive::{Drive, End};
 use crate::execution::progress::Phase;
 use crate::execution::recorder::Recorder;
 
-/// How often the nodes are compared until they agree: by the harness, and by a command of the system file.
+/// The interval between the harness's own comparisons of the nodes. The next constant is for the `agree`
+/// command.
 const COMPARE_EVERY: Duration = Duration::from_millis(100);
 const ASK_EVERY: Duration = Duration::from_millis(500);
 /// How long the final reads may take in a short run.
@@ -31,7 +32,8 @@ const FIRST_REREAD_PAUSE: Duration = Duration::from_millis(250);
 pub(super) const TRIES_PER_NODE: u32 = 3;
 
 impl Run {
-    /// All that follows the heal. If `outlive_all_nodes`, the reads are repeated after all nodes were killed.
+    /// Runs the phases after the heal. If `outlive_all_nodes` is set, also kills and restarts all nodes, and
+    /// repeats the final reads.
     pub(super) async fn finish(
         &mut self,
         cluster: &mut Cluster,
@@ -67,7 +69,8 @@ impl Run {
             return self.interrupt_clients("interrupted during the final reads".to_owned(), recorder);
         }
 
-        // Even after an early stop, these can show further bugs, which `--ignore` must not hide behind the first one.
+        // Run these checks even after an early stop. They can find further bugs, which must still be reported
+        // if `--ignore` matches the first one.
         if self.ending.failings.disagreement.is_none() {
             let nodes = cluster.addresses();
             let compared = self.cancel.run_until_cancelled(self.system.protocol().disagreement(&nodes)).await;
@@ -111,7 +114,8 @@ impl Run {
         self.cancel.run_until_cancelled(tokio::time::sleep(duration)).await.is_some()
     }
 
-    /// An invariant may rely on every op of its application, above all on the final ones.
+    /// Evaluates the invariants, unless final reads are missing. An invariant may depend on any of the
+    /// application's ops, especially the final ones.
     async fn evaluate_invariants(&mut self, recorder: &Recorder) -> Result<(), Error> {
         let tally = recorder.tally();
         let missing = self.settings.layout.missing_ops(&|f| tally.by_f.contains_key(f));
@@ -173,7 +177,7 @@ impl Run {
         !self.cancel.is_cancelled()
     }
 
-    /// The final reads.
+    /// Runs the final reads, and records a doubt if any are missing.
     async fn read_all(&mut self, drive: &mut Drive<'_>, recorder: &Recorder) -> Result<(), Error> {
         // A cancelled phase leaves ops open, so no other phase can follow it.
         if self.cancel.is_cancelled() {
@@ -195,10 +199,11 @@ impl Run {
         Ok(())
     }
 
-    /// Reads again, at every node, the keys whose final reads miss a write. The node that was asked may only lag, and
-    /// many systems can't tell us whether their replicas have caught up.
+    /// Rereads, on every node, the keys whose final reads miss a write. The node that served the read may
+    /// just be lagging, and many systems can't tell us whether their replicas have caught up.
     ///
-    /// This ends when the nodes show the writes, or after a round that began at least [`MAX_LAG`] after the newest one.
+    /// Stops when the writes appear, or after a round that began at least [`MAX_LAG`] after the newest
+    /// missing write.
     async fn reread_unsettled_keys(&self, drive: &mut Drive<'_>, recorder: &Recorder) -> Result<(), Error> {
         let mut deadline = None;
         let mut pause = Duration::ZERO;
@@ -221,7 +226,7 @@ impl Run {
     }
 }
 
-/// Kills all nodes and starts them again: only what is on their disks is left.
+/// Kills and restarts all nodes, so that only the data on their disks survives.
 fn restart_all(cluster: &mut Cluster, recorder: &Recorder) -> Result<(), Error> {
     recorder.nemesis("restart-all", Value::Null)?;
     let nodes = cluster.layout.roles.nodes();

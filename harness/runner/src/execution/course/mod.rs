@@ -1,4 +1,4 @@
-//! The course of a run, from the first process to the checked history.
+//! The phases of a run, from starting the first process to checking the history.
 //!
 //! ```text
 //! start the nodes, role by role ─ wait until each serves
@@ -72,12 +72,12 @@ use crate::settings::Settings;
 use crate::settings::layout::LeaderSource;
 use crate::settings::plan::Plan;
 
-/// How long it may take at least to create what clients need.
+/// The minimum timeout for creating what clients need, such as tables.
 const PREPARATION: Duration = Duration::from_mins(2);
 /// How often the progress is reported.
 const TICK: Duration = Duration::from_millis(200);
 
-/// A run under way.
+/// A run in progress.
 pub(crate) struct Run {
     system: Arc<dyn System>,
     settings: Settings,
@@ -86,7 +86,7 @@ pub(crate) struct Run {
     cancel: CancellationToken,
     /// Ends the run early if it finds a violation.
     online: OnlineCheck,
-    /// True if that has happened.
+    /// True if the online check has ended the main phase.
     has_stopped_early: bool,
     ending: Ending,
     invariants: Evaluation,
@@ -119,7 +119,8 @@ impl Run {
         }
     }
 
-    /// All steps, up to the check of the history. After an error, the caller must finish the cleanup.
+    /// Runs all phases, including the check of the history. After an error, the caller must finish the
+    /// cleanup.
     pub(crate) async fn carry_out(mut self) -> Result<Outcome, Error> {
         self.warn_of_settings();
         let mut record = RunInfo::default();
@@ -202,7 +203,7 @@ impl Run {
         Ok(())
     }
 
-    /// Tells the user at once, and again in the report.
+    /// Shows a warning immediately, and adds it to the report.
     fn warn(&mut self, warning: String) {
         self.progress.warning(&warning);
         self.ending.notes.push(warning);
@@ -221,7 +222,7 @@ impl Run {
         Ok(())
     }
 
-    /// Finds out which version runs, and whether the leader is clear.
+    /// Records the system's version, and warns if several nodes claim to be the leader.
     async fn identify(&mut self, cluster: &Cluster, record: &mut RunInfo) {
         let statuses = cluster.probes().statuses().await;
         record.versions = statuses.into_iter().map(|(node, status)| (node, status.version)).collect();
@@ -240,7 +241,7 @@ impl Run {
         }
     }
 
-    /// Creates what clients need, and refuses a cluster that cannot be tested.
+    /// Creates what clients need, and rejects a cluster that can't be tested.
     async fn prepare(&mut self, cluster: &Cluster) -> Result<(), Error> {
         self.record_changes(cluster).await?;
         let protocol = self.system.protocol();
@@ -269,7 +270,7 @@ impl Run {
         cleaned
     }
 
-    /// All that needs the cluster. Stops it at the end.
+    /// Runs the phases that need the cluster, and then stops it.
     async fn carry_out_on(
         &mut self,
         cluster: Cluster,
@@ -277,7 +278,7 @@ impl Run {
         recorder: &Arc<Recorder>,
         record: &mut RunInfo,
     ) -> Result<(), Error> {
-        // Identify the program under test. Reading it may take long, so that happens beside the run.
+        // Identify the program under test. Fingerprinting it can be slow, so do that in the background.
         let program = cluster.tested_launch().map(|launch| self.system.program(launch));
         self.ending.program.path = if is_file(&self.settings.plan.system) {
             Some(PathBuf::from(&self.settings.plan.system))
@@ -307,7 +308,7 @@ impl Run {
         self.count_what_was_tried(&cluster, recorder);
         self.ending.doubts.extend(recorder.doubt().map(|why| Reason::ClientCheckFailed.because(why)));
 
-        // Collect what the cluster has noticed, while its nodes can still be asked.
+        // Collect the cluster's failures and notes while its nodes can still be queried.
         let exits = cluster.exit_failures();
         self.ending.failings.ended.extend(exits.iter().map(|exit| exit.finding.sentence.clone()));
         self.ending.node_failures.extend(exits);
@@ -372,7 +373,7 @@ impl Run {
         }
     }
 
-    /// The main phase, the heal, and the final reads.
+    /// Runs the main phase, the heal and the final reads.
     async fn work(
         &mut self,
         mut cluster: Cluster,
@@ -397,13 +398,13 @@ impl Run {
         if self.settings.layout.follows_leader {
             drive.follow(observer.leader.clone());
         }
-        // The ops of a script have their times.
+        // Scripted ops have fixed times, so a script gets no warm-up.
         let warms_up = protocol.starts_programs() && self.settings.overrides.script.is_none();
         if warms_up && !self.warm_up(&mut drive, recorder).await? {
             return Ok(cluster);
         }
 
-        // The nemesis takes the cluster to a thread of its own.
+        // The nemesis takes ownership of the cluster, and runs on its own thread.
         cluster.mounted.end_startup(self.settings.overrides.loses_startup_writes);
         let limit = Time::default().after(self.settings.plan.time_limit);
         let player = Player {
@@ -416,7 +417,7 @@ impl Run {
             active_faults: faults_sender,
             recovery: Recovery::default(),
         };
-        // If a contradiction ends the run, faults are healed as usual, which shows their effects.
+        // If a violation ends the run, heal the faults as usual so that their effects are recorded.
         let stop = CancellationToken::new();
         let cancel = self.cancel.clone();
         let runtime = Handle::current();
@@ -429,7 +430,7 @@ impl Run {
         let play = move || player.play_with(played, &runtime, &stopped, &cancel);
         let mut nemesis = tokio::task::spawn_blocking(play);
 
-        // Clients work until the time limit, or until a contradiction is found.
+        // Run the clients until the time limit, or until a violation is found.
         let deadline = recorder.schedule_instant(limit);
         let follows_system = self.settings.faults.follow_system();
         let mut failed = None;
@@ -443,7 +444,7 @@ impl Run {
         let lasted = recorder.time().since(Time::default());
         self.ending.lasted = lasted;
 
-        // The online check may still find something later, but then it has not ended the run.
+        // Take the online check's result now. A violation that it finds later isn't what ended the run.
         let violation = self.online.found().cloned();
         let has_active_fault = !active_faults.borrow().is_empty();
         if let Some(key) = violation.as_ref().and_then(|witness| witness.key.clone())
@@ -490,7 +491,8 @@ impl Run {
         Ok(cluster)
     }
 
-    /// Ends the run before its final reads are complete. The history says so, since its last reads then prove no loss.
+    /// Marks the run as interrupted before its final reads completed. The history records this, because its
+    /// last reads then can't prove that a write was lost.
     fn interrupt_clients(&mut self, doubt: String, recorder: &Recorder) -> Result<(), Error> {
         self.interrupt(Reason::Interrupted.because(doubt));
         self.ending.agreed_from = None;
@@ -571,8 +573,8 @@ fn doubts_of(cluster: &Cluster) -> Vec<Doubt> {
     of_members.chain(of_harness).chain(of_upgrades).collect()
 }
 
-/// Adds the protocol's caveat to each check that has found a contradiction. Returns what clients sent for the ops of the
-/// first one.
+/// Adds the protocol's caveat to each failed check except durability. Returns the requests that clients sent
+/// for the ops in the first witness.
 fn explain_contradiction(checks: &mut [Check], protocol: &dyn Protocol, plan: &Plan) -> Vec<Sent> {
     for check in &mut *checks {
         if matches!(check.verdict, Verdict::Invalid { .. }) && check.name != Check::DURABILITY {

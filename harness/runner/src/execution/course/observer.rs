@@ -15,10 +15,10 @@ use crate::cluster::probe::{Leadership, ROUND};
 use crate::execution::recorder::Recorder;
 use crate::settings::layout::LeaderSource;
 
-/// How often nodes are asked if a fault may have to hit a new leader at once.
+/// The polling interval when a fault may need to hit a new leader immediately.
 const QUICK_ROUND: Duration = Duration::from_millis(25);
 
-/// It asks the nodes until it is dropped.
+/// Polls the nodes for their leaders until it is dropped.
 pub(super) struct Observer {
     /// The leader of the default role, which is the leader of the cluster.
     pub(super) leader: watch::Receiver<Leadership>,
@@ -29,14 +29,14 @@ pub(super) struct Observer {
 }
 
 impl Observer {
-    /// If faults follow the leader, it `is_followed`.
+    /// Starts polling. `is_followed` is true if faults react to leader changes.
     pub(super) async fn start(
         cluster: &Cluster,
         recorder: &Arc<Recorder>,
         is_followed: bool,
         cancel: &CancellationToken,
     ) -> Observer {
-        // A command of a system file costs too much to be run more often.
+        // A system file's `leader` command is too expensive for the shorter interval.
         let round = if is_followed && !cluster.layout.needs_leader { QUICK_ROUND } else { ROUND };
         let mut tasks = Vec::new();
         let mut watch_role = |role: &Role| {
@@ -52,7 +52,8 @@ impl Observer {
             roles.as_slice().iter().filter(|role| role.has_leader() && *role != roles.default_role());
         let other_roles = others.map(|role| (role.name().to_owned(), watch_role(role))).collect();
 
-        // Clients that follow the leader need one for their first op. There was one a moment ago.
+        // Clients that follow the leader need one for their first op. Startup just saw a leader, so this wait
+        // is usually short.
         if cluster.layout.follows_leader {
             let is_known = leader.wait_for(|leadership| leadership.leader.is_some());
             let limit = cluster.layout.timeouts.for_start();
@@ -64,8 +65,8 @@ impl Observer {
     }
 }
 
-/// A warning if several nodes of a system file seem to lead although there is no fault. Faults at the leader may then
-/// miss it, as when each node has a proxy to the primary.
+/// Returns a warning if several nodes claim leadership before any fault, for example because each node
+/// proxies to the primary. Faults that target the leader may then miss it.
 pub(super) async fn several_leaders(cluster: &Cluster) -> Option<String> {
     if !cluster.layout.expects_one_leader || cluster.layout.leader != LeaderSource::Observed {
         return None;

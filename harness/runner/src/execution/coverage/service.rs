@@ -1,8 +1,9 @@
 //! Decides whether the system still works at the end of a run.
 //!
-//! A system that stops contradicts nothing, so every checker passes it. A run is therefore valid only if everything that
-//! worked before also works after the last fault: writes, each kind of op, and each node if all nodes used to serve. The
-//! [service record](super::service_record) defines what *works* means.
+//! A system that stops serving violates no safety property, so every checker passes it. A run is therefore
+//! valid only if everything that worked before also works after the last fault: writes, each kind of op, and
+//! each node if all nodes used to serve. The [service record](super::service_record) defines what *works*
+//! means.
 //!
 //! A slow system is not a broken one, so clients continue after the time limit until these gaps have closed.
 
@@ -14,14 +15,14 @@ use nemesis::{Nodes, Time};
 use super::op_log::{Answer, OpLog, Outcomes};
 use super::service_record::{Group, Service, ServiceRecord};
 
-/// Fewer failures in a row do not show that a kind of op or a node has stopped working.
+/// The number of consecutive failures needed to conclude that a kind of op or a node has stopped working.
 const ENOUGH_FAILURES: u64 = 3;
 
-/// The moments and the nodes that decide what must be served.
+/// The facts about a run that determine which ops must work at its end.
 pub(crate) struct Requirement<'a> {
     /// When the last fault was healed, if there was one.
     pub(crate) healed: Option<Time>,
-    /// When the main phase was over. What is served after that has been shown to work.
+    /// The end of the main phase. An op that is served after this time counts as working.
     pub(crate) closing: Time,
     /// The nodes that clients connect to.
     pub(crate) nodes: &'a Nodes,
@@ -31,7 +32,7 @@ pub(crate) struct Requirement<'a> {
     pub(crate) can_choose_ops: bool,
     /// True if the ops come from the system file.
     pub(crate) is_application: bool,
-    /// The op that a client makes only when its login has ended, so that it may never come again.
+    /// The login op. Clients invoke it only when they have no session, so it may never run again.
     pub(crate) login: Option<&'a str>,
 }
 
@@ -82,7 +83,8 @@ impl Gap {
     }
 }
 
-/// The nodes at which all reads have failed, or all ops but successful logins. The run says nothing about their data.
+/// Returns the nodes at which all reads failed, or at which nothing but logins succeeded. The run says
+/// nothing about their data.
 pub(crate) fn nodes_without_service(log: &OpLog, login: Option<&str>) -> Nodes {
     let has_no_service = |node: &_| {
         let mut reads = Outcomes::default();
@@ -108,14 +110,16 @@ pub(crate) fn nodes_without_service(log: &OpLog, login: Option<&str>) -> Nodes {
 }
 
 impl Requirement<'_> {
-    /// Returns what is not shown to work so far, the most general gap first. What never worked is reported elsewhere.
+    /// Returns the groups of ops that haven't been shown to work yet, most general first. Ops that never
+    /// worked are reported elsewhere.
     pub(crate) fn gaps(&self, log: &OpLog) -> Vec<Gap> {
         let record = log.service(self.has_plain_refusals);
         let required = record.groups.iter().filter(|(group, _)| self.is_required(**group, record));
         required.filter_map(|(group, service)| self.gap(*group, service, record, log)).collect()
     }
 
-    /// Where only some nodes serve, a failover may change which. So a node must serve only if all nodes did at first.
+    /// True if this group must work. A particular node must serve only if all nodes did before the faults,
+    /// because otherwise a failover may change which nodes serve.
     fn is_required(&self, group: Group, record: &ServiceRecord) -> bool {
         let Group::Node { is_write, .. } = group else { return true };
         self.nodes.iter().all(|&node| {
@@ -138,7 +142,8 @@ impl Requirement<'_> {
             return None;
         }
 
-        // Decide how much it matters. An op may need the result of another one, which can't come once the data has run out.
+        // Decide whether the gap affects the verdict. Once the test data has run out, an op that depends on
+        // another op's result may be impossible to invoke.
         let rejections = if needs_success { service.rejections } else { 0 };
         let cause = match service.errors {
             ENOUGH_FAILURES.. => Cause::Errors,

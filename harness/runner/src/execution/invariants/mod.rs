@@ -1,7 +1,7 @@
 //! Evaluates the invariants of an application, and records the results in the history.
 //!
-//! An invariant with `eventually` waits for work in the background. All others are evaluated after that wait, since the
-//! same work may break them.
+//! An invariant with `eventually` waits for the application's background work. The other invariants are
+//! evaluated after that wait, because the background work may violate them.
 
 mod durability;
 pub(super) mod model;
@@ -42,22 +42,22 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(250);
 /// The findings of one invariant, or the reason why it is undecided. Lost writes and duplicates are separate findings.
 type Results = Result<Vec<Finding>, String>;
 
-/// The invariants of a run under way.
+/// Evaluates the invariants during and after a run.
 #[derive(Default)]
 pub(crate) struct Evaluation {
     invariants: Vec<Arc<Watched>>,
     watchers: JoinSet<Result<(), Error>>,
-    /// The recorder's file.
+    /// The path of the history file.
     history: PathBuf,
-    /// The time for each invariant at the start and at the end.
+    /// The timeout for evaluating one invariant at the start or end of the run.
     limit: Duration,
     /// When clients stopped giving the system work.
     idle_since: Option<Instant>,
-    /// Whether a final op may give it more.
+    /// True if a final op may write, and so trigger more background work.
     has_final_writes: bool,
     /// True if clients may repeat an operation.
     has_retries: bool,
-    /// How many were evaluated at the end.
+    /// The number of invariants that were evaluated at the end.
     final_checks: u64,
 }
 
@@ -74,7 +74,7 @@ impl Evaluation {
         }
     }
 
-    /// Runs each query before the clients begin. Refuses one that no node can run.
+    /// Runs each query before the clients start. Returns an error if a query fails on every node.
     pub(crate) async fn try_queries(&self) -> Result<(), Error> {
         for watched in &self.invariants {
             watched.note_old_rows(self.limit).await?;
@@ -92,7 +92,7 @@ impl Evaluation {
         }
     }
 
-    /// How often invariants were evaluated. None without any.
+    /// The total number of evaluations, or `None` if there are no invariants.
     pub(crate) fn checks(&self) -> Option<u64> {
         let during_run = self.invariants.iter().map(|watched| watched.evaluations.load(Ordering::Relaxed));
         (!self.invariants.is_empty()).then(|| during_run.sum::<u64>() + self.final_checks)
@@ -112,7 +112,7 @@ impl Evaluation {
         Ok(())
     }
 
-    /// Waits for the queries with `eventually`, so that the final ops see what the work in the background has done.
+    /// Waits for the invariants with `eventually`, so that the final ops see the results of background work.
     pub(crate) async fn await_background_work(&mut self, progress: &dyn Progress) {
         let idle_since = *self.idle_since.insert(Instant::now());
         for watched in &self.invariants {
@@ -184,7 +184,7 @@ impl Evaluation {
             }
         }
 
-        // The report has the order of the file.
+        // Report the findings in the order of the system file.
         findings.sort_by_key(|(position, _)| *position);
         let findings: Vec<Finding> = findings.into_iter().map(|(_, finding)| finding).collect();
         if !findings.is_empty() {
@@ -203,7 +203,7 @@ impl Evaluation {
         }
     }
 
-    /// Evaluates an invariant until it holds, or its time is over.
+    /// Evaluates an invariant. With `eventually`, retries until it holds or its deadline passes.
     async fn evaluate_in_time(&self, watched: &Watched, recorder: &Recorder) -> Results {
         let Some(allowed) = watched.invariant.eventually else {
             return self.evaluate(watched, recorder).await;
@@ -214,7 +214,8 @@ impl Evaluation {
         }
         let idle_since = self.idle_since.unwrap_or_else(Instant::now);
         loop {
-            // An evaluation that began in time must not be the last one, however long it takes.
+            // Give up only after an evaluation that began past the deadline. A slow, earlier one may have
+            // seen old data.
             let is_last = idle_since.elapsed() >= allowed;
             let mut results = self.evaluate(watched, recorder).await;
             if holds(&results) || is_last {
@@ -248,7 +249,7 @@ impl Evaluation {
                 run_program(name, &program, self.limit, recorder.next_index()).await
             }
             Subject::Model { launch, scope } => {
-                // A thread does not end when this future is dropped.
+                // Dropping this future doesn't stop the blocking thread, so cancel it explicitly.
                 let cancel = CancellationToken::new();
                 let _cancels = cancel.clone().drop_guard();
                 let program = unredacted(launch, None)?;

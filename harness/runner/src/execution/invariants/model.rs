@@ -1,4 +1,4 @@
-//! Runs the program of a user's model.
+//! Runs a user's program that implements a model.
 
 use std::io::{self, BufRead as _, BufReader, Read as _, Write as _};
 use std::path::Path;
@@ -15,17 +15,19 @@ use crate::cluster::inquiries::last_line;
 
 /// How long the program may take to start, and for each step.
 const TIMEOUT: Duration = Duration::from_secs(10);
-/// How long after its time limit the search may still ask. If it ends by itself, it keeps what it has found.
+/// How long past its time limit the search may keep sending steps. This lets it stop cleanly and keep its
+/// results.
 const GRACE: Duration = Duration::from_secs(2);
-/// The longest answer, in bytes.
+/// The maximum length of a response line, in bytes.
 const MAX_LINE: u64 = 16 << 20;
 
-/// Why a model's program gave no first state.
+/// The error when a model's program doesn't report an initial state.
 #[derive(Debug, thiserror::Error)]
 #[error("the model did not start: {0}")]
 pub struct ModelError(String);
 
-/// The model that a shell command starts. Its standard error goes to the file `errors`, and it fails after `limit`.
+/// Starts a model from a shell command. Its stderr goes to the file `errors`, and `limit` bounds the total
+/// time for its steps.
 pub fn model_of(command: &str, errors: &Path, limit: Duration) -> Result<UserModel, ModelError> {
     let arguments = vec!["-c".into(), command.into()];
     start(
@@ -44,7 +46,7 @@ pub(super) fn start(
     let started = Supervisor::start().and_then(|supervisor| supervisor.converse(launch.clone()));
     let (process, input, output) = started.map_err(|error| ModelError(error.to_string()))?;
 
-    // A pipe has no timeout, so a thread waits in our place.
+    // Pipe I/O has no timeout, so do it on another thread and wait on a channel.
     let (requests, to_send) = sync_channel(1);
     let (received, answers) = sync_channel(1);
     std::thread::spawn(move || converse(input, output, &to_send, &received));
@@ -60,7 +62,7 @@ pub(super) fn start(
     .map_err(ModelError)
 }
 
-/// Reads a line and writes one, in turns, until either side ends.
+/// Alternates between reading a response and writing a request, until either side closes.
 fn converse(
     mut input: ChildStdin,
     output: ChildStdout,
@@ -86,7 +88,7 @@ struct Program {
     launch: Launch,
     requests: SyncSender<String>,
     answers: Receiver<String>,
-    /// The time for all steps.
+    /// The time limit for all steps together.
     limit: Duration,
     first_step: Option<Instant>,
     cancel: CancellationToken,
@@ -112,7 +114,7 @@ impl Steps for Program {
     }
 
     fn send(&mut self, line: String) -> Result<(), String> {
-        // The search looks at the time too rarely for steps that may take seconds.
+        // Check the time limit here too. The search checks it too rarely for steps that can take seconds.
         if self.first_step.get_or_insert_with(Instant::now).elapsed() > self.limit + GRACE {
             return Err("it is too slow for the time limit".to_owned());
         }

@@ -1,4 +1,4 @@
-//! The invariants that a program of the user decides: a command that reads the history, and a model.
+//! Invariants that a user's program evaluates: either a command that reads the history, or a model.
 
 use std::fs::File;
 use std::io::BufReader;
@@ -22,7 +22,7 @@ use crate::cluster::inquiries::last_line;
 use crate::cluster::programs::Programs;
 use crate::execution::resources::check_budget;
 
-/// The last line of an invariant's program.
+/// The JSON object that an invariant's program prints as its last line.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Answer {
@@ -32,7 +32,8 @@ struct Answer {
     ops: Vec<u64>,
 }
 
-/// An exit code does not decide, since a program that crashes has one, too. The history has so many `lines`.
+/// Runs an invariant's program and parses the verdict on its last line. An exit code alone can't tell a
+/// violation from a crash. `lines` is the length of the history.
 pub(super) async fn run_program(
     name: &str,
     program: &Unredacted,
@@ -136,7 +137,7 @@ mod tests {
     use crate::settings::secrets::Secrets;
     use crate::testing::DEADLINE;
 
-    /// What a shell script says about a history of ten lines.
+    /// Runs a shell script as the invariant for a history of ten lines.
     async fn answer_of(script: &str) -> Result<Finding, String> {
         let folder = tempfile::tempdir().unwrap();
         let program = shell(script, folder.path(), &Arc::default());

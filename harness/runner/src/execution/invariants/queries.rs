@@ -1,10 +1,11 @@
-//! The invariants that a SQL query decides.
+//! Invariants that a SQL query evaluates.
 //!
-//! A query runs at every node of its role: a replica, or a primary that was replaced, shows a state that has existed, too.
-//! During the run, a node may not answer. At the end, each must.
+//! A query runs on every node of its role, because even a replica or a deposed primary shows a state that
+//! once existed. Nodes may be unavailable during the run, but all of them must respond at the end.
 //!
-//! A row that the query has returned before the run is not the run's fault, but it may hide one that is. So it makes
-//! the invariant undecided. Such a row is recognized by its first column, since the others may change.
+//! A row that the query already returned before the run isn't a new violation, but it may hide one, so it
+//! leaves the invariant undecided. Such rows are identified by their first column, because the other columns
+//! may change.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -25,7 +26,7 @@ use crate::execution::recorder::Recorder;
 use crate::settings::layout::Layout;
 use crate::settings::secrets::Secrets;
 
-/// How long a query may take during the run. Then the next one uses a new connection.
+/// The query timeout during the run. After a timeout, the next query uses a new connection.
 const QUERY_TIMEOUT: Duration = Duration::from_secs(5);
 /// How many rows a report quotes.
 const QUOTED_ROWS: usize = 4;
@@ -35,7 +36,7 @@ const QUOTED_ROWS: usize = 4;
 pub(crate) struct QueryRecord {
     /// True if the query ran only at the end, and `every` would make it run earlier.
     pub(crate) could_be_watched: bool,
-    /// When the last query began that found nothing, at the node that then showed the violation.
+    /// The start time of the last query that found no rows, on the node that later showed the violation.
     pub(crate) last_held: Option<Time>,
     /// `None` unless the invariant was violated while the clients ran.
     pub(crate) final_state: Option<FinalState>,
@@ -69,7 +70,7 @@ pub(crate) enum FinalState {
     NotChecked,
 }
 
-/// An invariant, and what has become of it during the run.
+/// An invariant and its state during the run.
 pub(super) struct Watched {
     pub(super) invariant: Invariant,
     pub(super) secrets: Arc<Secrets>,
@@ -77,7 +78,7 @@ pub(super) struct Watched {
     record: Mutex<QueryRecord>,
     /// The names of the arguments that identify an op.
     unique: BTreeSet<String>,
-    /// What the query has returned before the run, at all nodes.
+    /// The rows that the query returned before the run, combined across nodes.
     old_rows: OnceLock<Vec<Row>>,
     pub(super) evaluations: AtomicU64,
     pub(super) is_violated: AtomicBool,
@@ -102,7 +103,8 @@ impl Watched {
         }
     }
 
-    /// Runs the query before the clients begin. Refuses it if no node can run it.
+    /// Records the rows that the query returns before the clients start. Returns an error if it fails on
+    /// every node.
     pub(super) async fn note_old_rows(&self, limit: Duration) -> Result<(), Error> {
         let (Subject::Query { query, .. } | Subject::Durability { source: Source::Query(query), .. }) =
             &self.invariant.subject
@@ -120,7 +122,7 @@ impl Watched {
         let old_rows = if matches!(self.invariant.subject, Subject::Query { .. }) {
             rows_by_node.flatten().unique().collect()
         } else {
-            // Equal rows must be counted, but not once for each replica.
+            // Duplicate rows matter here, so use the longest result instead of merging the replicas' results.
             rows_by_node.max_by_key(Vec::len).unwrap_or_default()
         };
         self.old_rows.get_or_init(|| old_rows);
@@ -212,7 +214,7 @@ impl Watched {
         update(&mut self.record.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
-    /// The result of the query after the last op. The error says why it is undecided.
+    /// Runs the query on every node after the last op. An error explains why the invariant is undecided.
     pub(super) async fn ask_at_end(&self, limit: Duration) -> Result<Finding, String> {
         let Subject::Query { query, every } = &self.invariant.subject else {
             unreachable!("only a query is asked");
@@ -243,7 +245,7 @@ impl Watched {
     /// The violation that the run has caused, if these rows show one.
     fn violation(&self, node: NodeId, rows: &[Row]) -> Option<Finding> {
         let old_rows = self.old_rows();
-        // Beyond the limit, there were old rows that are not known.
+        // If the old rows hit the row limit, some of them are unknown, so no row can be shown to be new.
         let is_new =
             |row: &&Row| old_rows.len() < MAX_ROWS && old_rows.iter().all(|old| old.first() != row.first());
         let new_rows = rows.iter().filter(is_new).cloned().collect_vec();
