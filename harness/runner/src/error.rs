@@ -12,7 +12,7 @@ use nemesis_net::{LaunchError, NetworkError};
 use crate::containers::ContainerError;
 
 /// The exit code for a usage error.
-const WRONG: u8 = 254;
+const EXIT_USAGE: u8 = 254;
 
 /// A run that ended without a verdict.
 #[derive(Debug, thiserror::Error)]
@@ -149,14 +149,14 @@ impl Error {
             | Error::Setup { .. }
             | Error::Launch(LaunchError::Program { .. })
             | Error::Out { .. } => true,
-            Error::Start { status, .. } => status.code() == Some(WRONG.into()),
+            Error::Start { status, .. } => status.code() == Some(EXIT_USAGE.into()),
             _ => false,
         }
     }
 
     /// The process exit code: 254 for a usage error, and 255 otherwise.
     pub fn exit_code(&self) -> u8 {
-        if self.is_users() { WRONG } else { 255 }
+        if self.is_users() { EXIT_USAGE } else { 255 }
     }
 
     /// Applies `redact` to each part of the message that can quote a server or a user's program.

@@ -12,7 +12,7 @@ use tokio_util::task::AbortOnDropHandle;
 use crate::cluster::probe::Leadership;
 
 /// The maximum number of observations to record, which bounds memory use in a very long run.
-const MOST: usize = 100_000;
+const MAX_OBSERVATIONS: usize = 100_000;
 
 /// A change of leadership.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -52,7 +52,7 @@ impl Leaders {
         let seen: Arc<Mutex<Observations>> = Arc::default();
         let noted = Arc::clone(&seen);
         let task = tokio::spawn(async move {
-            for _ in 0..MOST {
+            for _ in 0..MAX_OBSERVATIONS {
                 let leader = leadership.borrow_and_update().leader;
                 noted.lock().unwrap_or_else(PoisonError::into_inner).push((now(), leader));
                 if leadership.changed().await.is_err() {

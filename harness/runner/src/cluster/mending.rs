@@ -16,7 +16,7 @@ use crate::cluster::addresses::Links;
 use crate::cluster::interface::protocol::NodeStatus;
 
 /// The timeout for asking nodes who leads. It is short because the links stay cut meanwhile.
-const PATIENCE: Duration = Duration::from_millis(250);
+const STATUS_TIMEOUT: Duration = Duration::from_millis(250);
 /// How long a deposed leader hears only from its followers.
 const FOLLOWERS_FIRST: Duration = Duration::from_millis(250);
 
@@ -35,7 +35,7 @@ impl Cluster {
             .collect();
         let running = self.states(&ends)?.into_iter().filter(|process| !process.still());
         let running = running.map(|process| process.node).collect();
-        let statuses = self.wait_for(self.probes.statuses_within(running, PATIENCE));
+        let statuses = self.wait_for(self.probes.statuses_within(running, STATUS_TIMEOUT));
         let (first, last) = in_order(links, &statuses);
         let mut counts = self.place.mend(&first)?;
         if !last.is_empty() {

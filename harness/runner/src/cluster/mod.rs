@@ -439,7 +439,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn end_of_one_node_excuses_no_loss() {
+    fn data_loss_is_allowed_only_if_several_nodes_crash() {
         assert_eq!(excuse_for_memory("cache", &[NodeId(1)].into()), None);
         let excuse = excuse_for_memory("cache", &[NodeId(1), NodeId(3)].into()).unwrap();
         assert!(excuse.starts_with("n1 n3 went down at the same time"), "{excuse}");

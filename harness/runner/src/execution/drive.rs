@@ -26,7 +26,7 @@ use crate::execution::ops::{AnyOp, Ops};
 use crate::execution::recorder::Recorder;
 
 /// How long clients continue after a fault that was injected late.
-const MEET_FAULT: Duration = Duration::from_millis(500);
+const FAULT_OVERLAP: Duration = Duration::from_millis(500);
 
 /// The next step when no more ops can be invoked right now.
 enum Rest {
@@ -153,10 +153,10 @@ impl<'a> Drive<'a> {
         let mut after_injection = deadline;
         let latest = || {
             if let Some(healed) = recorder.schedule_end().filter(|_| ends_with_schedule) {
-                return healed + MEET_FAULT;
+                return healed + FAULT_OVERLAP;
             }
             if recorder.is_injecting() {
-                after_injection = Instant::now() + MEET_FAULT;
+                after_injection = Instant::now() + FAULT_OVERLAP;
             }
             after_injection.max(deadline + recorder.overtime())
         };
@@ -319,7 +319,7 @@ mod tests {
     use crate::execution::ops::OpsOf;
 
     /// The op for which [`Scripted`] returns an invalid response.
-    const RIDDLE: Op = Op::Write(13);
+    const INVALID_OP: Op = Op::Write(13);
 
     /// A mock client: a read is `ok`, a compare-and-set is `fail`, and a write is `info`.
     struct Scripted;
@@ -332,7 +332,7 @@ mod tests {
         fn ask<'a>(&'a mut self, pending: &'a mut dyn PendingOp) -> BoxFuture<'a, Result<(), ClientError>> {
             let asked = pending.asked().1;
             ready(match asked.f.as_str() {
-                "write" if asked == RIDDLE.ask() => Err(InvalidResponse("42".to_owned()).into()),
+                "write" if asked == INVALID_OP.ask() => Err(InvalidResponse("42".to_owned()).into()),
                 "read" => pending.answered(&Answered { value: Value::Null, result: None }),
                 "write" => {
                     pending.unknown("lost".to_owned());
@@ -410,7 +410,7 @@ mod tests {
         let end = Drive::of(&mut ops, scripted, &recorder, nodes()).run(far, &CancellationToken::new()).await;
         assert_eq!(end.unwrap(), End::Done);
         let seen = seen.lock().unwrap().clone();
-        assert_eq!(recorder.violations().len(), if op == RIDDLE { times } else { 0 });
+        assert_eq!(recorder.violations().len(), if op == INVALID_OP { times } else { 0 });
         (ops.history.finish(), seen)
     }
 
@@ -436,7 +436,7 @@ mod tests {
 
     #[tokio::test]
     async fn invalid_response_ends_its_op_and_not_the_run() {
-        let (_, seen) = asked(RIDDLE, 6).await;
+        let (_, seen) = asked(INVALID_OP, 6).await;
         assert_eq!(seen.iter().filter(|seen| matches!(seen.kind, Kind::Info(_))).count(), 6);
     }
 
@@ -506,7 +506,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn late_fault_meets_clients() {
+    async fn clients_keep_running_during_a_late_fault() {
         let recorder = recorder();
         let (mut ops, _) = ops(&recorder, Op::Read, usize::MAX, 1);
         let mut drive = Drive::of(&mut ops, scripted, &recorder, nodes());
@@ -518,7 +518,7 @@ mod tests {
         recorder.injects(true);
         let shared = Arc::clone(&recorder);
         let fault = std::thread::spawn(move || {
-            std::thread::sleep(MEET_FAULT);
+            std::thread::sleep(FAULT_OVERLAP);
             // Wait for a few responses, so that the driver has seen that the fault is still being injected.
             let (late, before) = (Instant::now(), shared.counts().ok);
             while shared.counts().ok < before + 3 && shared.is_injecting() {
@@ -530,6 +530,6 @@ mod tests {
         assert_eq!(drive.run_past(Instant::now(), &cancel).await.unwrap(), End::OutOfTime);
         let ended = Instant::now();
         recorder.injects(false);
-        assert!(ended >= fault.join().unwrap() + MEET_FAULT, "clients were active during and after it");
+        assert!(ended >= fault.join().unwrap() + FAULT_OVERLAP, "clients were active during and after it");
     }
 }

@@ -167,7 +167,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_fault_of_the_leader_alone_takes_it_away() {
+    fn failover_needs_a_fault_that_hits_only_the_leader() {
         let takes_away = |fault: &Fault, leader| fault.victim() == Some(leader);
         let cut_off =
             |node| Fault::Partition { grudge: Grudge::apart(NodeId(node), &cluster(3)), sever: Sever::Hold };

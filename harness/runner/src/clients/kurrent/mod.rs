@@ -55,10 +55,10 @@ use crate::settings::plan::Reads;
 /// How long a read of all events may take.
 const LONG: std::time::Duration = std::time::Duration::from_secs(20);
 /// The maximum duration of a subscription. The next constant limits its number of events.
-const FOLLOWED: std::time::Duration = std::time::Duration::from_millis(500);
-const MOST_FOLLOWED: usize = 2000;
+const SUBSCRIPTION_TIMEOUT: std::time::Duration = std::time::Duration::from_millis(500);
+const MAX_SUBSCRIPTION_EVENTS: usize = 2000;
 /// The largest message that a client accepts.
-const LARGEST: usize = 64 << 20;
+const MAX_MESSAGE_SIZE: usize = 64 << 20;
 
 /// The protocol of event stores.
 pub struct Kurrent {
@@ -166,7 +166,7 @@ impl Client {
         let channel = channel(address);
         let authorized = credentials.authorize(channel.clone());
         Client {
-            streams: StreamsClient::new(authorized.clone()).max_decoding_message_size(LARGEST),
+            streams: StreamsClient::new(authorized.clone()).max_decoding_message_size(MAX_MESSAGE_SIZE),
             reads,
             // Only the bundled `event-store` runs the workload with projections, and it has no users.
             read_models: ReadModels::new(channel, reads),
@@ -301,13 +301,13 @@ impl Client {
         prefix: Option<&str>,
     ) -> Result<Result<Ret, InvalidResponse>, Status> {
         let is_of_all = stream.as_str() == ALL;
-        let deadline = Instant::now() + FOLLOWED;
+        let deadline = Instant::now() + SUBSCRIPTION_TIMEOUT;
         let request = follow(stream, after, prefix);
         let answer = timeout_at(deadline, self.streams.read(request)).await;
         let late = |_| Status::deadline_exceeded("no response to the subscription");
         let mut messages = answer.map_err(late)??.into_inner();
         let (mut events, mut upto, mut caught_up) = (Vec::new(), after, false);
-        while events.len() < MOST_FOLLOWED
+        while events.len() < MAX_SUBSCRIPTION_EVENTS
             && let Ok(message) = timeout_at(deadline, messages.message()).await
             && let Some(message) = message?
         {

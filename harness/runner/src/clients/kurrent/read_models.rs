@@ -38,7 +38,7 @@ sum.balance = "data.amount"
 "#;
 
 /// How long to wait for every transfer to get a receipt.
-const RECEIPTS: Duration = Duration::from_secs(10);
+const RECEIPT_TIMEOUT: Duration = Duration::from_secs(10);
 /// After this many queries, a client replaces the projection.
 const REPLACED_EVERY: u64 = 100;
 
@@ -151,7 +151,7 @@ impl Client {
 
     /// Waits until every transfer has a receipt, then returns the transfers in position order.
     async fn transfers(&mut self) -> Result<Result<Vec<(u64, Transfer)>, InvalidResponse>, Status> {
-        let end = Instant::now() + RECEIPTS;
+        let end = Instant::now() + RECEIPT_TIMEOUT;
         loop {
             match self.transfers_and_receipts().await? {
                 Ok((all, missing)) if missing.is_none() => return Ok(Ok(all)),

@@ -7,7 +7,7 @@ use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use workload::redis::{Answer, LONGEST, NotAnAnswer};
 
 /// The longest header line, status or error, in bytes.
-const LONGEST_LINE: usize = 64 << 10;
+const MAX_LINE_LEN: usize = 64 << 10;
 
 /// Sends a command.
 pub(super) async fn send(stream: &mut (impl AsyncWrite + Unpin), words: &[Bytes]) -> io::Result<()> {
@@ -41,7 +41,7 @@ pub(crate) async fn receive(
             read.advance(length);
             return Ok(answer);
         }
-        if read.len() > LONGEST || (read.len() > LONGEST_LINE && !read[..LONGEST_LINE].contains(&b'\n')) {
+        if read.len() > LONGEST || (read.len() > MAX_LINE_LEN && !read[..MAX_LINE_LEN].contains(&b'\n')) {
             return Err(bad(NotAnAnswer::of(read)));
         }
         if stream.read_buf(read).await? == 0 {
@@ -62,7 +62,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn line_without_an_end_is_refused() {
+    async fn unterminated_line_is_rejected() {
         let mut endless = &vec![b'+'; 1 << 20][..];
         assert!(
             receive(&mut endless, &mut BytesMut::new())

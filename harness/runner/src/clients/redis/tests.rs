@@ -69,7 +69,7 @@ async fn only_errors_of_the_table_mean_fail() {
 }
 
 #[tokio::test]
-async fn late_answer_is_not_used_for_the_next_command() {
+async fn late_response_is_not_used_for_the_next_command() {
     let _clock = stop_clock();
     let address = server(vec!["", "$1\r\n7\r\n"]).await;
     let mut client = Redis(Dialect::Redis).client(NodeId(1), &Endpoints::at(address), Reads::Local);

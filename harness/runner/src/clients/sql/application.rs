@@ -203,7 +203,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn values_stay_values() {
+    fn literals_are_escaped() {
         let of = |dialect| {
             [json!(-5), json!(2.5), json!(null), json!("a'\\"), json!([1])]
                 .map(|value| literal(dialect, &value))

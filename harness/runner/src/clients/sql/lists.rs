@@ -56,7 +56,7 @@ impl Style {
 pub(super) struct Known(Mutex<HashMap<String, String>>);
 
 /// The maximum number of lists to remember.
-const MOST: usize = 1000;
+const MAX_KNOWN_LISTS: usize = 1000;
 
 impl Known {
     /// The elements, with a space before each.
@@ -66,7 +66,7 @@ impl Known {
 
     pub(super) fn insert(&self, key: &str, text: String) {
         let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        if known.len() >= MOST {
+        if known.len() >= MAX_KNOWN_LISTS {
             known.clear();
         }
         known.insert(key.to_owned(), text);

@@ -25,7 +25,7 @@ use super::channel_binding;
 use super::session::{Answer, Failure, Session};
 
 /// The maximum size of an incoming message, in bytes.
-const LONGEST: i32 = 64 << 20;
+const MAX_MESSAGE_SIZE: i32 = 64 << 20;
 
 /// A connection to the server. It can be reused only if no statement is in flight.
 pub(super) struct Connection {
@@ -165,7 +165,7 @@ impl Connection {
 
     async fn receive(&mut self) -> io::Result<Message> {
         loop {
-            if Header::parse(&self.read)?.is_some_and(|header| header.len() > LONGEST) {
+            if Header::parse(&self.read)?.is_some_and(|header| header.len() > MAX_MESSAGE_SIZE) {
                 return Err(io::Error::new(io::ErrorKind::InvalidData, "a message of more than 64 MiB"));
             }
             if let Some(message) = Message::parse(&mut self.read)? {

@@ -19,7 +19,7 @@ use nix::sys::inotify::{AddWatchFlags, InitFlags, Inotify};
 /// The thread-safe build of the library.
 const LIBRARY: &str = "faketime/libfaketimeMT.so.1";
 /// The directories in which distributions install the library.
-const FOLDERS: [&str; 5] =
+const LIBRARY_DIRS: [&str; 5] =
     ["/usr/lib/x86_64-linux-gnu", "/usr/lib/aarch64-linux-gnu", "/usr/lib64", "/usr/lib", "/usr/local/lib"];
 /// The file with the offset.
 const OFFSET: &str = "faketime";
@@ -30,7 +30,7 @@ pub(crate) fn missing_library() -> Option<String> {
 }
 
 fn library() -> Option<PathBuf> {
-    FOLDERS.iter().map(|folder| Path::new(folder).join(LIBRARY)).find(|path| path.exists())
+    LIBRARY_DIRS.iter().map(|folder| Path::new(folder).join(LIBRARY)).find(|path| path.exists())
 }
 
 /// Makes `launch` preload the library and read its offset from a file in `folder`. Does nothing if the

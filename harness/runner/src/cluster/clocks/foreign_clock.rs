@@ -29,7 +29,7 @@ use crate::cluster::places::traced::Request;
 use crate::paths::find_program_of;
 
 /// The interval at which the offset is updated and clock reads are counted.
-const TURN: Duration = Duration::from_millis(5);
+const UPDATE_INTERVAL: Duration = Duration::from_millis(5);
 /// The file that patched programs map.
 const PATCHED_CLOCK: &str = "clock.vdso";
 /// Shells and wrappers, which only start other programs.
@@ -114,7 +114,7 @@ impl ForeignClock {
     ) -> io::Result<ForeignClock> {
         let (ends, end) = mpsc::channel();
         thread::Builder::new().name("clock".to_owned()).spawn(move || {
-            while end.recv_timeout(TURN) == Err(RecvTimeoutError::Timeout) {
+            while end.recv_timeout(UPDATE_INTERVAL) == Err(RecvTimeoutError::Timeout) {
                 if let Err(error) = keeper.turn() {
                     return tracing::warn!("the clock of {node} can no longer be changed: {error}");
                 }

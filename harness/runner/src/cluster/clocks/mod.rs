@@ -19,7 +19,7 @@ use nemesis::{NodeId, Skew};
 use nix::time::{ClockId, clock_gettime};
 
 /// How long to wait for a node to read its changed clocks. A running node does so within milliseconds.
-const ANSWER: Duration = Duration::from_millis(500);
+const READ_TIMEOUT: Duration = Duration::from_millis(500);
 /// The polling interval while waiting for a node.
 const POLL: Duration = Duration::from_millis(1);
 
@@ -75,7 +75,7 @@ impl Clocks {
             let written = self::now()?;
             changed.push((*node, files, written, reading));
         }
-        let deadline = Instant::now() + ANSWER;
+        let deadline = Instant::now() + READ_TIMEOUT;
         let read = changed.into_iter().map(|(node, files, since, reading)| {
             loop {
                 let used = files.used()?;

@@ -17,7 +17,7 @@ use super::mounted::NodeDisk;
 use crate::cluster::{Cluster, POLL, RESTART};
 
 /// The exit code of a node whose disk is full.
-const NO_ROOM: i32 = 4;
+const EXIT_DISK_FULL: i32 = 4;
 /// The exit codes for a disk failure while running (3) and during startup (1).
 const FAILED: [i32; 2] = [3, 1];
 
@@ -123,7 +123,7 @@ impl Cluster {
 /// True if the disk errors in `counts` explain this exit status.
 fn explains(counts: Counts, status: ExitStatus) -> bool {
     let fits = |code| match code {
-        NO_ROOM => counts.refused_writes > 0,
+        EXIT_DISK_FULL => counts.refused_writes > 0,
         code => FAILED.contains(&code) && counts.failed_syncs > 0,
     };
     counts.fatal > 0 && status.code().is_some_and(fits)

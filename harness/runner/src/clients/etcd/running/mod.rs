@@ -40,7 +40,7 @@ impl RunningEtcd {
 
     /// Reports two nodes with different cluster IDs. Two separate clusters would look like one that loses
     /// writes.
-    async fn find_stranger(&self, nodes: &BTreeMap<NodeId, SocketAddr>) -> Option<String> {
+    async fn find_cluster_mismatch(&self, nodes: &BTreeMap<NodeId, SocketAddr>) -> Option<String> {
         let ids = nodes.values().map(async |address| {
             let status = self.0.call(&STATUS, &self.0.channel(*address), StatusRequest {}).await.ok()?;
             Some((self.0.login.transport.host(*address), status.header?.cluster_id))
@@ -78,7 +78,7 @@ impl Protocol for RunningEtcd {
         nodes: &'a BTreeMap<NodeId, SocketAddr>,
         _: &'a Plan,
     ) -> BoxFuture<'a, Option<String>> {
-        self.find_stranger(nodes).boxed()
+        self.find_cluster_mismatch(nodes).boxed()
     }
 
     fn clean_up<'a>(

@@ -14,7 +14,7 @@ use crate::clients::redis::probe::{call, text};
 /// How long replicas may take to apply the last writes.
 const TIMEOUT: Duration = Duration::from_secs(5);
 /// The pause between two comparisons.
-const AGAIN: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// A shard on one node.
 struct Copy {
@@ -43,7 +43,7 @@ pub(super) async fn disagreement(addresses: &BTreeMap<NodeId, SocketAddr>) -> Op
     loop {
         let found = compare(&copies(addresses).await);
         match found {
-            Some(Difference::Lag(_)) if Instant::now() < deadline => sleep(AGAIN).await,
+            Some(Difference::Lag(_)) if Instant::now() < deadline => sleep(POLL_INTERVAL).await,
             Some(Difference::Lag(sentence) | Difference::Content(sentence)) => return Some(sentence),
             None => return None,
         }

@@ -20,7 +20,7 @@ const JOIN: Duration = Duration::from_secs(30);
 /// The interval between status checks.
 const PAUSE: Duration = Duration::from_millis(100);
 /// The minimum time between starts of a node that exits while joining.
-const AGAIN: Duration = Duration::from_millis(500);
+const RESTART_DELAY: Duration = Duration::from_millis(500);
 
 /// Membership changes for `cache-server`.
 pub(crate) struct Members;
@@ -88,10 +88,10 @@ impl Membership for Members {
         }
         cluster.slots.empty.remove(&node);
         let mut starts = vec![ProcessStart { node, pid: cluster.start_new_member(node)? }];
-        let (mut may_start, mut learned) = (Instant::now() + AGAIN, None);
+        let (mut may_start, mut learned) = (Instant::now() + RESTART_DELAY, None);
         while Instant::now() < deadline {
             if Instant::now() >= may_start && cluster.has_ended(node)? {
-                may_start = Instant::now() + AGAIN;
+                may_start = Instant::now() + RESTART_DELAY;
                 starts.push(ProcessStart { node, pid: cluster.spawn(node)? });
             }
             let all = others(cluster, node);
