@@ -12,34 +12,36 @@ use crate::evidence::explain::{self, Explanation, Refuted};
 use crate::span::Span;
 use crate::verdict::Verdict;
 
-/// The answers to a model's ops.
+/// The result type of a model's ops.
 pub type RetOf<M> = <<M as Model>::Op as Operation>::Ret;
 
-/// The sequential specification of a data type: what its ops do and answer, one at a time. A pure function.
+/// The sequential specification of a data type: a pure function that gives each op's effect and result.
 ///
-/// A concurrent history is linearizable if it can be explained by running its ops one after the other, each
-/// at some moment between its invocation and its end. The model defines the "one after the other"; the search
-/// finds the moments.
+/// A concurrent history is linearizable if its results match a sequential execution in which each op takes
+/// effect between its invocation and its completion. The model defines the legal sequential executions, and
+/// the checker searches for one that matches.
 ///
 /// In a test, [`testkit::Model`](crate::testkit::Model) is simpler: it needs only an initial state and a step function.
 pub trait Model: Sized + Send + Sync {
-    /// An op, and with it the type of its answer.
+    /// The operation type, which also determines the result type.
     type Op: Operation<Ret: Eq + Hash + Sync> + Eq + Hash + Sync;
     /// The state of the data type.
     type State: Clone + Eq + Hash + Debug + Send + Sync;
-    /// Whether [`Model::step`] looks at the op's interval. If not, two ops with the same arguments and the
-    /// same answer are interchangeable.
+    /// True if [`Model::step`] depends on the op's interval. Otherwise, ops with the same arguments and
+    /// result are interchangeable.
     const TIMED: bool = false;
 
     /// The state before the first op.
     fn init(&self) -> Self::State;
 
-    /// Pushes every state that `op` may leave when applied to `state` and answered with `ret`; none if it
-    /// cannot give that answer. Without `ret` the answer is unknown, and any is allowed.
+    /// Pushes onto `next` every state that can follow when `op` runs in `state` and returns `ret`. Pushes
+    /// nothing if that result is impossible. If `ret` is `None`, the result is unknown and any result is
+    /// allowed.
     ///
-    /// `when` is the op's interval, for models in which time counts.
+    /// `when` is the op's interval, for models that depend on time.
     ///
-    /// By default, the one state that [`Model::advance`] leaves. A model has at least one of the two.
+    /// The default implementation calls [`Model::advance`]. A model must implement at least one of the two
+    /// methods.
     fn step(
         &self,
         state: &Self::State,
@@ -54,8 +56,8 @@ pub trait Model: Sized + Send + Sync {
         }
     }
 
-    /// The same as [`Model::step`], in place. Returns whether the op can have given this answer, or `None` if
-    /// `step` must be used because several states may follow.
+    /// An in-place version of [`Model::step`]. Returns whether the op can have this result, or `None` if
+    /// several states may follow and `step` must be used.
     fn advance(
         &self,
         _state: &mut Self::State,
@@ -66,21 +68,21 @@ pub trait Model: Sized + Send + Sync {
         None
     }
 
-    /// Whether an op with this answer leaves every state as it is. Such an op takes effect as soon as its
-    /// answer fits, and is left out if it was never answered. If in doubt, `false`.
+    /// True if an op with this result never changes the state. The search applies such an op as soon as its
+    /// result matches, and skips it if the result is unknown. Returning `false` is always safe.
     fn only_looks(&self, _op: &Self::Op, _ret: Option<&RetOf<Self>>) -> bool {
         false
     }
 
-    /// Removes unanswered ops that make no difference: there is an order without them exactly if there is one
-    /// with them. `ops` are in the order of their invocations and stay so. If in doubt, removes nothing.
+    /// Removes unanswered ops that can't affect whether the history is linearizable. `ops` is in invocation
+    /// order, which must be preserved. Removing nothing is always safe.
     fn thin(&self, ops: &mut Vec<Span<'_, Self::Op>>) {
         ops.retain(|op| !(op.is_open() && self.only_looks(&op.attempt.op, None)));
     }
 
-    /// States that stand for every state which `earlier` ops may have left, whatever their answers, as far as
-    /// `later` ops can tell them apart. Failed ops are among `earlier`, and left nothing. `None` if there are
-    /// too many states to be worth it.
+    /// Returns the states that the `earlier` ops could have produced, regardless of their results. One
+    /// representative is enough for states that the `later` ops can't distinguish. `earlier` includes failed
+    /// ops, which had no effect. Returns `None` if there are too many states to list.
     fn left_by(
         &self,
         _earlier: &[Span<'_, Self::Op>],
@@ -89,36 +91,35 @@ pub trait Model: Sized + Send + Sync {
         None
     }
 
-    /// The same data type for a history whose beginning is missing: its first state stands for any content.
-    /// An alternative to [`Model::left_by`] where too many states are possible.
+    /// Returns a model whose initial state matches any content, for checking a suffix of a history. This is
+    /// an alternative to [`Model::left_by`] when too many states are possible.
     fn resumed(&self) -> Option<Self> {
         None
     }
 
-    /// How many bytes this state holds on the heap, counted for each state separately. They count towards
-    /// [`Budget::memory`].
+    /// Returns the state's heap usage in bytes. Each state counts separately towards [`Budget::memory`].
     fn heap(&self, _state: &Self::State) -> usize {
         0
     }
 
-    /// The state as text for people.
+    /// Formats a state for display.
     fn show(&self, state: &Self::State) -> String {
         format!("{state:?}")
     }
 
-    /// The answer to an op as text for people. By default, the `result` of its line, or else the `value`.
+    /// Formats an op's result for display. Defaults to the response's `result` field, or else its `value`.
     fn show_answer(&self, op: &Self::Op, ret: &RetOf<Self>) -> String {
         explain::written_answer(op, ret)
     }
 
-    /// Explains in one sentence, naming at least two ops, why no order explains the history. The search only
-    /// knows that there is none; the data type knows how its ops contradict each other.
+    /// Explains why the history is not linearizable, in one sentence that names at least two ops. The search
+    /// knows only that it failed, while the model knows how its ops can contradict each other.
     fn explain(&self, refuted: &Refuted<'_, Self>) -> Explanation {
         explain::in_general(refuted)
     }
 }
 
-/// From an op's invocation to its acknowledgement, or without end if it is open.
+/// The interval from an op's invocation to its acknowledgement. An open op has no end.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Interval {
     /// The line of the invocation.
@@ -127,34 +128,34 @@ pub struct Interval {
     pub to: Option<Moment>,
 }
 
-/// What a check may use before it must give up and answer [`Verdict::Unknown`].
+/// The resource limits of a check. A check that can't decide within them returns [`Verdict::Unknown`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Budget {
     /// Wall-clock time.
     pub time: Duration,
     /// Bytes of memory, for all keys together.
     pub memory: usize,
-    /// Steps of the search, for all keys together; exceeded by a few hundred at most. Unlike time, steps are
-    /// the same on every machine. So that the verdict is, too, a check with limited steps uses only one
-    /// thread.
+    /// Search steps, for all keys together. A search may overshoot by a few hundred. Unlike time, step counts
+    /// are the same on every machine. A check with a step limit runs on one thread, so that its verdict is
+    /// reproducible.
     pub steps: u64,
 }
 
 impl Default for Budget {
-    /// A minute and a gibibyte, which a laptop can spare.
+    /// One minute and 1 GiB, which a laptop can spare.
     fn default() -> Budget {
         Budget { time: Duration::from_mins(1), memory: 1 << 30, steps: u64::MAX }
     }
 }
 
-/// Why the verdict of a checker on a history cannot be taken as it is.
+/// A reason why a checker's verdict can't be fully trusted.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum Caveat {
     /// The ops break an assumption of the checker, so neither *valid* nor *invalid* means anything.
     #[error("{0}")]
     Unfit(String),
-    /// Some answers could not be checked. *Invalid* holds, and *valid* does not.
+    /// Some results could not be checked. An *invalid* verdict is reliable, but a *valid* verdict is not.
     #[error("{0}")]
     Unchecked(String),
 }
@@ -162,15 +163,16 @@ pub enum Caveat {
 /// Finds the [`Caveat`] of a whole history, if it has one.
 pub type Audit<Op, Ret> = fn(&History<Op, Ret>) -> Option<Caveat>;
 
-/// What a checker needs to know about how much time has passed.
+/// The extent to which a checker depends on timestamps.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 #[non_exhaustive]
 pub enum TimeUse {
-    /// Nothing: the order of the lines is enough.
+    /// The checker uses only the order of the lines.
     None,
-    /// It reads times, and does not say *invalid* because they are missing or too short.
+    /// The checker uses timestamps, but missing times or understated durations never cause an *invalid*
+    /// verdict.
     Optional,
-    /// Without times, its verdict means nothing.
+    /// The verdict is meaningless without timestamps.
     Required,
 }
 
@@ -185,12 +187,12 @@ pub trait Checker<Op, Ret>: Send + Sync {
     /// [`assert_linearizable`](crate::testkit::assert_linearizable), which rejects such histories.
     fn check(&self, history: &History<Op, Ret>, budget: &Budget) -> Verdict;
 
-    /// The same, with remarks for people.
+    /// Checks a complete history, and also returns human-readable remarks.
     fn check_with_remarks(&self, history: &History<Op, Ret>, budget: &Budget) -> (Verdict, Vec<String>) {
         (self.check(history, budget), Vec::new())
     }
 
-    /// The same, with all else that it can say.
+    /// Checks a complete history, and returns the verdict with all supporting details.
     fn assess(&self, history: &History<Op, Ret>, budget: &Budget) -> Assessment {
         let (verdict, remarks) = self.check_with_remarks(history, budget);
         Assessment::new(verdict, remarks)
@@ -205,12 +207,14 @@ pub trait Checker<Op, Ret>: Send + Sync {
         None
     }
 
-    /// Whether times matter in a history with this op. If so, a verdict holds only in the right unit.
+    /// Returns whether timestamps matter in a history with this op. If they do, they must be in the correct
+    /// unit.
     fn time_use(&self, _op: &Op) -> TimeUse {
         TimeUse::None
     }
 
-    /// Whether only [`assess`](Checker::assess) tells all about a history, so that it cannot be checked line by line.
+    /// True if the full result is only available from [`assess`](Checker::assess), so the history can't be
+    /// checked line by line.
     fn needs_whole_history(&self) -> bool {
         false
     }
@@ -220,10 +224,11 @@ pub trait Checker<Op, Ret>: Send + Sync {
         !self.needs_whole_history()
     }
 
-    /// Checks a history while it is being written. Ends at the first answer that cannot be explained, or when
-    /// there are no more lines. Calls `checked` with the index of each line once it is checked; the calls lag
-    /// behind the lines, and those of different keys come out of order. The time of the budget is that of the
-    /// whole run.
+    /// Checks a history while it is being written. Stops at the first violation or after the last line. The
+    /// time budget covers the whole run.
+    ///
+    /// Calls `checked` with each line's index once that line has been checked. These calls lag behind the
+    /// input, and may be out of order across keys.
     ///
     /// By default, waits for the last line and then checks the complete history.
     fn watch(
@@ -245,7 +250,7 @@ pub trait Checker<Op, Ret>: Send + Sync {
         verdict
     }
 
-    /// The same, with remarks for people.
+    /// Like [`watch`](Checker::watch), but also returns human-readable remarks.
     fn watch_with_remarks(
         &self,
         lines: &mut dyn Iterator<Item = Line<Op, Ret>>,
@@ -255,8 +260,8 @@ pub trait Checker<Op, Ret>: Send + Sync {
         (self.watch(lines, budget, checked), Vec::new())
     }
 
-    /// The test of what this checker assumes about the ops, if it assumes anything. Our workloads keep these
-    /// assumptions; a history that was recorded elsewhere may not.
+    /// Returns a function that validates the checker's assumptions about the ops, if it has any. The built-in
+    /// workloads satisfy these assumptions, but an imported history may not.
     fn audit(&self) -> Option<Audit<Op, Ret>> {
         None
     }

@@ -414,7 +414,7 @@ mod tests {
     }
 
     #[test]
-    fn transaction_counts_as_what_its_steps_are() {
+    fn transaction_is_classified_by_its_steps() {
         let reason = |lines: &str| unproven(&history::<Txn>(lines)).unwrap_or_default();
         let (read, write) = (r#"[["r",1,null]]"#, r#"[["w",1,2]]"#);
         let both = r#"[["r",1,null],["append",2,3]]"#;

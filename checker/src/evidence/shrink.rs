@@ -55,7 +55,7 @@ pub struct Contradiction {
 }
 
 /// The minimum time limit for the reduction, even if the check was fast or has used up its own limit.
-const LEAST_TIME: Duration = Duration::from_secs(1);
+const MIN_TIME: Duration = Duration::from_secs(1);
 
 /// One test may take `1 / TEST_SHARE` of the remaining time, so that a hard test leaves time for others.
 const TEST_SHARE: u32 = 4;
@@ -135,7 +135,7 @@ pub(crate) fn smallest<M: Model>(
         culprit: refuted.culprit,
         tests: &tests,
         setup,
-        meter: meter.part(meter.elapsed() * 2).with_at_least(LEAST_TIME),
+        meter: meter.part(meter.elapsed() * 2).with_at_least(MIN_TIME),
         gave_up: Cell::new(false),
         known_needed: Cell::new(0),
     };
@@ -167,8 +167,8 @@ impl Shrink<'_> {
         if let Some((candidates, scope)) = start {
             let candidates = self.preferred(candidates, &hinted);
             let found = self.reduced(scope, candidates);
-            // These answers also contradict each other with the whole past, and perhaps fewer of them are
-            // enough.
+            // If these results also contradict each other in the whole prefix, fewer of them may be enough
+            // there.
             return if found.since.is_some() && self.contradicts(&whole, &found.needed) {
                 self.reduced(whole, found.needed)
             } else {
@@ -201,7 +201,8 @@ impl Shrink<'_> {
         scope
     }
 
-    /// The ops of a scope whose answers may be needed. Those invoked before its line are excluded.
+    /// Returns the ops whose results may be needed: the acknowledged ops invoked at or after the scope's
+    /// start.
     fn candidates(&self, scope: &Scope) -> Vec<usize> {
         let since = scope.since.unwrap_or(0);
         let counts = |&op: &usize| self.answered(op) && self.lines[op].from >= since;
@@ -214,7 +215,7 @@ impl Shrink<'_> {
         candidates
     }
 
-    /// Of the scopes that begin with one of these ops: the latest in which they still contradict each other.
+    /// Returns the latest scope that starts at one of `ops` and in which they still contradict each other.
     fn latest_with(&self, ops: &[usize]) -> Option<Scope> {
         let mut starts: Vec<u64> = ops.iter().map(|&op| self.lines[op].from).collect();
         starts.sort_unstable();
@@ -231,7 +232,7 @@ impl Shrink<'_> {
     /// The latest scope with a contradiction, unless that is the whole prefix.
     fn latest(&self) -> Option<Scope> {
         let starts = self.candidates(&self.whole());
-        // Without the answer that ends the prefix there is an order.
+        // The scope must include the culprit, because the prefix is linearizable without its result.
         let ending = starts.iter().rposition(|&op| op == self.culprit)?;
         let start = |last: usize| self.lines[starts[starts.len() - last]].from;
         let scope = |last: usize| self.after(start(last));
@@ -255,9 +256,9 @@ impl Shrink<'_> {
         (enough < starts.len()).then(|| scope(enough))
     }
 
-    // --- minimal sets of answers --------------------------------------------------------------------
+    // --- minimal sets of results --------------------------------------------------------------------
 
-    /// The needed ones of these candidates, which contradict each other. Preferred ones must come first.
+    /// Minimizes `candidates`, which must contradict each other and be sorted by preference.
     fn reduced(&self, mut scope: Scope, candidates: Vec<usize>) -> Contradiction {
         let since = scope.since;
         self.gave_up.set(false);
@@ -268,7 +269,8 @@ impl Shrink<'_> {
         Contradiction { needed, since, minimal: !self.gave_up.get() }
     }
 
-    /// The shortest beginning of `candidates`, in steps of four times the length, that is contradictory.
+    /// Truncates `candidates` to the first 4, 16, 64, … ops, stopping at the first length that is
+    /// contradictory. Also removes irrelevant ops from `scope`.
     fn shortened(&self, scope: &mut Scope, mut candidates: Vec<usize>) -> Vec<usize> {
         let mut size = 4;
         while size < candidates.len() {
@@ -278,13 +280,14 @@ impl Shrink<'_> {
             }
             size *= 4;
         }
-        // An open op that is of no use with these answers is of no use with fewer of them.
+        // An open op that is irrelevant to these results is also irrelevant to any subset of them.
         scope.ops = self.tests.thinned(&self.weakened(scope, &candidates));
         candidates
     }
 
-    /// The needed ones of `candidates`, given that the answers in `given` are kept. Together they contradict
-    /// each other. `grown` says that `given` has changed since it was last tested alone.
+    /// The `QuickXplain` recursion. Returns a minimal subset of `candidates` that is contradictory together
+    /// with `given`, as the full set must be. `grown` is true if `given` has changed since it was last tested
+    /// alone.
     fn needed(&self, scope: &Scope, given: &mut Vec<usize>, grown: bool, candidates: &[usize]) -> Vec<usize> {
         if grown && self.contradicts(scope, given) {
             return Vec::new();
@@ -311,10 +314,10 @@ impl Shrink<'_> {
 
     // --- tests --------------------------------------------------------------------------------------
 
-    /// Whether these answers contradict each other, whatever the others were. If in doubt, false.
+    /// True if the results of `needed` contradict each other regardless of all other results. False if
+    /// undecided.
     fn contradicts(&self, scope: &Scope, needed: &[usize]) -> bool {
-        // Preparing a test takes time in proportion to the number of ops, so none is prepared without budget
-        // for it.
+        // Preparing a test takes linear time, so check the budget first.
         if self.is_exhausted() {
             self.gave_up.set(true);
             return false;
@@ -325,7 +328,7 @@ impl Shrink<'_> {
         found == Some(true)
     }
 
-    /// The ops of a scope, without the answers that are not needed.
+    /// Returns the ops of a scope, with all results ignored except those of `needed`.
     fn weakened(&self, scope: &Scope, needed: &[usize]) -> Vec<Weakened> {
         let mut counts = vec![false; self.lines.len()];
         for &op in needed {
@@ -341,11 +344,11 @@ impl Shrink<'_> {
     }
 }
 
-/// The tests of a prefix by its data type.
+/// Implements [`Tests`] for a concrete model.
 struct Tester<'s, 'a, M: Model + 'static> {
     refuted: &'s Refuted<'a, M>,
     methods: Methods<M>,
-    /// The model for scopes that begin later than the history.
+    /// The model for scopes that start in the middle of the history.
     resumed: Option<M>,
 }
 

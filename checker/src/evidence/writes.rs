@@ -1,4 +1,4 @@
-//! The two numbers that an operator asks for: how long no write succeeded, and how many writes were lost.
+//! Write availability and durability: the longest outage and the number of lost writes.
 
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use super::draw::html::Totals;
 use super::draw::impact::{Loss, Outage, unsettled_keys};
 use crate::assessment::Fates;
 
-/// What became of the writes of a history. The page of a run shows the same numbers.
+/// Statistics about the writes in a history. The HTML report shows the same numbers.
 #[derive(Clone, Copy, PartialEq, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Writes {
@@ -20,12 +20,13 @@ pub struct Writes {
 }
 
 impl Writes {
-    /// `is_invalid` says whether the run that recorded the history is invalid. Otherwise some models allow for stale reads.
+    /// Measures the writes in a history. `is_invalid` is true if the run is invalid. In other runs, a missing
+    /// write may be due to a stale read that the model allows.
     pub fn of<O: Operation>(history: &History<O, O::Ret>, is_invalid: bool) -> Writes {
         Writes::with_fates(history, is_invalid, None)
     }
 
-    /// The same, with what the checker has found out about the writes.
+    /// Measures the writes in a history, using the checker's own counts if `fates` is given.
     pub fn with_fates<O: Operation>(
         history: &History<O, O::Ret>,
         is_invalid: bool,
@@ -71,7 +72,7 @@ impl Writes {
         self.acknowledged
     }
 
-    /// How many of them the final reads do not show; none if the workload cannot tell.
+    /// The number of acknowledged writes that the final reads miss, or `None` if the history can't tell.
     pub fn lost(&self) -> Option<usize> {
         self.lost
     }
@@ -81,7 +82,8 @@ impl Writes {
         self.lost_is_exact
     }
 
-    /// The longest time in which clients tried to write and no write succeeded; none if they never tried.
+    /// The longest period in which clients tried to write and no write succeeded, or `None` if they never
+    /// tried.
     pub fn longest_outage(&self) -> Option<Duration> {
         Duration::try_from_secs_f64(self.longest_outage_s?).ok()
     }

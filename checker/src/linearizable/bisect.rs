@@ -1,8 +1,8 @@
-//! Finds the shortest prefix of a key's ops that has no order.
+//! Finds the shortest prefix of a key's ops that is not linearizable (a *bad* prefix).
 //!
-//! That prefix ends with an acknowledgement. It is found by bisection over the acknowledgements, which works
-//! because every prefix longer than a bad one is bad, too. The search says where to begin: it got stuck at an
-//! answer, and everything before that answer has an order. Most often the prefix ends right there.
+//! That prefix ends with an acknowledgement. Every extension of a bad prefix is also bad, so we can bisect
+//! over the acknowledgements. The response at which the search got stuck is a lower bound, and is usually
+//! where the prefix ends.
 //!
 //! Each probe may take as long as the verdict did, so a bisection can be interrupted and resumed.
 
@@ -11,11 +11,11 @@ use crate::engine::meter::Stop;
 
 /// The state of a bisection.
 pub(super) struct Bisection<S> {
-    /// The lines at which the shortest bad prefix could end at first, in ascending order.
+    /// The initial candidates for the last line of the shortest bad prefix, in ascending order.
     ends: Vec<u64>,
-    /// Every prefix that ends before `ends[low]` has an order.
+    /// Every prefix that ends before `ends[low]` is linearizable.
     low: usize,
-    /// The prefix up to `ends[high]` has no order.
+    /// The prefix up to `ends[high]` is not linearizable.
     high: usize,
     probe: usize,
     /// The latest refutation. It keeps the clue of an earlier one if it has none.
@@ -28,7 +28,8 @@ impl<S> Bisection<S> {
         ends.retain(|end| (refutation.stuck..=refutation.bad).contains(end));
         ends.sort_unstable();
         let high = ends.len() - 1;
-        // A search gets stuck at the first bad end already; a rule most often reports a line near it.
+        // Probe the likely boundary first. After a search, that is the lower bound. After a rule, it is
+        // usually near the upper bound.
         let probe = if refutation.stuck == 0 { high.saturating_sub(1) } else { 0 };
         Bisection { ends, low: 0, high, probe, refutation }
     }
@@ -39,7 +40,8 @@ impl<S> Bisection<S> {
             match decide(self.ends[self.probe]) {
                 Ok(Decision::Order(_)) => self.low = self.probe + 1,
                 Ok(Decision::NoOrder(found)) => {
-                    // If the ops up to an end before the probed one are contradictory already, continue from there.
+                    // The contradiction may end before the probed line, which tightens the upper bound
+                    // further.
                     self.high = self.ends.binary_search(&found.bad).unwrap_or(self.probe).min(self.probe);
                     let clue = found.clue.or(self.refutation.clue.take());
                     self.refutation = Refutation { clue, ..found };
@@ -55,7 +57,7 @@ impl<S> Bisection<S> {
         self.refutation.clue = Some(clue);
     }
 
-    /// The first line at which a prefix may have no order.
+    /// The earliest line at which a bad prefix could end.
     pub(super) fn first_suspect(&self) -> u64 {
         self.ends[self.low.min(self.high)]
     }
@@ -63,7 +65,8 @@ impl<S> Bisection<S> {
     /// The last line of the bad prefix that makes the best evidence.
     pub(super) fn cut(&self) -> u64 {
         match &self.refutation.clue {
-            // A known contradiction is worth more than a shorter prefix that hides an unknown one.
+            // If the bisection is unfinished, prefer a known contradiction to a shorter prefix with an
+            // unknown one.
             Some(clue) if self.low < self.high => clue.bad,
             _ => self.ends[self.high],
         }
@@ -74,7 +77,7 @@ impl<S> Bisection<S> {
         self.refutation.clue.as_ref().filter(|clue| clue.bad == self.cut())
     }
 
-    /// The states in which a search met the response on this line. Empty if unknown.
+    /// Returns the states in which the search reached the response on this line. Empty if unknown.
     pub(super) fn states_at(&self, line: u64) -> &[S] {
         if self.refutation.stuck == line { &self.refutation.states } else { &[] }
     }

@@ -1,8 +1,8 @@
 //! The check of one key: first the rules and the precheck, which take linear time, and then the search.
 //!
-//! None of them is trusted. An order is verified by the same walk as
-//! [`verify_linearization`](crate::verify_linearization), and "no order" becomes evidence that can be checked
-//! by itself ([`super::witness`]).
+//! None of these methods is trusted. A linearization is verified as in
+//! [`verify_linearization`](crate::verify_linearization), and a violation is turned into a witness that can
+//! be checked independently ([`super::witness`]).
 
 use history::{Attempt, Key, Operation};
 
@@ -39,24 +39,26 @@ pub(super) struct KeyCheck<'a, M: Model + 'static> {
     pub meter: &'a Meter,
 }
 
-/// What a rule or a search found out about a prefix.
+/// The result of a rule or a search for one prefix.
 pub(super) enum Decision<S> {
     Order(Vec<u32>),
     NoOrder(Refutation<S>),
 }
 
-/// The facts that are known about a prefix without an order.
+/// The known facts about a prefix that is not linearizable.
 pub(super) struct Refutation<S> {
-    /// The line of the answer where the search got stuck. Any prefix that ends before it has an order.
+    /// The line of the response at which the search got stuck. Every prefix that ends before it is
+    /// linearizable.
     pub stuck: u64,
-    /// A line up to which there is no order.
+    /// The last line of a prefix that is known not to be linearizable.
     pub bad: u64,
-    /// The states in which the search met `stuck`.
+    /// The states in which the search reached `stuck`.
     pub states: Vec<S>,
     pub clue: Option<Clue>,
 }
 
-/// A particular contradiction. The general search never has one, since it only finds out that no order exists.
+/// A specific contradiction. The general search doesn't produce one, because it only shows that no
+/// linearization exists.
 pub(super) struct Clue {
     /// The line of the last response in the contradiction.
     pub bad: u64,
@@ -120,7 +122,7 @@ impl<'a, M: Model> KeyCheck<'a, M> {
         }
     }
 
-    /// Searches for an order.
+    /// Searches for a linearization.
     pub(super) fn run_search(&self) -> KeyOutcome {
         let spans = self.spans(u64::MAX);
         match self.search(&spans, self.meter) {
@@ -165,7 +167,8 @@ impl<'a, M: Model> KeyCheck<'a, M> {
     fn decide_linearly(&self, spans: &[Span<'a, M::Op>], meter: &Meter) -> Linear<M::State> {
         let Linearizable { model, setup, .. } = self.checker;
         for rule in self.checker.rules() {
-            // A rule needs memory for every op, and the search may need less. If time has run out, the search says so.
+            // If a rule runs out of memory, the search may still succeed with less. If it runs out of time,
+            // the search will report the timeout.
             let ruling = (rule.decide)(model, spans, meter, setup.mutant).unwrap_or(Ruling::Declined);
             if let Some(decision) = Decision::from_ruling(ruling, spans) {
                 return Linear::Decided(rule.by(), decision);
@@ -199,7 +202,7 @@ impl<'a, M: Model> KeyCheck<'a, M> {
         Ok((setup.engine.by(), engine::search(&task)?.into()))
     }
 
-    /// The verified order, as the lines of the invocations.
+    /// Verifies a linearization and converts it to invocation lines. Panics if it is invalid.
     fn verified(&self, spans: &[Span<'a, M::Op>], order: &[u32]) -> Vec<u64> {
         if self.checker.setup.mutant == Mutant::None {
             let verified = verify_order(&self.checker.model, self.checker.initial(), spans, order);

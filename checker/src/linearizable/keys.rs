@@ -3,10 +3,10 @@
 //! The linear methods run on every key before any search starts. Otherwise one hard key could use up the budget, and
 //! hide a simple contradiction in another key.
 //!
-//! Both phases use all cores, and take the longest key first, since it decides when the last thread is done. Once a
-//! key is found invalid, the check of all keys after it in this order stops, since one violation is enough for a
-//! verdict. Those before it are checked to the end, so that the same history gives the same evidence whatever the
-//! timing of the threads (as long as the budget lasts).
+//! Both phases run in parallel and start with the longest key, which dominates the total time. A key's
+//! position in this order is its *turn*. One violation is enough for a verdict, so an invalid key cancels all
+//! later turns. Earlier turns run to completion, so that the witness doesn't depend on thread timing, as long
+//! as the budget lasts.
 
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -20,7 +20,7 @@ use crate::verdict::{Linearization, Verdict};
 /// A history of fewer ops is checked on one thread.
 const MIN_OPS_FOR_THREADS: usize = 512;
 
-/// One phase of the check of a key. It is given the key's number and its turn.
+/// One phase of checking a key. The arguments are the key's index, its turn and the meter.
 pub(super) type Phase<'a> = &'a (dyn Fn(usize, usize, &Meter) -> KeyOutcome + Sync);
 
 /// The result of checking all keys.
@@ -61,7 +61,7 @@ pub(super) fn check_keys(
 
 struct Schedule<'a> {
     lengths: &'a [usize],
-    /// The number of the key that has each turn.
+    /// The key index for each turn.
     numbers: Vec<usize>,
     meter: Meter,
     budget: &'a Budget,
@@ -80,8 +80,8 @@ impl Schedule<'_> {
                 outcomes.lock().expect("no thread panics while it holds the lock").push((turn, outcome));
             }
         };
-        // Waking threads takes longer than checking a small history. And a caller that already runs on one of many
-        // threads, each with a history of its own, would only wait for the others.
+        // Waking threads costs more than checking a small history. A caller inside the thread pool would have
+        // to wait for threads that are busy with other histories.
         let in_thread_pool = rayon::current_thread_index().is_some();
         let steps_are_limited = self.budget.steps < u64::MAX;
         let ops: usize = turns.iter().map(|&turn| self.lengths[self.numbers[turn]]).sum();
@@ -97,7 +97,7 @@ impl Schedule<'_> {
     }
 }
 
-/// The worst outcome counts; of several equally bad ones, the first.
+/// Returns the worst outcome as the verdict. Ties go to the first outcome.
 fn combine(outcomes: Vec<(usize, KeyOutcome)>) -> Verdict {
     let mut orders = Vec::new();
     let mut unknown = None;

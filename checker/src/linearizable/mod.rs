@@ -36,7 +36,7 @@ pub struct Linearizable<M: Model + 'static> {
     precheck: Option<&'static Precheck<M>>,
     own_search: Option<OwnSearch<M>>,
     setup: Setup,
-    /// What every key holds before the first op, if it is not what the model says.
+    /// Overrides the model's initial state for every key.
     initial: Option<M::State>,
     /// Converts a state to the result of a read. Set only for the [standard models](Assessment::has_standard_model).
     read_result: Option<fn(&M::State) -> Value>,
@@ -57,23 +57,24 @@ impl<M: Model> Linearizable<M> {
         }
     }
 
-    /// Which engine and which reductions it uses.
+    /// Returns the engine settings.
     pub(crate) fn setup(&self) -> Setup {
         self.setup
     }
 
-    /// The same checker for histories in which every key holds this at the beginning.
+    /// Sets the initial state of every key.
     #[must_use]
     pub fn starting_from(self, initial: M::State) -> Linearizable<M> {
         Linearizable { initial: Some(initial), ..self }
     }
 
-    /// What every key holds before the first op.
+    /// Returns the initial state of every key.
     pub(crate) fn initial(&self) -> M::State {
         self.initial.clone().unwrap_or_else(|| self.model.init())
     }
 
-    /// The rules to try. None if another initial state was set, since rules assume the model's own.
+    /// Returns the rules to try. Empty if a specific engine was chosen, or if the initial state was
+    /// overridden, because rules assume the model's default.
     fn rules(&self) -> &'static [Rule<M>] {
         if self.initial.is_none() && self.setup.engine == Choice::Auto { self.rules } else { &[] }
     }
@@ -88,13 +89,13 @@ impl<M: Model> Linearizable<M> {
         &self.model
     }
 
-    /// The same checker with another engine or other reductions.
+    /// Sets the engine and its reductions.
     #[must_use]
     pub fn with(self, setup: Setup) -> Linearizable<M> {
         Linearizable { setup, ..self }
     }
 
-    /// The same checker, which tries these rules in turn before it searches.
+    /// Sets the rules to try, in order, before searching.
     #[must_use]
     pub(crate) fn ruled_by(self, rules: &'static [Rule<M>]) -> Linearizable<M> {
         Linearizable { rules, ..self }
@@ -112,7 +113,7 @@ impl<M: Model> Linearizable<M> {
         Linearizable { precheck: Some(precheck), ..self }
     }
 
-    /// The same checker, which tries this search before the general one.
+    /// Sets a specialized search to try before the general search.
     #[must_use]
     pub(crate) fn searching_by(self, search: OwnSearch<M>) -> Linearizable<M> {
         Linearizable { own_search: Some(search), ..self }

@@ -1,18 +1,18 @@
 //! Checks a history while it is being written.
 //!
-//! The frontier engine never goes back in the history, so it can follow a running test and stop it as soon as
-//! an answer cannot be explained. Two things differ from checking a complete history:
+//! The frontier engine never backtracks, so it can follow a running test and stop it at the first violation.
+//! This differs from checking a complete history in two ways:
 //!
-//! - When an op is invoked, its answer is not known yet. But the frontier needs it: an open read may have
-//!   taken effect in a state that is gone when its answer arrives. So a line waits until all ops invoked
-//!   before it have ended. The verdict lags behind by the duration of the longest open op, and the memory for
-//!   waiting lines counts towards the budget.
-//! - Nothing is known of the rest of the history: not whether a value is written only once, nor which values
-//!   are never read. So no rule applies. And states and classes that can no longer occur are forgotten, so
-//!   that memory grows with the number of keys and open ops, not with the length of the history.
+//! - The frontier needs an op's result at its invocation, because a read may take effect in a state that is
+//!   gone by the time it returns. So each line is buffered until all earlier ops on its key have completed.
+//!   The verdict lags by the duration of the longest open op, and the buffer counts towards the memory
+//!   budget.
+//! - The rest of the history is unknown, such as whether values are unique or will ever be read, so no rule
+//!   applies. Obsolete states and classes are discarded, so that memory grows with the number of keys and
+//!   open ops, not with the length of the history.
 //!
-//! Left out: complete evidence, for which the history would have to be kept. The verdict names the answer
-//! that cannot be explained and the states that were possible. For more, check the recorded history with
+//! A full witness would require keeping the history. The verdict only names the impossible result and the
+//! states that were possible. For more detail, check the recorded history with
 //! [`Checker::check`](crate::Checker::check).
 
 use std::cell::RefCell;
@@ -35,19 +35,20 @@ use crate::span::span_at;
 use crate::testing::Mutant;
 use crate::verdict::{By, Verdict, Why, Witness, WitnessOp};
 
-/// Words of 64 bits for the open ops of one key: at most 256 may be open at once.
+/// The number of 64-bit words in the bitset of open ops. This allows 256 concurrent ops per key.
 const WORDS: usize = 4;
 
-/// With more configurations than this, the check of a key is given up: it would fall too far behind.
+/// The frontier size above which a key is abandoned, because its check would fall too far behind.
 const MAX_CONFIGS: usize = 1 << 16;
 
-/// About how many bytes a waiting op needs besides itself.
+/// The approximate bookkeeping cost of a buffered op, in bytes.
 const OVERHEAD: usize = 32;
 
-/// While at most this many keys are followed, a key stays so when nothing is open any more.
+/// An idle key keeps its sweep as long as at most this many keys have one.
 const MAX_READY: usize = 64;
 
-/// Checks lines as they come. Knows keys and ops by numbers; their content is in [`Content`].
+/// The type-erased part of the online check. It refers to keys and ops by index, and [`Content`] holds their
+/// data.
 struct OnlineCheck<'s, 'a> {
     content: &'s dyn Content<'a>,
     setup: Setup,
@@ -55,22 +56,23 @@ struct OnlineCheck<'s, 'a> {
     /// How many bytes an op takes.
     op_bytes: usize,
     numbers: FxHashMap<Option<Key>, usize>,
-    /// By number.
+    /// The state of each key, indexed by its entry in `numbers`.
     keys: Vec<KeyState<'a>>,
-    /// Ops that have not ended, or whose end waits. The numbers of others are used again.
+    /// The ops that are in flight or whose completion is still buffered. Other slots are reused through
+    /// `free`.
     ops: Vec<Seen>,
     free: Vec<usize>,
     /// The open op of each process.
     open: FxHashMap<Process, usize>,
-    /// How many keys are followed.
+    /// The number of keys that have an active sweep.
     followed: usize,
-    /// Set when the check of some key was given up.
+    /// The reason why the first abandoned key was abandoned.
     unknown: Option<Why>,
 }
 
 /// The check of one key so far.
 enum KeyState<'a> {
-    /// No op is open. The states in which the key may be are all that is remembered.
+    /// No op is open, so only the key's possible states are kept.
     AtRest,
     Followed(Box<Followed<'a>>),
     /// The budget ran out.
@@ -79,13 +81,13 @@ enum KeyState<'a> {
 
 struct Followed<'a> {
     sweep: Sweep<'a, WORDS>,
-    /// Lines that wait, each with its op. The first one waits for its op to end.
+    /// The buffered lines and their ops. The first line is waiting for its op to complete.
     waiting: VecDeque<(u64, usize)>,
-    /// How many of its ops are in [`OnlineCheck::ops`].
+    /// The number of this key's ops in [`OnlineCheck::ops`].
     ops: usize,
 }
 
-/// An op as far as it is known.
+/// An op's key, its lines and its outcome so far.
 #[derive(Clone, Copy)]
 struct Seen {
     key: usize,
@@ -103,10 +105,10 @@ enum End {
 
 /// The ops and states of all keys.
 trait Content<'a> {
-    /// The states in which a key may be, the initial one if it is new.
+    /// Activates a key and returns its possible states. A new key starts in the initial state.
     fn follow(&self, key: usize) -> Result<Box<dyn States + 'a>, Stop>;
 
-    /// Remembers only the states that were reported.
+    /// Deactivates a key, keeping only the states that its sweep reported.
     fn rest(&self, key: usize);
 
     /// Frees the memory of a key that is not checked any more.
@@ -114,8 +116,8 @@ trait Content<'a> {
 
     fn op(&self, key: usize, op: usize) -> Result<Op, Stop>;
 
-    /// Why the answer of `culprit` is impossible in the reported states; the ops as evidence, as they are known
-    /// on line `cut`; and the states.
+    /// Returns a sentence that explains why the result of `culprit` is impossible, the witness ops as of line
+    /// `cut`, and the states that the sweep reported.
     fn explain(&self, key: usize, ops: &[usize], culprit: usize, cut: u64) -> Evidence;
 }
 
@@ -139,15 +141,15 @@ impl OnlineCheck<'_, '_> {
         op
     }
 
-    /// `None` if the process has no open op.
+    /// Completes the process's open op and returns its index, or `None` if it has no open op.
     fn end(&mut self, process: Process, to: u64, end: End) -> Option<usize> {
         let op = self.open.remove(&process)?;
         (self.ops[op].to, self.ops[op].end) = (Some(to), end);
         Some(op)
     }
 
-    /// Takes the next line, on which this op begins or ends. Returns the verdict if its answer, or an earlier
-    /// one, cannot be explained.
+    /// Processes the line on which `op` is invoked or completes. Returns a verdict if this reveals a
+    /// violation.
     fn next_line(&mut self, line: u64, op: usize, checked: &mut dyn FnMut(u64)) -> Option<Verdict> {
         let key = self.ops[op].key;
         match self.follow(key, line, op, checked) {
@@ -213,8 +215,8 @@ impl OnlineCheck<'_, '_> {
         Ok(culprit)
     }
 
-    /// Checks the waiting lines whose ops have ended; at the end of the history, all. Returns an op whose answer
-    /// cannot be explained.
+    /// Checks buffered lines up to the first op that is still in flight, or all of them if `end` is true.
+    /// Returns the first op with an impossible result.
     fn check_ready(
         &mut self,
         key: usize,
@@ -258,7 +260,7 @@ impl OnlineCheck<'_, '_> {
         self.unknown = self.unknown.or(Some(why));
     }
 
-    /// To be called after the last line: ops that are open stay so.
+    /// Returns the verdict after the last line. Ops that are still in flight count as unanswered.
     fn finish(&mut self, checked: &mut dyn FnMut(u64)) -> Verdict {
         let mut keys: Vec<(Option<Key>, usize)> = self.numbers.drain().collect();
         keys.sort_unstable();
@@ -275,8 +277,8 @@ impl OnlineCheck<'_, '_> {
         }
     }
 
-    /// The evidence is the answer that cannot be explained, and the ops open at that time that were answered
-    /// later: the sweep already took those answers into account.
+    /// Builds an *invalid* verdict. Its witness has the culprit and the concurrent ops that returned later,
+    /// because the sweep has already relied on their results.
     fn violation(&self, name: Option<Key>, culprit: usize) -> Verdict {
         let Seen { key, to, .. } = self.ops[culprit];
         let KeyState::Followed(followed) = &self.keys[key] else { unreachable!("it was being checked") };
@@ -309,7 +311,7 @@ impl OnlineCheck<'_, '_> {
     }
 }
 
-/// An invocation waits for the end of its op, since the answer is needed to check it.
+/// An invocation can't be checked until its op completes, because the sweep needs the result.
 fn must_wait(op: Seen, mutant: Mutant) -> bool {
     op.to.is_none() && !mutant.is(Mutant::ChecksTooSoon)
 }

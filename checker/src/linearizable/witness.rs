@@ -1,9 +1,9 @@
-//! The evidence that one key is invalid: a short prefix without an order, reduced to few ops.
+//! Builds the witness for an invalid key: a short non-linearizable prefix, reduced to a few ops.
 //!
 //! The explanation blames the last response of the prefix, the *culprit*. That is right only if the contradiction
 //! depends on this response, which is known in three cases:
 //!
-//! - The prefix is the shortest one without an order, in the whole history or in a [window](super::window).
+//! - The prefix is the shortest invalid one, in the whole history or in a [window](super::window).
 //! - A rule or a precheck has objected to the response.
 //! - The contradiction was reduced to a minimal one, and the prefix was cut after its last response.
 //!
@@ -22,7 +22,7 @@ use crate::span::Span;
 use crate::verdict::{By, Witness, WitnessOp};
 
 impl<'a, M: Model> KeyCheck<'a, M> {
-    /// Says only that there is no order, without reasons.
+    /// Builds a witness that only gives the end of the invalid prefix, with no ops or explanation.
     pub(super) fn bare_witness(&self, by: By, refutation: &Refutation<M::State>) -> Witness {
         let Refutation { stuck, bad, .. } = *refutation;
         Witness {
@@ -43,7 +43,7 @@ impl<'a, M: Model> KeyCheck<'a, M> {
         let ends = self.spans(u64::MAX).iter().filter_map(Span::to).collect();
         let mut bisection = Bisection::new(ends, refutation);
 
-        // The shortest prefix is worth as much time as the verdict took, or a second if that is more.
+        // Give the bisection as much time as the verdict took, but at least a second.
         let meter = self.meter.part(self.meter.elapsed().max(Duration::from_secs(1)));
         bisection.run(&|cut| self.decide_prefix(cut, &meter));
         if bisection.first_suspect() < bisection.cut()
@@ -64,7 +64,7 @@ impl<'a, M: Model> KeyCheck<'a, M> {
         if second.lacks_culprit() { witness } else { second }
     }
 
-    /// Reduces the best prefix of a bisection to few ops, and explains them.
+    /// Reduces the best prefix of a bisection to a few ops, and explains them.
     fn reduce(&self, by: &By, bisection: &Bisection<M::State>) -> Witness {
         let Linearizable { model, setup, .. } = self.checker;
         let mut refuted = self.refuted(bisection.cut(), bisection);
@@ -117,8 +117,8 @@ impl<'a, M: Model> KeyCheck<'a, M> {
         Refuted::new(&self.checker.model, self.checker.initial(), self.attempts, cut, states)
     }
 
-    /// The states in which the search meets the last answer of the shortest bad prefix. If a rule decided,
-    /// they are not known yet; a short prefix is searched for them.
+    /// Finds the states that are possible before the response on line `cut`, which rules don't report.
+    /// Returns no states if the prefix is too long for a quick search.
     fn search_states_at(&self, cut: u64) -> Vec<M::State> {
         let Linearizable { model, setup, .. } = self.checker;
         let (spans, initial) = (self.spans(cut), [self.checker.initial()]);
@@ -159,10 +159,10 @@ fn without_culprit(needed: usize, first_suspect: u64, cut: u64) -> Explanation {
 /// comes first, because timeouts can make even a few hundred ops hard to search.
 const WINDOWS: [usize; 3] = [16, 64, 256];
 
-/// Prefixes of up to this many ops are searched only to learn the possible states.
+/// The maximum length of a prefix that is searched just to find its possible states.
 const MAX_OPS_TO_SEARCH: usize = 32;
 
-/// How many ops of a prefix are shown at least if it could not be reduced to the needed ones.
+/// The minimum number of ops to show for a prefix that could not be reduced.
 const SHOWN_IF_NOT_REDUCED: usize = 12;
 
 /// The ops that are needed or named. If none is needed, also those that ended last, back to the line `first_suspect`.

@@ -1,25 +1,28 @@
-//! Sets in a system that replicates asynchronously: the latest answered adds may be lost, and the system counts them.
+//! Checks sets under asynchronous replication, where recent acknowledged adds may be lost but must be
+//! counted.
 //!
-//! Such a system is not linearizable, and still keeps rules. A set is a list that only grows at its end, and a failover cuts
-//! off its end. So two contents have a common beginning, and nothing else in common. The last read of each set decides what is
-//! lost:
+//! Such a system is not linearizable, but still gives guarantees. A set is an append-only list that a
+//! failover may truncate, so any two versions share a prefix and nothing else. The last read of each set
+//! determines which adds were lost. The rules are:
 //!
-//! 1. The elements that a read shows and that are still there are the first ones, in the same order.
-//! 2. A read that begins later than the *window* after the answer to an add, and shows the element, proves that it is safe. The
-//!    node that answered such a read has waited for the others, or has inherited the element. No clocks are compared: all
-//!    times are those of the clients.
-//! 3. The system has counted the lost adds. It may count more, up to the number of adds whose outcome is unknown: they may
-//!    have been answered, too. It may count fewer only if processes have ended since: what these had answered is unknown.
+//! 1. The surviving elements of any read are a common prefix of that read and the last read.
+//! 2. An element must survive if it appears in a read that began at least one *window* after the add was
+//!    acknowledged. The node that served the read has either waited for the replicas or inherited the
+//!    element. All times are measured by the clients, so no node clocks are compared.
+//! 3. The system's count of lost adds matches the history. It may be higher by up to the number of adds with
+//!    an unknown outcome, which the system may also have acknowledged. It may be lower only if server
+//!    processes have exited since, because their acknowledgements are unknown.
 //!
 //! As JSON:
 //!
-//! | op | asked | answered |
+//! | op | invocation | response |
 //! |---|---|---|
 //! | add | `"f":"add","value":7` | `"value":7` |
 //! | read | `"f":"read","value":null` | `"value":[7,3]`, in the order in which they were added |
 //! | losses | `"f":"losses","value":null` | `"value":{"writes":2,"unknown":0,"window":100}`, the window in milliseconds |
 //!
-//! Losses are asked for once, after the last reads, with a key of their own. Without them, only the first rule applies.
+//! Clients invoke `losses` once, after the last reads, on a separate key. Without it, only the first rule
+//! applies.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -45,11 +48,11 @@ pub enum Op {
     Add(u64),
     /// Returns all elements.
     Read,
-    /// Returns what the system knows about lost writes.
+    /// Returns the system's own count of lost writes.
     Losses,
 }
 
-/// An answer.
+/// The result of an op.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub enum Ret {
     /// The element was added.
@@ -60,14 +63,15 @@ pub enum Ret {
     Losses(Losses),
 }
 
-/// What a system knows about lost writes.
+/// A system's own report of lost writes.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub struct Losses {
-    /// How many answered writes were lost.
+    /// The number of acknowledged writes that were lost.
     pub writes: u64,
-    /// How many processes ended before they could say what was lost.
+    /// The number of server processes that exited before they could report their losses.
     pub unknown: u64,
-    /// How long after its answer a write may be lost, in milliseconds. With 0, it must not be lost at all.
+    /// The time after its acknowledgement during which a write may be lost, in milliseconds. 0 allows no
+    /// loss.
     pub window: u64,
 }
 
@@ -136,7 +140,7 @@ impl Operation for Op {
         read.ok_or_else(|| bad_value(&self.ask().f, expected, value))
     }
 
-    /// The count of losses shows no set.
+    /// `losses` doesn't count as a read, because it returns no elements.
     fn is_read(&self) -> bool {
         *self == Op::Read
     }
@@ -163,7 +167,7 @@ impl Checker<Op, Ret> for AsyncSet {
             return Verdict::Valid { linearization: None };
         };
         let key = ops.first().and_then(|op| op.key.clone()).filter(|key| {
-            // The counted losses concern all sets.
+            // The witness has a key only if all of its ops share that key.
             ops.iter().all(|op| op.key.as_ref() == Some(key))
         });
         let span =
@@ -175,7 +179,7 @@ impl Checker<Op, Ret> for AsyncSet {
             key,
             by: By { engine: By::LAST_READS.into(), since: "every element is added once".into() },
             prefix_ends: history.lines.saturating_sub(1),
-            // What is lost shows only in the last reads.
+            // Losses only become visible in the last reads.
             shortest: false,
             ops: shown.iter().map(|span| witness_op(span, true, true)).collect(),
             minimal: true,
@@ -191,7 +195,8 @@ impl Checker<Op, Ret> for AsyncSet {
     }
 }
 
-/// Each element must be added once. If clients ask for the losses, they must be told once.
+/// Checks that elements are unique. If `losses` was invoked, it must have returned, always with the same
+/// result.
 fn audit(history: &History<Op, Ret>) -> Option<Caveat> {
     let repeated = unique_values::repeated(history, "an element", |attempt| match attempt.op {
         Op::Add(element) => Some((attempt.key.as_ref(), element)),
@@ -221,9 +226,9 @@ struct Clash<'a> {
 /// The adds that are missing at the end.
 #[derive(Default)]
 struct Missing<'a> {
-    /// Answered ones.
+    /// The acknowledged adds that are missing.
     lost: Vec<&'a Attempted>,
-    /// How many others may be lost: their outcome is unknown, or no later read says whether they are there.
+    /// The number of other adds that may be lost, because their outcome is unknown or no read followed them.
     unknown: u64,
 }
 
@@ -241,8 +246,8 @@ fn contradiction(history: &History<Op, Ret>) -> Result<(), Clash<'_>> {
     losses.map_or(Ok(()), |(attempt, losses)| check_count(history, &missing, attempt, losses))
 }
 
-/// How many hundredths of a second the slowest clock of a node has advanced in a second, at worst. The nodes measure the window
-/// by their clocks.
+/// Returns the slowest rate of any node's clock, as a percentage of real time. Nodes measure the window with
+/// their own clocks, so a slow clock lengthens it.
 fn slowest_clock(history: &History<Op, Ret>) -> u64 {
     let drift = |fault: Fault| match fault {
         Fault::Clock { skew: Skew::Drift { percent }, .. } => Some(percent),
@@ -256,13 +261,13 @@ fn elements(attempt: &Attempted) -> Option<&[u64]> {
     if let Some(Ret::Elements(elements)) = attempt.ret() { Some(elements) } else { None }
 }
 
-/// The line of an answer, or of an invocation without one.
+/// Returns the op's completion line, or its invocation line if it never completed.
 fn index(attempt: &Attempted) -> u64 {
     attempt.completed.unwrap_or(attempt.invoked).index
 }
 
-/// Checks one set, and adds what it has lost to `missing`. `window` is in milliseconds: as the system has it, and by the slowest
-/// clock.
+/// Checks one set, and records its lost adds in `missing`. `window` holds the reported window and its real
+/// length under the slowest clock, both in milliseconds.
 fn check_set<'a>(
     attempts: &[&'a Attempted],
     window: Option<(u64, u64)>,
@@ -278,7 +283,7 @@ fn check_set<'a>(
     }
     let reads = || attempts.iter().filter_map(|attempt| Some((*attempt, elements(attempt)?)));
     let Some((last, left)) = reads().next_back() else {
-        // Without a read, each of them can be lost.
+        // The set was never read, so any add may have been lost.
         missing.unknown += adds.values().filter(|add| !add.failed()).count() as u64;
         return Ok(());
     };
@@ -332,7 +337,7 @@ fn check_set<'a>(
         }
         match add.ret().and(add.completed) {
             Some(answered) if answered.index < last.invoked.index => missing.lost.push(add),
-            // If it was answered after the last read, that says nothing about it.
+            // The last read proves nothing about an add that wasn't acknowledged before it began.
             Some(_) | None => missing.unknown += 1,
         }
     }
@@ -348,9 +353,9 @@ fn check_count<'a>(
 ) -> Result<(), Clash<'a>> {
     let Losses { writes, unknown, window } = losses;
     let may_end = |fault: &Fault| fault.harm().is_some_and(|(harm, _)| harm.ends_nodes());
-    // A removed member ends when its data is elsewhere, and no line says when that is.
+    // A removed member exits after handing off its data, and the history doesn't record when.
     let is_removed = history.nemesis.iter().any(|line| line.f == "membership");
-    // A node with a sick disk, or one that is asked to stop, ends later than the fault begins, but before its end.
+    // After a disk fault or a graceful stop, the node exits at some point between the injection and the heal.
     let ends_late = |fault: &Fault| {
         matches!(fault, Fault::FullDisk { .. } | Fault::FailedSync { .. } | Fault::Restart { .. })
     };
@@ -360,7 +365,8 @@ fn check_count<'a>(
     });
     let last_end = if is_removed { Some(u64::MAX) } else { ends.map(|line| line.index).max() };
     let last_end = last_end.filter(|_| unknown > 0);
-    // A node redirects clients to others, so the history does not say which process has answered.
+    // Nodes redirect clients, so we can't tell which process acknowledged an add. If some processes couldn't
+    // report, require only the adds after the last exit to be counted.
     let runs = |add: &&&Attempted| last_end.is_none_or(|end| end < add.invoked.index);
     let mut lost: Vec<&Attempted> = missing.lost.iter().filter(runs).copied().collect();
     lost.shared_sort_by_key(|add| add.invoked.index);

@@ -113,7 +113,7 @@ mod tests {
     use crate::testing::brute_force::{Values, cases, explainable, histories, runner};
 
     #[test]
-    fn explainable_history_has_no_impossible_answer() {
+    fn linearizable_history_has_no_impossible_result() {
         let found = std::cell::Cell::new(0);
         let outcome = runner(cases(8_000)).run(&histories(Values::Unique), |history| {
             for (_, attempts) in by_key(&history) {

@@ -226,7 +226,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn fault_is_named_with_its_place_and_how_it_is_done() {
+    fn fault_name_includes_targets_and_parameters() {
         let shown = |f: &str, value: Value| {
             let line = NemesisOp { index: 1, time: 1, f: f.to_owned(), value, error: None };
             let band = &faults(&[line])[0];
@@ -244,7 +244,7 @@ mod tests {
     }
 
     #[test]
-    fn fault_lasts_until_the_last_line_of_its_end() {
+    fn fault_lasts_until_its_heal_completes() {
         let line = |index, f: &str, nodes: &[&str], evidence: bool| NemesisOp {
             index,
             time: index,

@@ -126,7 +126,7 @@ mod tests {
     use crate::register::Op;
 
     #[test]
-    fn charts_count_reads_and_writes_apart_when_they_end() {
+    fn charts_count_reads_and_writes_separately_by_completion_time() {
         let mut script = Script::default();
         script.op([0, 1], "ok", "write", &json!(1)).op([0, 30], "ok", "read", &json!(1));
         script.op([2, 30], "fail", "write", &json!(2)).op([3, 80], "info", "write", &json!(3));

@@ -30,10 +30,10 @@ use crate::span::Span;
 use crate::verdict::{Linearization, Verdict, Witness};
 
 /// The maximum number of ops in the timeline.
-const MOST_DRAWN: usize = 1_200;
+const MAX_DRAWN: usize = 1_200;
 
 /// The maximum number of drawn ops on keys outside the witness.
-const MOST_OTHERS: usize = 400;
+const MAX_OTHERS: usize = 400;
 
 /// Ops up to this many lines away from the witness may be drawn.
 const AROUND: u64 = 400;
@@ -42,7 +42,7 @@ const AROUND: u64 = 400;
 const VALUE: usize = 40;
 
 /// How many columns the overview has.
-const STRIP: usize = 280;
+const OVERVIEW_COLUMNS: usize = 280;
 
 // --- selecting ops ---------------------------------------------------------------------------------
 
@@ -68,7 +68,7 @@ pub(super) fn choose<O: Operation>(
         invocations.filter(|at| at.time <= time).map(|at| at.index).max()
     };
     let Some(focus) = witness.map(|witness| witness.prefix_ends).or_else(|| last_line_until(time?)) else {
-        let ops: Vec<usize> = (0..history.attempts.len().min(MOST_DRAWN)).collect();
+        let ops: Vec<usize> = (0..history.attempts.len().min(MAX_DRAWN)).collect();
         let last = ops.last().map_or(0, |&op| history.attempts[op].invoked.index);
         return Drawn { ops, window: (0, last), focus: None, keys: BTreeSet::new() };
     };
@@ -89,7 +89,7 @@ pub(super) fn choose<O: Operation>(
     }
     near.shared_sort_by(Ord::cmp);
     let others = near.partition_point(|&(rank, ..)| rank < 2);
-    near.truncate(MOST_DRAWN.min(others + MOST_OTHERS));
+    near.truncate(MAX_DRAWN.min(others + MAX_OTHERS));
     let mut ops: Vec<usize> = near.into_iter().map(|(_, _, place)| place).collect();
     ops.sort_unstable();
     let line = |op: Option<&usize>| op.map_or(0, |&op| history.attempts[op].invoked.index);
@@ -202,11 +202,11 @@ fn orders<O: Operation>(
 
 /// Returns the `[ok, fail, info]` counts of the ops invoked in each column of the overview.
 fn density<O: Operation>(history: &History<O, O::Ret>) -> Vec<[u32; 3]> {
-    let mut parts = vec![[0; 3]; STRIP];
+    let mut parts = vec![[0; 3]; OVERVIEW_COLUMNS];
     let lines = u128::from(history.lines.max(1));
     for attempt in &history.attempts {
-        let part = u128::from(attempt.invoked.index) * STRIP as u128 / lines;
-        let part = usize::try_from(part).map_or(STRIP - 1, |part| part.min(STRIP - 1));
+        let part = u128::from(attempt.invoked.index) * OVERVIEW_COLUMNS as u128 / lines;
+        let part = usize::try_from(part).map_or(OVERVIEW_COLUMNS - 1, |part| part.min(OVERVIEW_COLUMNS - 1));
         let outcome = if attempt.failed() { 1 } else { usize::from(attempt.is_open()) * 2 };
         parts[part][outcome] += 1;
     }

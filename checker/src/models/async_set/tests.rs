@@ -2,8 +2,8 @@ use history::Reader;
 
 use super::*;
 
-/// Ops one after the other: when each begins, in milliseconds, its node, its name, and its value. Each takes a
-/// millisecond. An add without a node has an unknown outcome.
+/// Checks sequential ops, given as `(start in ms, node, name, value)`, and returns the witness's sentence or
+/// the verdict. Each op takes a millisecond. An op without a node has an unknown outcome.
 fn sentence(ops: &[(u64, &str, &str, Value)]) -> String {
     let mut lines = Vec::new();
     for (process, (time, node, f, value)) in ops.iter().enumerate() {
@@ -90,7 +90,7 @@ fn count_fits_the_missing_adds() {
 }
 
 #[test]
-fn ended_process_need_not_count() {
+fn losses_of_an_exited_process_may_be_uncounted() {
     let kill = (20, "n1", "kill", json!({ "nodes": ["n1"] }));
     let ops = |last| [add(0, 1), kill.clone(), add(last, 2), read(900, &[]), losses(950, 1, 1)];
     assert_eq!(sentence(&ops(30)), "valid");

@@ -1,4 +1,4 @@
-//! Explains in words what contradicts the answers of a bank.
+//! Describes contradictions in bank histories.
 
 use super::{Bank, Op, Ret, sum, unanswered};
 use crate::evidence::explain::{Explanation, Refuted, in_general, index, place};
@@ -6,7 +6,7 @@ use crate::evidence::explain_states::few_ops_or_states;
 use crate::interface::Model as _;
 use crate::span::Span;
 
-/// Explains why no order explains the answers of a bank.
+/// Explains why a bank history is not linearizable, using the most specific explanation that applies.
 pub(super) fn explain(refuted: &Refuted<'_, Bank>) -> Explanation {
     impossible_balances(refuted)
         .or_else(|| other_total(refuted))
@@ -48,7 +48,7 @@ fn other_total(refuted: &Refuted<'_, Bank>) -> Option<Explanation> {
     })
 }
 
-/// Explains a read that no choice of many unanswered transfers leads to.
+/// Explains a read whose balances no subset of the unanswered transfers can produce.
 fn out_of_reach(refuted: &Refuted<'_, Bank>) -> Option<Explanation> {
     let earlier = unanswered::unreachable_from(refuted)?;
     let start = match earlier {
@@ -65,7 +65,7 @@ fn out_of_reach(refuted: &Refuted<'_, Bank>) -> Option<Explanation> {
     })
 }
 
-/// Such as "process 3 read [5, 10, 15] from n1 (index 41)".
+/// Describes an op and its result, such as "process 3 read [5, 10, 15] from n1 (index 41)".
 fn statement(span: &Span<'_, Op>) -> String {
     match span.ret() {
         Some(Ret::Balances(balances)) => {
@@ -78,7 +78,7 @@ fn statement(span: &Span<'_, Op>) -> String {
     }
 }
 
-/// Such as "process 1's transfer of 5 from 0 to 2 on n2 (index 37)".
+/// Describes an op, such as "process 1's transfer of 5 from 0 to 2 on n2 (index 37)".
 fn op_name(span: &Span<'_, Op>) -> String {
     let (process, index) = (span.attempt.process, index(span));
     match span.attempt.op {

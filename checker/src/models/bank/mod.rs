@@ -1,18 +1,17 @@
-//! A bank: money is moved between accounts, and a read shows all balances at once.
+//! The bank model: transfers move money between accounts, and a read returns all balances atomically.
 //!
-//! A transfer takes from one account and gives to another, both or neither, so the total of all balances
-//! never changes. That is the oldest test of transactions, and it needs no search: a read with a wrong total
-//! is wrong whatever other ops did. But it is not enough. A read of old balances, or one without an
-//! acknowledged transfer, also has the right total. So bank histories are checked against the whole model,
-//! and the total is a precheck that runs before the search. Histories with many unanswered transfers have a search
-//! of their own: see `unanswered`.
+//! Transfers are atomic, so the total balance never changes. This classic test of transactions needs no
+//! search, because a read with the wrong total is wrong in any order. But a stale read, or a read that misses
+//! an acknowledged transfer, still has the right total. So the total is only a precheck, and histories are
+//! then checked against the full model. See `unanswered` for the specialized search that handles many
+//! unanswered transfers.
 //!
-//! A transfer that would overdraw an account is answered with `false`. That answer is checked, too, like that
-//! of a compare-and-set that found another value.
+//! A transfer that would overdraw an account returns `false`. This result is checked too, like a
+//! compare-and-set mismatch.
 //!
-//! As JSON, accounts by their numbers from 0:
+//! In JSON, accounts are numbered from 0:
 //!
-//! | op | asked | answered |
+//! | op | invocation | response |
 //! |---|---|---|
 //! | transfer | `"f":"transfer","value":{"from":0,"to":2,"amount":5}` | the same, and `"result":true` or `false`; without a result, true |
 //! | read | `"f":"read","value":null` | `"value":[5,10,15]`: the balance of each account, in order; or `{"0":5,"1":10,"2":15}` |
@@ -20,10 +19,10 @@
 //! In our own banks every account opens with the same balance. A store that keeps accounts in a map can treat
 //! an absent account as one with that balance, and needs no setup.
 //!
-//! For histories recorded elsewhere, neither the number of accounts nor the opening balances may be known
-//! ([`Bank::UNKNOWN`]). Then the first read tells them, and all others must fit. Until it takes effect, only
-//! what each account has gained is kept ([`Balances::Gained`]). The same state stands for the ignored past
-//! while a contradiction is reduced to few ops.
+//! In an imported history, the number of accounts and the opening balances may be unknown
+//! ([`Bank::UNKNOWN`]). The first read then determines them, and later reads must be consistent with it.
+//! Before that read, the model tracks only each account's net change ([`Balances::Gained`]). Witness
+//! reduction uses the same state when it ignores the start of a history.
 
 mod explain;
 #[cfg(test)]
@@ -49,21 +48,21 @@ use crate::verdict::By;
 pub enum Op {
     /// Moves money.
     Transfer {
-        /// The account that it is taken from.
+        /// The account to debit.
         from: u16,
-        /// The account that it is given to.
+        /// The account to credit.
         to: u16,
-        /// How much.
+        /// The amount to move.
         amount: u32,
     },
     /// Returns all balances.
     Read,
 }
 
-/// An answer of a bank.
+/// The result of a bank op.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub enum Ret {
-    /// Whether the account had enough money and the transfer was carried out.
+    /// True if the account had enough money and the transfer was executed.
     Moved(bool),
     /// The balance of each account, in order.
     Balances(Arc<[i64]>),
@@ -155,19 +154,19 @@ fn transfer(value: &Value) -> Option<Op> {
         Value::String(text) => text.parse().ok(),
         number => number.as_u64(),
     };
-    let account = |name| u16::try_from(number(name)?).ok().filter(|&account| account < MOST_ACCOUNTS);
+    let account = |name| u16::try_from(number(name)?).ok().filter(|&account| account < MAX_ACCOUNTS);
     let amount = u32::try_from(number("amount")?).ok()?;
     Some(Op::Transfer { from: account("from")?, to: account("to")?, amount })
 }
 
-/// A list of balances, or a map of them by account. An account that the map leaves out is empty.
+/// Parses a list of balances, or a map from account to balance. Accounts missing from the map have balance 0.
 fn balances(value: &Value) -> Option<Arc<[i64]>> {
     match value {
         Value::Array(all) => all.iter().map(Value::as_i64).collect(),
         Value::Object(all) => {
             let mut balances = Vec::new();
             for (account, balance) in all {
-                let account: u16 = account.parse().ok().filter(|&account| account < MOST_ACCOUNTS)?;
+                let account: u16 = account.parse().ok().filter(|&account| account < MAX_ACCOUNTS)?;
                 let account = usize::from(account);
                 balances.resize(balances.len().max(account + 1), 0);
                 balances[account] = balance.as_i64()?;
@@ -178,43 +177,42 @@ fn balances(value: &Value) -> Option<Arc<[i64]>> {
     }
 }
 
-/// Balances are kept in a list, so accounts cannot have large numbers.
-const MOST_ACCOUNTS: u16 = 4096;
+/// The limit on account numbers, which index into a list of balances.
+const MAX_ACCOUNTS: u16 = 4096;
 
 /// The model of a bank.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Bank {
-    /// How many accounts it has, numbered from 0.
+    /// The number of accounts, which are numbered from 0.
     pub accounts: u16,
     /// The balance with which each account opens.
     pub opening: u32,
-    /// Whether an account may go below zero. If not, a transfer that would do that is refused.
+    /// Whether a balance may be negative. If not, a transfer that would overdraw an account is rejected.
     pub overdraft: bool,
 }
 
-/// What is known of all accounts.
+/// The state of the bank model.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub enum Balances {
-    /// The balance of each.
+    /// The balance of each account.
     Known(Arc<[i64]>),
-    /// Before the first read: what each has gained since the start.
+    /// The net change of each account, used until the first read reveals the balances.
     Gained(Arc<[Gain]>),
 }
 
-/// What an account has gained since the start.
+/// The net change of an account with an unknown opening balance, and the bounds on that balance.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
 pub struct Gain {
-    /// By now; less than zero if it has lost.
+    /// The net change so far, which may be negative.
     pub now: i64,
-    /// The least value that `now` ever had. An account that is never overdrawn opened with at least as much
-    /// as it lost then.
+    /// The lowest value that `now` has had. Without overdrafts, the opening balance was at least `-least`.
     pub least: i64,
-    /// If a transfer was refused: the account opened with less than this.
+    /// An exclusive upper bound on the opening balance, implied by rejected transfers.
     pub below: Option<i64>,
 }
 
 impl Bank {
-    /// A bank whose accounts and balances are only known from its reads. None is ever overdrawn.
+    /// A bank whose accounts and balances are inferred from its reads. Overdrafts are not allowed.
     pub const UNKNOWN: Bank = Bank { accounts: 0, opening: 0, overdraft: false };
 
     fn is_unknown(self) -> bool {
@@ -226,7 +224,7 @@ impl Bank {
         i128::from(self.accounts) * i128::from(self.opening)
     }
 
-    /// Moves money if the accounts exist and there is enough.
+    /// Executes a transfer if both accounts exist and the funds allow it. Returns whether it succeeded.
     fn transfer(self, balances: &mut Arc<[i64]>, from: u16, to: u16, amount: u32) -> bool {
         let (amount, from, to) = (i64::from(amount), usize::from(from), usize::from(to));
         if self.is_unknown() {
@@ -254,7 +252,7 @@ impl Bank {
         gains[to].now += amount;
     }
 
-    /// Why no bank of this kind can ever have these balances, if that is so.
+    /// Returns the reason why this bank can never have these balances, if there is one.
     fn impossibility(self, balances: &[i64]) -> Option<String> {
         let accounts = usize::from(self.accounts);
         if balances.len() != accounts && !self.is_unknown() {
@@ -275,7 +273,7 @@ fn sum(balances: &[i64]) -> i128 {
     balances.iter().copied().map(i128::from).sum()
 }
 
-/// Adds accounts up to this one.
+/// Pads `accounts` with defaults so that `account` is a valid index.
 fn extend<T: Clone + Default>(accounts: &mut Arc<[T]>, account: usize) {
     if account >= accounts.len() {
         let more = std::iter::repeat_n(T::default(), account + 1 - accounts.len());
@@ -283,7 +281,7 @@ fn extend<T: Clone + Default>(accounts: &mut Arc<[T]>, account: usize) {
     }
 }
 
-/// Whether both lists have the same balances. Accounts that one of them leaves out are empty.
+/// Compares two lists of balances, treating missing accounts as 0.
 fn same(one: &[i64], two: &[i64]) -> bool {
     let both = one.len().min(two.len());
     one[..both] == two[..both] && one[both..].iter().chain(&two[both..]).all(|&balance| balance == 0)
@@ -304,8 +302,8 @@ impl Model for Bank {
         Some(match (state, *op, ret) {
             (_, Op::Read, None) => true,
             (Balances::Gained(gains), Op::Transfer { from, to, amount }, Some(Ret::Moved(false))) => {
-                // With overdraft, a transfer is refused only if an account does not exist, which no read can
-                // tell.
+                // With overdrafts, a transfer is rejected only if an account doesn't exist, which reads can't
+                // verify.
                 if !self.overdraft {
                     extend(gains, usize::from(from.max(to)));
                     let gain = &mut Arc::make_mut(gains)[usize::from(from)];
@@ -340,8 +338,8 @@ impl Model for Bank {
         })
     }
 
-    /// In an unknown bank, the first read tells the balances, and a refusal bounds them. So these ops change
-    /// the state.
+    /// In an unknown bank, the first read determines the balances and a rejected transfer bounds them, so
+    /// both change the model's state.
     fn only_looks(&self, op: &Op, ret: Option<&Ret>) -> bool {
         match *op {
             Op::Read => !self.is_unknown() || ret.is_none(),
@@ -373,7 +371,7 @@ impl Model for Bank {
     }
 }
 
-/// Checks a bank.
+/// Creates a linearizability checker for this bank.
 pub fn bank(bank: Bank) -> Linearizable<Bank> {
     let by = By { engine: "flows".into(), since: "many transfers are unanswered".into() };
     Linearizable::new("bank", bank)

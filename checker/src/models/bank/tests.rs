@@ -1,4 +1,4 @@
-//! Sentences and verdicts on small bank histories, and a comparison with the plain search.
+//! Tests verdicts and explanations on small bank histories, and compares the checker with the WGL search.
 
 use proptest::prelude::*;
 
@@ -31,7 +31,7 @@ impl Subject for Reference {
         }
     }
 
-    /// Swaps the balances of two accounts, or makes one too great; or gives the opposite answer.
+    /// Corrupts a result: swaps two balances, increments a balance, or inverts the result of a transfer.
     fn lie(&self, ret: Ret, number: u64) -> Ret {
         match ret {
             Ret::Moved(moved) => Ret::Moved(!moved),
@@ -90,7 +90,7 @@ fn old_balances_with_the_right_total_are_found() {
     );
 }
 
-/// The same ops on an unknown bank, whose first read tells the balances.
+/// The first read of an unknown bank determines its balances, and later reads must be consistent with it.
 #[test]
 fn unknown_bank_learns_balances_from_first_read() {
     let check_lines = |lines: &str| verdict_of(&bank(Bank::UNKNOWN), &history::<Op>(lines));
@@ -117,7 +117,7 @@ fn unknown_bank_learns_balances_from_first_read() {
     assert!(poor.starts_with("process 1 read [3, 9]"), "{poor}");
 }
 
-/// The histories come from a bank whose balances the checker is not told.
+/// The checker doesn't know the opening balances of the bank that generates these histories.
 #[test]
 fn unknown_bank_agrees_with_plain_search() {
     let transfer = (0_u16..3, 0_u16..3, 0_u32..3);
@@ -129,7 +129,7 @@ fn unknown_bank_agrees_with_plain_search() {
     );
 }
 
-/// Old balances after hundreds of transfers contradict the reads and transfers around them.
+/// A stale read after hundreds of transfers is reduced to a contradiction among a few ops.
 #[test]
 fn contradiction_among_many_ops_is_reduced() {
     let (there, back) = (r#"{"from":0,"to":1,"amount":1}"#, r#"{"from":1,"to":0,"amount":1}"#);
@@ -157,7 +157,7 @@ fn contradiction_of_many_ops_is_explained_by_states() {
 }
 
 #[test]
-fn refusal_is_checked() {
+fn rejected_transfer_is_checked() {
     let asked = |amount: u32, result: bool| {
         let transfer = format!(r#"{{"from":0,"to":1,"amount":{amount}}}"#);
         check_lines(&format!("0 transfer {transfer}\n0 ! null = {result}"))

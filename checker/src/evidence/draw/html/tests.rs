@@ -161,7 +161,7 @@ fn figures_use_the_names_of_clients_and_roles() {
 }
 
 #[test]
-fn page_loads_nothing() {
+fn report_loads_no_external_resources() {
     let page = drawn(&history("k", 20, Some(11)));
     let addresses = page.matches("http").count();
     assert_eq!(
@@ -173,7 +173,7 @@ fn page_loads_nothing() {
 }
 
 #[test]
-fn page_of_a_long_history_is_bounded_and_shows_the_witness() {
+fn report_of_a_long_history_is_bounded_and_shows_the_witness() {
     for wrong_at in [None, Some(19_000)] {
         let history = history("k", 20_000, wrong_at);
         let page = drawn(&history);
@@ -190,7 +190,7 @@ fn page_of_a_long_history_is_bounded_and_shows_the_witness() {
 }
 
 #[test]
-fn page_lists_ops_that_cannot_be_reordered() {
+fn report_lists_ops_that_cannot_be_reordered() {
     let page = drawn(&history("k", 20, Some(11)));
     let scene = scene_of(&page);
     assert_eq!(scene["timeline"]["pairs"].as_array().unwrap().len(), 2);
@@ -239,7 +239,7 @@ fn nothing_lost_is_claimed_only_if_reads_show_every_write() {
 }
 
 #[test]
-fn level_that_is_not_refuted_is_no_pass_under_a_loss() {
+fn lost_commit_adds_a_caveat_about_isolation_levels() {
     let is_qualified = |read: Value| {
         let mut script = Script::default();
         script.op([0, 1], "ok", "txn", &json!([["append", "x", 1]]));

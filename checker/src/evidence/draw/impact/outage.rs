@@ -86,7 +86,7 @@ mod tests {
     }
 
     #[test]
-    fn outage_is_not_ended_by_reads_or_refusals() {
+    fn outage_is_not_ended_by_reads_or_rejected_writes() {
         let mut script = Script::default();
         script.op([0, 1], "ok", "write", &json!(1)).op([1, 4], "info", "write", &json!(2));
         script.op([5, 6], "ok", "read", &json!(1)).op([7, 8], "fail", "write", &json!(3));
@@ -96,7 +96,7 @@ mod tests {
     }
 
     #[test]
-    fn idle_time_is_no_outage() {
+    fn idle_time_is_not_an_outage() {
         let mut script = Script::default();
         script.op([0, 1], "ok", "write", &json!(1)).op([50, 52], "ok", "write", &json!(2));
         script.op([90, 91], "ok", "read", &json!(2));

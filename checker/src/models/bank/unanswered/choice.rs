@@ -1,10 +1,11 @@
-//! Chooses transfers that together change each account by a wanted amount.
+//! Searches for a subset of transfers that changes each account by a target amount.
 //!
-//! If an account still lacks money, every solution has another transfer to it. So the search takes the account with
-//! the least to spare, and tries each of its transfers, first the one that comes closest. A transfer that was tried is
-//! excluded from the branches after it. So each choice is met once, and a search that ends has seen all.
+//! If an account is still below its target, every solution includes another transfer to it, and likewise in
+//! the other direction. The search picks the account with the least slack and branches on its transfers,
+//! starting with the one that gets closest to the targets. Later branches exclude the transfers that were
+//! already tried, so no subset is visited twice, and a search that finishes is exhaustive.
 //!
-//! Left out: the order of the transfers, and whether an account has the money at that moment.
+//! This module ignores the order of the transfers, and therefore overdrafts.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::ControlFlow;
@@ -20,7 +21,7 @@ pub(super) struct Class {
 }
 
 impl Class {
-    /// `None` for ops that move nothing.
+    /// Returns the class of a transfer, or `None` if the op moves no money.
     pub(super) fn of(op: super::Op) -> Option<Class> {
         let super::Op::Transfer { from, to, amount } = op else { return None };
         (from != to && amount > 0).then_some(Class {
@@ -31,7 +32,7 @@ impl Class {
     }
 }
 
-/// The least and the most that an account must gain.
+/// The inclusive target range for an account's net gain.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Wanted {
     pub(super) least: i128,
@@ -39,7 +40,7 @@ pub(super) struct Wanted {
 }
 
 impl Wanted {
-    /// Far beyond any balance, and still safe to add up.
+    /// A bound that exceeds any balance, but is small enough that sums don't overflow.
     const FAR: i128 = 1 << 100;
     pub(super) const ANY: Wanted = Wanted { least: -Wanted::FAR, most: Wanted::FAR };
 
@@ -47,12 +48,12 @@ impl Wanted {
         Wanted { least: gain, most: gain }
     }
 
-    /// What is still wanted after this gain.
+    /// Returns the remaining target after this gain.
     pub(super) fn after(self, gain: i128) -> Wanted {
         Wanted { least: self.least - gain, most: self.most - gain }
     }
 
-    /// How much must at least come in or go out.
+    /// Returns the minimum amount that must still move into or out of the account.
     fn gap(self) -> i128 {
         self.least.max(-self.most).max(0)
     }
@@ -78,31 +79,32 @@ impl<'m> Steps<'m> {
 /// Why a search has ended.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum End {
-    /// It has offered every solution within the size.
+    /// The search has reported every solution within the size limit.
     Exhausted,
     /// The caller needs no more solutions.
     Satisfied,
-    /// Its steps ran out.
+    /// The search reached its step limit or its depth limit.
     GaveUp,
 }
 
-/// The most transfers of a solution. Each takes a frame of the stack.
+/// The maximum number of transfers in a solution. This bounds the recursion depth.
 pub(super) const MOST: usize = 1000;
 
-/// Is offered a solution, as indexes of classes. Returns whether that is enough.
+/// A callback that receives each solution as class indexes, and returns true to stop the search.
 pub(super) type Accept<'a> = &'a mut dyn FnMut(&[usize]) -> bool;
 
-/// Indexes for the two directions in which money passes an account.
+/// Array indexes for an account's incoming and outgoing transfers.
 const IN: usize = 0;
 const OUT: usize = 1;
 
 /// The state of the search.
 pub(super) struct Choice<'a> {
-    /// Of equally good classes, the first is preferred.
+    /// The transfer classes. Ties between classes go to the earlier one.
     classes: &'a [Class],
     /// How many transfers of each class can still be chosen.
     left: Vec<u32>,
-    /// For each account: what it still needs, its classes, and the sums of the transfers that are left.
+    /// The remaining target of each account. `passing` lists the account's classes, and `supply` sums its
+    /// remaining transfers, both by direction.
     wanted: Vec<Wanted>,
     passing: Vec<[Vec<usize>; 2]>,
     supply: Vec<[i128; 2]>,
@@ -110,7 +112,7 @@ pub(super) struct Choice<'a> {
 }
 
 impl<'a> Choice<'a> {
-    /// There are `counts[n]` transfers of class `n`. `wanted` has every account that they name.
+    /// Creates a search over `counts[n]` transfers of each class `n`. `wanted` must cover all their accounts.
     pub(super) fn new(classes: &'a [Class], counts: Vec<u32>, wanted: Vec<Wanted>) -> Choice<'a> {
         let mut passing = vec![[Vec::new(), Vec::new()]; wanted.len()];
         let mut supply = vec![[0; 2]; wanted.len()];
@@ -123,7 +125,7 @@ impl<'a> Choice<'a> {
         Choice { classes, left: counts, wanted, passing, supply, chosen: Vec::new() }
     }
 
-    /// Offers solutions of at most `size` transfers, in at most `effort` steps.
+    /// Passes solutions of at most `size` transfers to `accept`, taking at most `effort` steps.
     pub(super) fn search(
         mut self,
         size: usize,
@@ -193,12 +195,12 @@ impl<'a> Choice<'a> {
         if self.wanted[account].least > 0 { IN } else { OUT }
     }
 
-    /// By how much the transfers that are left exceed what an account needs.
+    /// Returns an account's slack: the amount by which its remaining transfers exceed its gap.
     fn spare(&self, account: usize) -> i128 {
         self.supply[account][self.direction(account)] - self.wanted[account].gap()
     }
 
-    /// How much a transfer of this class adds to the gaps of its accounts.
+    /// Returns the change in the two accounts' gaps after a transfer of this class. Negative means closer.
     fn widening(&self, class: usize) -> i128 {
         let Class { from, to, amount } = self.classes[class];
         let (from, to) = (self.wanted[from], self.wanted[to]);
@@ -213,7 +215,7 @@ impl<'a> Choice<'a> {
         self.left[class] = left;
     }
 
-    /// Counts a transfer of this class so many times.
+    /// Applies a transfer of this class to the targets `times` times. Pass -1 to undo it.
     fn shift(&mut self, class: usize, times: i128) {
         let Class { from, to, amount } = self.classes[class];
         self.wanted[to] = self.wanted[to].after(times * amount);
@@ -221,8 +223,8 @@ impl<'a> Choice<'a> {
     }
 }
 
-/// Two quick reasons why no choice gives exactly these gains, which the search would take long to find: a gain is no
-/// multiple of what its transfers have in common, or the money cannot get there even if transfers are split.
+/// Detects two impossible cases that the search would be slow to rule out. Either an account's gain is not a
+/// multiple of the GCD of its transfers, or the gains can't be reached even with fractional transfers.
 pub(super) fn is_plainly_impossible(counts: &BTreeMap<Class, u32>, gains: &[i128]) -> bool {
     let mut divisors = vec![0; gains.len()];
     let mut capacities = vec![BTreeMap::<usize, i128>::new(); gains.len()];
@@ -240,8 +242,8 @@ fn greatest_common_divisor(one: i128, two: i128) -> i128 {
     if two == 0 { one } else { greatest_common_divisor(two, one % two) }
 }
 
-/// Whether all accounts can gain what they lack, with at most `capacities[from][to]` between two. This is a maximum flow
-/// by shortest augmenting paths.
+/// True if some flow within `capacities[from][to]` gives every account its net gain in `lacks`. Computes a
+/// maximum flow with shortest augmenting paths (Edmonds-Karp).
 fn can_flow(mut capacities: Vec<BTreeMap<usize, i128>>, mut lacks: Vec<i128>) -> bool {
     while let Some(path) = shortest_path(&capacities, &lacks) {
         let (first, last) = (path[0], path[path.len() - 1]);
@@ -257,7 +259,7 @@ fn can_flow(mut capacities: Vec<BTreeMap<usize, i128>>, mut lacks: Vec<i128>) ->
     lacks.iter().all(|lack| *lack == 0)
 }
 
-/// The accounts from one with too much to one with too little.
+/// Finds a shortest augmenting path from an account with a surplus to an account with a deficit.
 fn shortest_path(capacities: &[BTreeMap<usize, i128>], lacks: &[i128]) -> Option<Vec<usize>> {
     let mut queue: VecDeque<usize> = (0..lacks.len()).filter(|&account| lacks[account] < 0).collect();
     let mut came_from = vec![None; lacks.len()];

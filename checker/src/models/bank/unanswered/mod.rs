@@ -1,13 +1,13 @@
-//! Decides histories with many unanswered transfers.
+//! Checks bank histories with many unanswered transfers.
 //!
-//! Each choice among these transfers leaves other balances, so the general search meets millions of states with
-//! two dozen of them. But a read says which balances are wanted, and [`choice`] can look for transfers that lead
-//! there. That is a knapsack problem, so two searches take turns with growing effort, each reliable in one
-//! direction:
+//! Each subset of these transfers can produce different balances, so two dozen of them give the general
+//! search millions of states. But a read supplies target balances, and [`choice`] can search directly for a
+//! subset that produces them. That is a knapsack problem, so two incomplete searches alternate with
+//! increasing step limits. Each can prove only one verdict:
 //!
-//! - [`order`] builds an order, and uses unanswered transfers only where an answer needs them. Like every
-//!   order, the result is verified.
-//! - [`refute`] looks for two reads whose difference no choice of transfers makes up.
+//! - [`order`] builds a linearization, applying unanswered transfers only where a result needs them. The
+//!   linearization is then verified as usual.
+//! - [`refute`] looks for two reads whose difference no subset of the transfers can explain.
 //!
 //! If neither succeeds, the general search decides.
 
@@ -30,12 +30,13 @@ use crate::span::Span;
 /// With fewer unanswered transfers, the general search is fast enough.
 const MANY: usize = 10;
 
-/// The steps that each search may take without progress, in one round after the other. Rounds with the same effort
-/// prefer other transfers.
+/// The number of steps that each search may take without progress, per round. Repeating a limit is useful
+/// because each round tries the transfers in a different order.
 const EFFORTS: [u64; 9] =
     [20_000, 20_000, 20_000, 200_000, 200_000, 200_000, 2_000_000, 2_000_000, 20_000_000];
 
-/// Uses at most half of the remaining budget.
+/// Runs both searches with half of the remaining budget. Declines if few transfers are unanswered, or if
+/// neither search succeeds.
 #[expect(clippy::trivially_copy_pass_by_ref, reason = "a search is given a model, however small")]
 pub(super) fn decide(bank: &Bank, initial: &Balances, spans: &[Span<'_, Op>], meter: &Meter) -> Ruling {
     if !has_many_unanswered(spans) {
@@ -63,14 +64,15 @@ fn has_many_unanswered(spans: &[Span<'_, Op>]) -> bool {
     spans.iter().filter(|span| span.attempt.is_open() && span.attempt.op != Op::Read).count() >= MANY
 }
 
-/// If no choice of many unanswered transfers explains the last read: the earlier read that shows this, or `None` for
-/// the first state.
+/// Tries to prove that no subset of the transfers explains the culprit's balances. Returns `Some(Some(read))`
+/// if they are unreachable from an earlier read, and `Some(None)` if they are unreachable from the initial
+/// state. Returns `None` if there is no proof or few transfers are unanswered.
 #[expect(clippy::option_option, reason = "there may be no such contradiction, or one without a second read")]
 pub(super) fn unreachable_from(refuted: &Refuted<'_, Bank>) -> Option<Option<usize>> {
     if !has_many_unanswered(&refuted.spans) {
         return None;
     }
-    // The steps are limited, so that the sentence is the same on every machine.
+    // Limit steps instead of time, so that the explanation is the same on every machine.
     let meter = Meter::new(&Budget { time: Duration::MAX, ..Budget::default() });
     let found = refute::read(refuted.culprit, &refuted.initial, &refuted.spans, EFFORTS[3], &meter);
     let clash = found.ok()??;

@@ -1,11 +1,13 @@
-//! Builds an order, with unanswered transfers only directly before the answers that need them.
+//! Builds a linearization, placing unanswered transfers only directly before the ops whose results need them.
 //!
-//! The search places answered ops while they fit. Where one does not, the cause may be the order of the ops just
-//! before it, or unanswered transfers: a *repair*. With many of these, almost any wrong order can be repaired, but that
-//! uses up transfers which later answers need. So the search is best-first: a repair counts like several ops less of
-//! progress, and a large one like more. Once an order has got further than all others, its repairs are forgiven.
+//! The search places acknowledged ops as long as their results match. On a mismatch, it can reorder recent
+//! ops or insert unanswered transfers, which is called a *repair*. With many unanswered transfers, almost any
+//! wrong order can be repaired, but that uses up transfers that later results need. So the search is
+//! best-first: a node's priority is its number of placed ops, minus a penalty that grows with the size of its
+//! repairs. The penalty is reset when a node gets further than all others.
 //!
-//! Left out: most of the repairs that lead to the same balances. So a search that finds no order proves nothing.
+//! The search skips most repairs that lead to the same balances, so failing to find a linearization proves
+//! nothing.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap};
@@ -27,58 +29,58 @@ use crate::span::Span;
 
 /// The result of a search.
 pub(super) enum Searched {
-    /// Indexes into the spans.
+    /// A linearization, as indexes into the spans.
     Order(Vec<u32>),
-    /// All answers before this line have an order.
+    /// The search gave up. The history is linearizable before this line.
     Stuck(u64),
 }
 
-/// How many ops of progress each level of a repair costs.
+/// The priority penalty per repair level, measured in placed ops.
 const PENALTY: usize = 6;
-/// Where the repairs of each level are looked for, in turn: among how many of the latest unanswered transfers, and with
-/// how many of them. A transfer that takes effect at all usually does so soon after its invocation.
+/// The searches to try in order at each repair level. `(latest, size)` chooses up to `size` of the `latest`
+/// most recent unanswered transfers. A transfer that takes effect usually does so soon after its invocation.
 const LEVELS: [&[(usize, usize)]; 4] =
     [&[(ALL, 1)], &[(ALL, 2)], &[(12, ALL), (ALL, 3)], &[(24, 6), (ALL, ALL)]];
 const ALL: usize = usize::MAX;
-/// How many repairs are tried that let a transfer succeed or be refused. Only a later read tells which is right.
+/// The number of alternative repairs to try for a transfer's result. Only a later read shows which is right.
 const ALTERNATIVES: usize = 32;
-/// About how many bytes a node takes besides its balances.
+/// The approximate size of a node in bytes, excluding its balances.
 const NODE_BYTES: usize = 400;
 
-/// How far an order has got.
+/// A search position: the acknowledged ops that have been placed, and the resulting balances.
 #[derive(Clone, PartialEq, Eq, Hash)]
 struct Place {
-    /// The answered ops that may come next: no op that is still missing had ended before they began.
+    /// The acknowledged ops that may come next, because no unplaced op precedes them in real time.
     ready: SmallVec<[u32; 8]>,
-    /// How many answered ops are placed or ready.
+    /// The number of acknowledged ops that are placed or ready.
     reached: usize,
     balances: Balances,
 }
 
-/// The beginning of an order.
+/// A partial linearization.
 struct Node {
     place: Place,
-    /// How many unanswered transfers of each class it has used.
+    /// The number of unanswered transfers used from each class.
     used: Rc<Vec<u32>>,
-    /// The levels of its repairs that are not forgiven.
+    /// The sum of the repair levels since the penalty was last reset.
     debt: usize,
-    /// The node that it continues, and the ops that it adds.
+    /// The node that this node extends with the ops in `added`.
     parent: Option<usize>,
     added: SmallVec<[u32; 2]>,
 }
 
-/// Work for later: its priority; the node; and the level of repairs, with 0 for the ops that fit as they are.
+/// A queue entry: `(priority, node, repair level)`. Level 0 places ops without a repair.
 type Task = (i64, usize, usize);
 
 struct Search<'s, 'a> {
     bank: Bank,
     spans: &'s [Span<'a, Op>],
-    /// The answered ops, in the order of their invocations.
+    /// The acknowledged ops, in invocation order.
     answered: Vec<u32>,
     /// The classes of unanswered transfers, and their ops in the order of the invocations.
     classes: Vec<Class>,
     members: Vec<Vec<u32>>,
-    /// The lines on which all of these began, in order.
+    /// The invocation lines of all unanswered transfers, in ascending order.
     lost: Vec<u64>,
     nodes: Vec<Node>,
     seen: FxHashSet<Place>,
@@ -90,7 +92,8 @@ struct Search<'s, 'a> {
     memory: Reserved<'s>,
 }
 
-/// Gives up after `effort` steps without progress. Each `round` prefers other transfers.
+/// Searches for a linearization, and gives up after `effort` steps without progress. Each `round` tries the
+/// transfers in a different order.
 pub(super) fn search(
     bank: Bank,
     initial: &Balances,
@@ -178,12 +181,12 @@ impl<'a> Search<'_, 'a> {
         &self.spans[op as usize]
     }
 
-    /// The first line on which an op ends that is not placed. Only ops that began before it can come next.
+    /// Returns the earliest completion line of an unplaced op. Only ops invoked before it can come next.
     fn deadline(&self, place: &Place) -> u64 {
         place.ready.iter().map(|op| self.span(*op).end()).min().unwrap_or(u64::MAX)
     }
 
-    /// The place with all ops that are ready.
+    /// Adds all newly eligible ops to `place.ready`.
     fn filled(&self, mut place: Place) -> Place {
         while let Some(&op) = self.answered.get(place.reached)
             && self.span(op).from() < self.deadline(&place)
@@ -202,7 +205,7 @@ impl<'a> Search<'_, 'a> {
         order
     }
 
-    /// Adds a node unless its place is known.
+    /// Adds and schedules a node, unless its position was already visited.
     fn add(&mut self, mut node: Node) -> Result<(), Stop> {
         self.steps.take()?;
         if !self.seen.insert(node.place.clone()) {
@@ -227,7 +230,7 @@ impl<'a> Search<'_, 'a> {
         self.tasks.push((priority, number, level));
     }
 
-    /// Continues a node by each op that is ready, with repairs of this level.
+    /// Expands a node with each ready op, using repairs of this level.
     fn work(&mut self, number: usize, level: usize) -> Result<(), Stop> {
         let place = &self.nodes[number].place;
         let (mut fitting, unfit): (Vec<u32>, Vec<u32>) =
@@ -237,14 +240,14 @@ impl<'a> Search<'_, 'a> {
                 self.repair(number, op, level)?;
             }
         } else {
-            // An op that changes nothing is best placed at once.
+            // An op that doesn't change the balances can be placed immediately, without branching.
             let only_looks = |op: &u32| self.span(*op).ret() != Some(&Ret::Moved(true));
             if matches!(place.balances, Balances::Known(_))
                 && let Some(op) = fitting.iter().copied().find(only_looks)
             {
                 return self.extend(number, op, &[], 0);
             }
-            // Of equally good nodes the last is continued first, and that should be the op that ends first.
+            // Ties go to the newest node, so add the op that completes first as the last node.
             fitting.sort_by_key(|op| Reverse(self.span(*op).end()));
             for op in fitting {
                 self.extend(number, op, &[], 0)?;
@@ -256,13 +259,14 @@ impl<'a> Search<'_, 'a> {
         Ok(())
     }
 
-    /// Applies an op, and returns whether it can have given its answer.
+    /// Applies an op, and returns whether its recorded result is possible.
     fn apply(&self, balances: &mut Balances, op: u32) -> bool {
         let span = self.span(op);
         self.bank.advance(balances, &span.attempt.op, span.ret(), span.when()) == Some(true)
     }
 
-    /// Continues a node by transfers of these classes and an answered op, if that fits.
+    /// Adds a child node that applies the transfers in `repair` and then `op`, if the op's result is
+    /// possible.
     fn extend(&mut self, number: usize, op: u32, repair: &[usize], level: usize) -> Result<(), Stop> {
         let Node { place, used, debt, .. } = &self.nodes[number];
         let (mut place, mut used, debt) = (place.clone(), Rc::clone(used), debt + level);
@@ -280,7 +284,7 @@ impl<'a> Search<'_, 'a> {
         self.add(Node { place: self.filled(place), used, debt, parent: Some(number), added })
     }
 
-    /// Looks for unanswered transfers after which an op fits.
+    /// Extends a node with sets of unanswered transfers that make the result of `op` possible.
     fn repair(&mut self, number: usize, op: u32, level: usize) -> Result<(), Stop> {
         let node = &self.nodes[number];
         let Some(goal) = Goal::of(self.bank, &node.place.balances, self.span(op), &self.classes) else {
@@ -292,7 +296,7 @@ impl<'a> Search<'_, 'a> {
             let effort = self.effort / if (latest, size) == (ALL, ALL) { 2 } else { 16 };
             let choice = Choice::new(&self.classes, self.available(node, latest), goal.wanted.clone());
             choice.search(size, effort, &mut self.steps, &mut |chosen| {
-                // Smaller ones were found at the lower levels.
+                // Smaller repairs were tried at lower levels.
                 if chosen.len() >= level {
                     repairs.extend(goal.in_order(&self.classes, chosen));
                 }
@@ -305,7 +309,8 @@ impl<'a> Search<'_, 'a> {
         repairs.iter().rev().try_for_each(|repair| self.extend(number, op, repair, level))
     }
 
-    /// How many transfers of each class can come next, of so many that began last.
+    /// Counts the unused transfers of each class that can come next, among the `latest` most recently
+    /// invoked.
     fn available(&self, node: &Node, latest: usize) -> Vec<u32> {
         let deadline = self.deadline(&node.place);
         let all_begun = self.lost.partition_point(|from| *from < deadline);
@@ -318,24 +323,24 @@ impl<'a> Search<'_, 'a> {
     }
 }
 
-/// What a repair must achieve.
+/// The balance changes that a repair must produce, and the funds that it can use.
 struct Goal {
     wanted: Vec<Wanted>,
     funds: Funds,
 }
 
-/// What the accounts have to pay with.
+/// The balances used to check a repair for overdrafts.
 enum Funds {
-    /// Their balances before the repair.
+    /// The balances before the repair.
     Before(Vec<i128>),
-    /// Their balances after it: the first read of an unknown bank tells only these.
+    /// The balances after the repair. At the first read of an unknown bank, only these are known.
     After(Vec<i128>),
-    /// They may be overdrawn.
+    /// Overdrafts are allowed.
     Unlimited,
 }
 
 impl Goal {
-    /// `None` if no transfers can help.
+    /// Returns the goal that makes the span's result possible, or `None` if no transfers can help.
     fn of(bank: Bank, balances: &Balances, span: &Span<'_, Op>, classes: &[Class]) -> Option<Goal> {
         let shown: &[i64] = if let Ret::Balances(shown) = span.ret()? { shown } else { &[] };
         let known = match balances {
@@ -367,7 +372,8 @@ impl Goal {
         if bank.overdraft {
             return None;
         }
-        // No account may be overdrawn. The one that pays must have enough, or too little.
+        // No account may be overdrawn. The payer must have enough money if and only if the transfer
+        // succeeded.
         let mut wanted: Vec<Wanted> =
             known.iter().map(|known| Wanted { least: -known, ..Wanted::ANY }).collect();
         let payer = wanted.get_mut(usize::from(from))?;
@@ -379,7 +385,8 @@ impl Goal {
         Some(wanted)
     }
 
-    /// The opening balances that follow from the read must fit the transfers and refusals so far.
+    /// Returns the targets for an unknown bank's first read. The opening balances that the read implies must
+    /// be consistent with the successful and rejected transfers so far.
     fn before_first_read(gains: &[Gain], shown: &[i128]) -> Vec<Wanted> {
         let wanted = |(account, shown): (usize, &i128)| {
             let Gain { now, least, below } = gains.get(account).copied().unwrap_or_default();
@@ -392,7 +399,7 @@ impl Goal {
         shown.iter().enumerate().map(wanted).collect()
     }
 
-    /// These transfers in an order that overdraws no account, if one is found.
+    /// Greedily orders the chosen transfers so that no account is overdrawn. Returns `None` if it gets stuck.
     fn in_order(&self, classes: &[Class], chosen: &[usize]) -> Option<Vec<usize>> {
         let mut funds = match &self.funds {
             Funds::Unlimited => return Some(chosen.to_vec()),
@@ -408,7 +415,8 @@ impl Goal {
         }
         let (mut rest, mut order) = (chosen.to_vec(), Vec::new());
         while !rest.is_empty() {
-            // An account that can pay all it owes does no harm by paying. Otherwise the money goes where it helps.
+            // Prefer a payer that can afford all of its transfers, which is always safe. Then prefer a
+            // recipient that needs the money for its own transfers.
             let urgency =
                 |Class { from, to, amount }: Class| (funds[from] >= owed[from], owed[to] > funds[to], amount);
             let affordable =

@@ -1,8 +1,8 @@
-//! Finds a read that no choice of transfers leads to.
+//! Finds a read whose balances no subset of the transfers can produce.
 //!
-//! If one read ended before another began, their difference is made up of all acknowledged transfers that lie between
-//! them, and of some of those that overlap either read or were never answered. Every order needs such a choice. So if
-//! there is none, there is no order, even if accounts could be overdrawn.
+//! Suppose that one read completed before another was invoked. Their difference is the sum of all successful
+//! transfers between them, plus some subset of the transfers that overlap either read or are unanswered. If
+//! no subset works, the history is not linearizable, even if overdrafts are allowed.
 
 use std::collections::BTreeMap;
 
@@ -14,12 +14,13 @@ use crate::evidence::certificate::small;
 use crate::shared_sort::SharedSort as _;
 use crate::span::Span;
 
-/// The least effort for a read.
-const LEAST_EFFORT: u64 = 1000;
-/// With how many of the last reads a read is compared. The very last may overlap too many transfers to tell anything.
+/// The smallest step limit with which a read is still tested.
+const MIN_EFFORT: u64 = 1000;
+/// The number of preceding reads that a read is compared with. The nearest one may overlap too many transfers
+/// to be conclusive.
 const LAST_READS: usize = 4;
 
-/// Tests the reads that end on this line or later. The further a read is behind it, the less effort it gets.
+/// Tests the reads that complete at or after `line`. The n-th such read gets `effort / n` steps.
 pub(super) fn first_after(
     line: u64,
     initial: &Balances,
@@ -30,7 +31,7 @@ pub(super) fn first_after(
     let is_later_read = |op: &usize| shown(&spans[*op]).is_some() && spans[*op].end() >= line;
     let mut reads: Vec<usize> = (0..spans.len()).filter(is_later_read).collect();
     reads.shared_sort_by_key(|op| spans[*op].end());
-    let efforts = (1..).map(|rank| effort / rank).take_while(|effort| *effort >= LEAST_EFFORT);
+    let efforts = (1..).map(|rank| effort / rank).take_while(|effort| *effort >= MIN_EFFORT);
     for (op, effort) in reads.into_iter().zip(efforts) {
         meter.check(0)?;
         if let Some(clash) = read(op, initial, spans, effort, meter)? {
@@ -40,8 +41,8 @@ pub(super) fn first_after(
     Ok(None)
 }
 
-/// Compares a read with the last ones before it. A transfer may explain that step and an earlier one, but it happens
-/// only once: so the read is also compared with the first known balances.
+/// Compares a read with the preceding reads and with the first known balances. The latter comparison catches
+/// histories that would need the same transfer to take effect twice.
 pub(super) fn read(
     op: usize,
     initial: &Balances,
@@ -79,8 +80,9 @@ struct Between {
 }
 
 impl Between {
-    /// Without a `first` read, from the start. Answers after the end of `second` are not used, so that a contradiction
-    /// holds for the prefix that ends there.
+    /// Collects the transfers between two reads, or from the start of the history if `first` is `None`.
+    /// Ignores results after `second` completes, so that a contradiction holds for the prefix that ends
+    /// there.
     fn new(first: Option<&Span<'_, Op>>, second: &Span<'_, Op>, spans: &[Span<'_, Op>]) -> Between {
         let mut between = Between { certain: Vec::new(), possible: BTreeMap::new() };
         for span in spans.iter().take_while(|span| span.from() < second.end()) {
@@ -99,7 +101,7 @@ impl Between {
         between
     }
 
-    /// Whether it is certain that no choice leads from some balances to the others.
+    /// True if it is proven that no subset of the possible transfers turns `before` into `after`.
     fn excludes(&self, before: &[i64], after: &[i64], effort: u64, meter: &Meter) -> Result<bool, Stop> {
         let named = self.certain.iter().chain(self.possible.keys()).map(|class| class.from.max(class.to) + 1);
         let accounts = named.fold(before.len().max(after.len()), usize::max);

@@ -16,7 +16,7 @@ use crate::testing::Mutant;
 use crate::testing::random::{history, verdict_of};
 use crate::verdict::Verdict;
 
-/// The kind of a generated history.
+/// The parameters of a generated history.
 #[derive(Clone, Copy, Debug)]
 struct Shape {
     accounts: u16,
@@ -24,9 +24,9 @@ struct Shape {
     greatest: u32,
     clients: usize,
     ops: usize,
-    /// The share of transfers that get no answer. Half of them take effect, at once or later.
+    /// The fraction of transfers that get no response. Up to half of them take effect, immediately or later.
     lost: f64,
-    /// The share of reads in which some money is in another account.
+    /// The fraction of reads that are corrupted by moving money between accounts.
     wrong: f64,
 }
 
@@ -108,7 +108,7 @@ fn asked(process: usize, (from, to, amount): (usize, usize, i64)) -> String {
     format!("{process} transfer {{\"from\":{from},\"to\":{to},\"amount\":{amount}}}\n")
 }
 
-/// Whether some order explains these ops, found by trying all.
+/// Checks linearizability by trying every order.
 fn explainable(left: &[&Attempt<Op, Ret>], balances: &[i64]) -> bool {
     let end = |op: &Attempt<Op, Ret>| op.ret().and(op.completed).map_or(u64::MAX, |at| at.index);
     left.iter().all(|op| op.is_open())
@@ -138,7 +138,7 @@ fn searches_agree_with_brute_force() {
         let attempts: Vec<_> = history.attempts.iter().collect();
         let spans = spans(&attempts, u64::MAX, Mutant::None);
         for model in [shape.bank(), Bank::UNKNOWN] {
-            // For an unknown bank, the plain search stands in for trying all opening balances.
+            // For an unknown bank, use the WGL search instead of trying all opening balances.
             let is_explainable = |history: &History<Op, Ret>| {
                 if model.is_unknown() {
                     return bank(model)
@@ -188,7 +188,7 @@ fn long_histories_with_many_unanswered_transfers_are_valid() {
     }
 }
 
-/// A read of four accounts, transfers that are all lost, and a second read.
+/// Builds a history with a read of four accounts, unanswered transfers, and a second read.
 fn between_reads(transfers: &[(usize, usize, i64)], second: &[i64]) -> History<Op, Ret> {
     let mut text = format!("0 read\n0 ! {:?}\n", [100_000; 4]);
     for (process, transfer) in (1..).zip(transfers) {
@@ -219,7 +219,7 @@ fn read_after_many_unanswered_transfers_is_decided() {
             let history = between_reads(&transfers, &shown);
             let with_balances = bank(Bank::UNKNOWN).starting_from(Balances::Known([100_000; 4].into()));
             for checker in [bank(Bank::UNKNOWN), with_balances] {
-                // Without time for the evidence, which is not the subject here.
+                // Skip building the witness, because this test checks only the verdict.
                 let checker = checker.with(Setup { bare: true, ..Setup::default() });
                 let verdict: Verdict = checker.check(&history, &steps());
                 assert_eq!(verdict.word(), expected, "{count} transfers, and the error {error:?}");
