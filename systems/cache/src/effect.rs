@@ -1,7 +1,7 @@
 //! The effects of commands on strings, hashes and whole keys. Replicas receive them as [mutations](crate::mutation).
 //!
-//! An effect is the result of a command, not the command: the value after an addition, and an expiry time that does not
-//! depend on when the effect arrives. So it is the same on every replica.
+//! An effect records a command's result, such as the value after an increment or an absolute expiry time. It
+//! therefore has the same outcome on every replica, no matter when it arrives.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -28,7 +28,7 @@ pub enum Effect {
         /// The appended bytes.
         more: Bytes,
     },
-    /// An existing key gets another expiry time.
+    /// Changes the expiry time of an existing key.
     Expires {
         /// The key.
         key: Bytes,
@@ -41,9 +41,9 @@ pub enum Effect {
     Expired(Bytes),
     /// All keys were removed.
     Cleared,
-    /// A key was removed because the memory was used up.
+    /// A key was evicted to free memory.
     Evicted(Bytes),
-    /// A part of a string is replaced. A missing or short string is filled with zeros up to there.
+    /// Overwrites part of a string. A missing or short string is first padded with zeros up to the offset.
     Overwrite {
         /// The key.
         key: Bytes,
@@ -52,29 +52,30 @@ pub enum Effect {
         /// The new part.
         bytes: Bytes,
     },
-    /// Fields of a hash change. The hash begins with its first field, and ends with its last one.
+    /// Sets or removes hash fields. Setting the first field creates the hash, and removing the last field
+    /// deletes it.
     Fields {
         /// The key.
         key: Bytes,
-        /// The fields with their values. One without a value is removed.
+        /// The fields and their new values. `None` removes a field.
         fields: Vec<(Bytes, Option<Bytes>)>,
-        /// Whether the hash gets a table of its own, unless it has one.
+        /// True if the hash must be converted to a hash table, unless it already is one.
         is_large: bool,
     },
-    /// A key that does not exist gets the content and the expiry time of another one. The content is not sent, so no
-    /// effect is much longer than its command.
+    /// Copies a key's value and expiry time to a new key. The value isn't sent, so that no effect is much
+    /// larger than its command.
     Copied {
         /// The new key.
         key: Bytes,
         /// The existing key.
         from: Bytes,
-        /// Whether that one is removed.
+        /// True if the source key is removed.
         moves: bool,
     },
 }
 
 impl Effect {
-    /// The key that it changes; none if it removes all.
+    /// Returns the changed key, or `None` if the effect removes all keys.
     pub fn key(&self) -> Option<&Bytes> {
         match self {
             Effect::Put { key, .. }
@@ -90,7 +91,7 @@ impl Effect {
         }
     }
 
-    /// How many bytes of keys and values it carries.
+    /// Returns the total size of the effect's keys and values, in bytes.
     pub fn size(&self) -> usize {
         match self {
             Effect::Put { key, value, .. } => key.len() + value.len(),
@@ -139,14 +140,14 @@ impl Journal for () {
 pub struct Changes {
     /// The keys that commands have changed, in the order of the changes.
     pub keys: Vec<Bytes>,
-    /// The keys that had expired or were evicted, which no client has asked for.
+    /// The keys that were removed by expiry or eviction, rather than by a client.
     pub gone: Vec<Bytes>,
     /// Whether all keys were removed.
     pub is_all: bool,
 }
 
 impl Changes {
-    /// The keys of these effects.
+    /// Collects the keys that the effects change.
     pub fn of(effects: &[Effect]) -> Changes {
         let mut changes = Changes::default();
         for effect in effects {
@@ -177,7 +178,7 @@ impl Journal for Changes {
     }
 }
 
-/// Keeps effects only if they are wanted.
+/// An optional journal. `None` discards the effects.
 impl Journal for Option<&mut Vec<Effect>> {
     const LONGEST: usize = LONGEST;
 

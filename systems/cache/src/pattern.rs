@@ -1,9 +1,9 @@
-//! Patterns with `*`, `?`, `[a-z]`, `[^a]` and `\\`, as Redis knows them.
+//! Redis-style glob patterns, with `*`, `?`, `[a-z]`, `[^a]` and `\\`.
 
 /// Whether all of `text` matches the pattern.
 pub fn matches(pattern: &[u8], text: &[u8]) -> bool {
     let (mut pattern, mut text) = (pattern, text);
-    // What follows the last `*`, and the text from which that was tried last.
+    // The backtracking point: the pattern after the last `*`, and the text that it was last tried against.
     let mut star: Option<(&[u8], &[u8])> = None;
     loop {
         if let [b'*', rest @ ..] = pattern {
@@ -23,7 +23,8 @@ pub fn matches(pattern: &[u8], text: &[u8]) -> bool {
     }
 }
 
-/// Whether a byte matches the beginning of a pattern, and the rest of the pattern. `None` if it has ended.
+/// Matches a byte against the pattern's first element. Returns the result and the remaining pattern, or
+/// `None` if the pattern is empty.
 fn one(pattern: &[u8], byte: u8) -> Option<(bool, &[u8])> {
     Some(match pattern {
         [] => return None,
@@ -38,7 +39,8 @@ fn one(pattern: &[u8], byte: u8) -> Option<(bool, &[u8])> {
     })
 }
 
-/// Whether a byte is in the class that begins here, and what follows it. A class that does not end takes all the rest.
+/// Matches a byte against a character class, and returns the result and the remaining pattern. An
+/// unterminated class extends to the end of the pattern.
 fn class(mut pattern: &[u8], byte: u8) -> (bool, &[u8]) {
     let mut is_in = false;
     loop {

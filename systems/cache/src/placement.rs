@@ -1,6 +1,6 @@
 //! Placement: which nodes should hold which shard, and which of them should be its primary.
 //!
-//! [`place`] depends on its inputs only, so all nodes compute the same result. Its goals, the earlier before the later:
+//! [`place`] is deterministic, so all nodes compute the same result. Its goals, in order of priority, are:
 //!
 //! 1. **Balance.** No node holds more than its *quota*, which is its share of all copies by weight, rounded up. A node
 //!    holds at most one copy of a shard, so what a heavy node cannot hold is shared by the others. Each node leads its
@@ -11,9 +11,10 @@
 //!    no copy, but interrupts the shard for a moment. So two changes count as much as one range, and while the
 //!    primaries are balanced, none of them changes.
 //!
-//! The first three are exact: the copies are a min-cost [`flow`]. The last one is approximate ([`primaries`]).
-//! Between equals a hash decides, as in rendezvous hashing: it gives each node a position among the shards, and nodes
-//! prefer the shards near their own. So the shards of a node are neighbours, and no node is preferred for its number.
+//! The first three goals are solved exactly, as a min-cost [`flow`]. The last is approximated
+//! ([`primaries`]). A hash breaks ties, as in rendezvous hashing: it gives each node a position among the
+//! shards, and the node prefers nearby shards. This keeps a node's shards adjacent, without favouring low or
+//! high node IDs.
 //!
 //! A cluster can use consistent hashing instead: see [`Strategy`] and [`ring`]. The [`policy`](crate::policy) decides
 //! when and in which order the copies are made.
@@ -62,12 +63,13 @@ impl Strategy {
     }
 }
 
-/// What the placement considers of a node.
+/// The properties of a node that affect placement.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct NodeSpec {
-    /// How much the node holds, compared with others. A node of weight 0 gets nothing.
+    /// The node's share of the shards, relative to other nodes. A node with weight 0 gets none.
     pub weight: u32,
-    /// What can fail as a whole, such as a rack or a data centre. A node without a zone fails by itself.
+    /// The failure domain, such as a rack or a data centre. A node without a zone is assumed to fail
+    /// independently.
     pub zone: Option<String>,
 }
 
@@ -77,8 +79,8 @@ impl Default for NodeSpec {
     }
 }
 
-/// The best assignment of the shards to these nodes, given the current one. Nodes that are only in the current one are
-/// gone. A shard gets as many `copies` as there are nodes, at most.
+/// Computes the best assignment of shards to `nodes`, starting from `current`. Nodes that only appear in
+/// `current` are treated as removed. `copies` is capped at the number of nodes with a nonzero weight.
 pub fn place(nodes: &BTreeMap<NodeId, NodeSpec>, current: &[Vec<NodeId>], copies: usize) -> Assignment {
     let mut ids: Vec<NodeId> = nodes.iter().filter(|(_, spec)| spec.weight > 0).map(|(id, _)| *id).collect();
     ids.sort_by_key(|id| hash(*id));
@@ -122,7 +124,7 @@ pub fn place(nodes: &BTreeMap<NodeId, NodeSpec>, current: &[Vec<NodeId>], copies
         .collect()
 }
 
-/// How many shards each node gets if every shard has this many copies.
+/// Computes each node's share and quota, given the number of copies per shard.
 fn limits(weights: &[u64], zones: &[usize], shards: usize, copies: usize) -> Vec<Limits> {
     let all = shards as u64;
     let (mut rest, mut weight) = (all * copies as u64, weights.iter().sum::<u64>());
@@ -147,8 +149,8 @@ fn limits(weights: &[u64], zones: &[usize], shards: usize, copies: usize) -> Vec
         .collect()
 }
 
-/// The square of the distance between a shard and the position of a node, on a circle of 256 steps. With squares, the
-/// cheapest division of the shards among nodes is one into runs.
+/// Returns the squared distance between a shard and a node's position, on a circle of 256 steps. Squaring
+/// makes contiguous ranges the cheapest way to divide the shards.
 fn distance(id: NodeId, shard: usize, shards: usize) -> Cost {
     let shard = (shard * 256 / shards) as u64;
     let apart = shard.abs_diff(hash(id) % 256);

@@ -1,4 +1,4 @@
-//! The options of commands, in any order and any case.
+//! Parses command options, which are case-insensitive and may come in any order.
 
 use std::time::Duration;
 
@@ -13,12 +13,12 @@ use crate::store::Millis;
 pub(crate) struct Clock<'a> {
     pub(crate) name: &'a str,
     pub(crate) unit: Unit,
-    /// The start of the count: now, or the year 1970.
+    /// The base time: now for a duration, or the Unix epoch for a timestamp.
     pub(crate) from: Millis,
 }
 
 impl Clock<'_> {
-    /// Parses a time that may have passed: that removes the key.
+    /// Parses an expiry time that may be in the past, in which case the command removes the key.
     pub(crate) fn any(self, time: &[u8]) -> Result<Millis, Refused> {
         let after = number(time)?.checked_mul(self.unit.in_millis());
         let at = after.and_then(|after| i64::try_from(self.from.0).ok()?.checked_add(after));
@@ -63,7 +63,7 @@ pub(crate) fn of_expire(options: &[&[u8]]) -> Result<When, Refused> {
 pub(crate) struct Write<'a> {
     pub(crate) condition: Condition,
     pub(crate) get: bool,
-    /// The option about the expiry time, with its argument. It may be repeated, and the last one counts.
+    /// The expiry option and its argument. If the option is repeated, the last value wins.
     expiry: Option<(&'static str, &'a [u8])>,
 }
 

@@ -1,4 +1,4 @@
-//! Commands about the connection and the cluster, and not about keys.
+//! Parses connection and cluster commands, which don't access keys.
 
 use std::collections::BTreeSet;
 
@@ -6,7 +6,7 @@ use bytes::Bytes;
 
 use super::{Refused, integer, shown};
 
-/// How many new nodes one question can be about.
+/// The maximum number of nodes that a rebalance preview can add.
 const MOST_NEW: usize = 100;
 
 /// The arguments of `HELLO`.
@@ -21,9 +21,9 @@ pub struct Hello {
 /// A subcommand of `CLIENT`.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Client {
-    /// The number of the connection.
+    /// Get the connection's ID.
     Id,
-    /// The name of the connection.
+    /// Get the connection's name.
     GetName,
     /// Set the name of the connection.
     SetName(Bytes),
@@ -31,7 +31,7 @@ pub enum Client {
     SetInfo,
     /// Whether and how the client tracks keys.
     Tracking(TrackingOptions),
-    /// Whether the keys of the next command are tracked, as an exception.
+    /// Opt in to or out of tracking for the next command's keys.
     Caching(bool),
     /// The connection that gets the invalidations.
     GetRedirect,
@@ -44,11 +44,11 @@ pub enum Client {
 pub struct TrackingOptions {
     /// Whether the client tracks keys from now on.
     pub is_on: bool,
-    /// How.
+    /// The tracking modes.
     pub modes: BTreeSet<Mode>,
-    /// The beginnings of the keys that are of interest, in broadcast mode.
+    /// The key prefixes to track in broadcast mode.
     pub prefixes: Vec<Bytes>,
-    /// The connection that gets the invalidations, if it is another one.
+    /// The ID of the connection to redirect invalidations to, if any.
     pub redirect: Option<u64>,
 }
 
@@ -61,7 +61,7 @@ pub enum Mode {
     OptIn,
     /// No keys of commands that follow `CLIENT CACHING NO`.
     OptOut,
-    /// The client is not told of its own changes.
+    /// The client gets no invalidations for its own writes.
     NoLoop,
 }
 
@@ -69,7 +69,7 @@ impl Mode {
     /// All modes, in the order in which Redis lists them.
     pub const ALL: [Mode; 4] = [Mode::Broadcast, Mode::OptIn, Mode::OptOut, Mode::NoLoop];
 
-    /// Its name in commands.
+    /// Returns the mode's name, as used in commands.
     pub fn name(self) -> &'static str {
         match self {
             Mode::Broadcast => "bcast",
@@ -85,9 +85,9 @@ impl Mode {
 pub enum Cluster {
     /// Which node serves which slots.
     Slots,
-    /// The same, in the newer format.
+    /// The slot assignment, in the newer per-shard format.
     Shards,
-    /// The same, as text.
+    /// The nodes and their slots, as text.
     Nodes,
     /// The state of the cluster.
     Info,
@@ -97,18 +97,18 @@ pub enum Cluster {
     KeySlot(Bytes),
 }
 
-/// A request of an operator, which the nodes have to agree on.
+/// An operator request that needs consensus.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Request {
-    /// Remove the node of this id when others hold its shards.
+    /// Remove the node with this ID once its shards have moved to other nodes.
     Forget(Bytes),
     /// Take over the shards whose other members are silent.
     TakeOver,
-    /// Let shards stay where they are, or move to where they belong.
+    /// Pause (`true`) or resume (`false`) rebalancing.
     PauseMoves(bool),
 }
 
-/// A question which data would move if nodes came or left.
+/// A request to preview which data would move if nodes joined or left.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Preview {
     /// New nodes, each with its weight and its zone.
@@ -225,7 +225,7 @@ fn tracking(switch: &Bytes, options: &[Bytes]) -> Result<TrackingOptions, Refuse
                 rest
             }
             (None, [value, rest @ ..]) if option.eq_ignore_ascii_case(b"prefix") => {
-                // A copy: `value` is a slice of the request, which it would keep in memory.
+                // Copy the prefix, because a slice would keep the whole request in memory.
                 parsed.prefixes.push(Bytes::copy_from_slice(value));
                 rest
             }
@@ -234,7 +234,7 @@ fn tracking(switch: &Bytes, options: &[Bytes]) -> Result<TrackingOptions, Refuse
                 if parsed.redirect.is_some() {
                     return Err(Refused::Redirects);
                 }
-                // No connection has the number 0, nor a negative one.
+                // Map negative IDs to 0, which no connection uses.
                 parsed.redirect = Some(client.try_into().unwrap_or(0));
                 rest
             }

@@ -15,33 +15,33 @@ pub use crate::released::{COMMANDS, Known, known};
 use crate::store::commands::collections::streams;
 use crate::store::commands::{Call, Done, keys};
 
-/// It reads keys, and never changes one.
+/// The command reads keys and never changes them.
 pub const READS: u16 = 1;
-/// It may change keys.
+/// The command may change keys.
 pub const WRITES: u16 = 1 << 1;
-/// It is refused when the memory is used up.
+/// The command is rejected when the store is out of memory.
 pub const GROWS: u16 = 1 << 2;
-/// It takes no longer than to receive its arguments and to send its reply.
+/// The command's running time is at most proportional to the size of its arguments and reply.
 pub const FAST: u16 = 1 << 3;
-/// Its second argument is the number of keys, which follow.
+/// The command's second argument is a key count, followed by the keys.
 pub const COUNTED_KEYS: u16 = 1 << 4;
-/// A script cannot call it.
+/// The command isn't allowed in scripts.
 pub const NO_SCRIPT: u16 = 1 << 5;
-/// A transaction cannot have it.
+/// The command isn't allowed in transactions.
 pub const NO_MULTI: u16 = 1 << 6;
-/// It needs no password.
+/// The command is allowed before authentication.
 pub const NO_AUTH: u16 = 1 << 7;
-/// It is not queued after `MULTI`, and a script cannot call it.
+/// The command runs immediately, even after `MULTI`. It isn't allowed in scripts.
 pub const AT_ONCE: u16 = 1 << 8 | NO_SCRIPT;
-/// It belongs to lists, sets or sorted sets.
+/// A list, set or sorted set command.
 pub const COLLECTION: u16 = 1 << 9;
-/// If its reply is null, a server lets the client wait until one of its keys changes.
+/// If the command's reply is null, the server blocks the client until one of the keys changes.
 pub const BLOCKS: u16 = 1 << 10;
-/// It belongs to pub/sub.
+/// A pub/sub command.
 pub const PUBSUB: u16 = 1 << 11;
-/// It belongs to streams.
+/// A stream command.
 pub const STREAM: u16 = 1 << 12;
-/// Its keys follow the word `STREAMS`, and it blocks only with the option `BLOCK`.
+/// The command's keys follow `STREAMS`, and it only blocks if it has the `BLOCK` option.
 const STREAM_READ: u16 = STREAM | BLOCKS;
 const ADDS: u16 = WRITES | GROWS;
 
@@ -54,7 +54,7 @@ const ALL_BUT_FIRST: [i64; 3] = [2, -1, 1];
 const ALL_BUT_LAST: [i64; 3] = [1, -2, 1];
 const PAIRS: [i64; 3] = [1, -1, 2];
 
-/// `EXISTS` for one key, which does not count as a use of it. `WATCH` needs that; clients cannot send it.
+/// An internal single-key `EXISTS` for `WATCH`. It doesn't count as a use of the key.
 pub const PEEK: &Spec = &store("exists", 2, ONE_KEY, FAST, keys::peek);
 
 /// `TYPE` for internal use. Like [`PEEK`], it doesn't count as a use of the key.
@@ -72,24 +72,25 @@ const LEFT_OUT: [(&str, &str); 5] = [
     ("HyperLogLog", "pfadd pfcount pfmerge"),
 ];
 
-/// A line of the table.
+/// An entry in the command table.
 #[derive(Debug)]
 pub struct Spec {
     /// The name, in lower case.
     pub name: &'static str,
-    /// As [`Known::arity`].
+    /// The number of words in a request. See [`Known::arity`].
     pub arity: i64,
-    /// As [`Known::keys`].
+    /// The positions of the keys. See [`Known::keys`].
     pub positions: [i64; 3],
     flags: u16,
-    /// What executes it.
+    /// The component that executes the command.
     pub runner: Runner,
     pub(crate) combine: Option<Combine>,
     /// The position of an argument that counts the keys after it, or 0 if there is none.
     key_count_at: usize,
 }
 
-/// What executes a command. All but the first need a connection, which only a server has.
+/// The component that executes a command. All except `Store` need a connection, so they only work in a
+/// server.
 #[derive(Clone, Copy, Debug)]
 pub enum Runner {
     /// This function, through [`Store::run`](crate::Store::run).
@@ -106,7 +107,7 @@ pub enum Runner {
 #[derive(Clone, Copy, Debug)]
 pub struct Function(pub(crate) fn(&mut Call<'_, '_>, &[&[u8]]) -> Done);
 
-/// How the replies of all shards become one.
+/// The method for merging the replies from all shards.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Combine {
     Status,
@@ -147,17 +148,17 @@ impl Spec {
         Spec { key_count_at: position, ..self }
     }
 
-    /// Whether it has all these flags.
+    /// True if the command has all of the given flags.
     pub const fn has(&self, flags: u16) -> bool {
         self.flags & flags == flags
     }
 
-    /// Whether it may change keys.
+    /// True if the command may change keys.
     pub const fn writes(&self) -> bool {
         self.has(WRITES)
     }
 
-    /// Its flags with the names of Redis.
+    /// Returns the Redis names of the command's flags.
     pub fn flag_names(&self) -> impl Iterator<Item = &'static str> {
         let names =
             ["readonly", "write", "denyoom", "fast", "movablekeys", "noscript", "no_multi", "no_auth"];
@@ -167,7 +168,7 @@ impl Spec {
         names.filter(move |(bit, _)| flags >> bit & 1 == 1).map(|(_, name)| name)
     }
 
-    /// Those words of a request that are keys.
+    /// Returns the keys in a request.
     pub fn keys<'a, 'b>(&self, words: &'a [&'b [u8]]) -> impl Iterator<Item = &'b [u8]> + use<'a, 'b> {
         let [first, last, step] = self.positions.map(|position| {
             let distance = usize::try_from(position.unsigned_abs()).unwrap_or(0);
@@ -202,10 +203,10 @@ impl Spec {
     }
 }
 
-/// The command of a request of at least one word.
+/// Looks up the command for a request, which must not be empty.
 ///
 /// # Errors
-/// There is no such command, or it has another number of arguments.
+/// Fails if the command is unknown or has the wrong number of arguments.
 pub fn find(words: &[&[u8]]) -> Result<&'static Spec, Refused> {
     let spec = named(words[0]).ok_or_else(|| unknown(words))?;
     let (has, needs) = (words.len() as u64, spec.arity.unsigned_abs());
@@ -232,7 +233,7 @@ fn unknown(words: &[&[u8]]) -> Refused {
     }
 }
 
-/// The command with this name, in any case.
+/// Looks up a command by name, ignoring case.
 pub fn named(name: &[u8]) -> Option<&'static Spec> {
     let mut candidates = (hash(name)..).map_while(|place| INDEX[place % PLACES]);
     candidates.find(|spec| name.eq_ignore_ascii_case(spec.name.as_bytes()))
@@ -253,7 +254,7 @@ static INDEX: [Option<&Spec>; PLACES] = {
     index
 };
 
-/// The low five bits of a letter are the same in both cases.
+/// Hashes a name case-insensitively, by using only the low five bits of a letter.
 const fn hash(name: &[u8]) -> usize {
     let [first, second, .., last] = *name else { return 0 };
     first as usize % 32 * 67 + second as usize % 32 * 29 + last as usize % 32 * 7 + name.len()

@@ -1,4 +1,4 @@
-//! Executes a parsed [`Command`] as the request that it stands for.
+//! Executes a parsed [`Command`] by converting it back to a request.
 
 use bytes::Bytes;
 
@@ -8,7 +8,7 @@ use crate::reply::{self, Sink};
 use crate::store::{Context, Millis};
 
 impl Command {
-    /// Lets `call` execute it, if it is a command for a store. Otherwise writes a reply.
+    /// Executes a store command with `call`. For any other command, writes a reply and returns `None`.
     pub(crate) fn as_call<T>(
         &self,
         now: Millis,
@@ -26,7 +26,7 @@ impl Command {
         None
     }
 
-    /// The request; none for commands about the server.
+    /// Returns the words of the equivalent request, or an empty list for a server command.
     pub(super) fn words(&self) -> Vec<Bytes> {
         let time = |at: &Millis| Bytes::from(at.0.clamp(1, i64::MAX.unsigned_abs()).to_string());
         let flags = |all: &[(&'static str, bool)]| {

@@ -1,16 +1,15 @@
-//! What the map keeps for async mode, in which answers may leave before the replicas have the writes.
+//! The map's state for async mode, in which a primary may acknowledge writes before its replicas have them.
 //!
-//! A primary that others replace may have answered writes that its successor does not have. The map finds out how many,
-//! in three steps, so that each of them counts once:
+//! A failover can lose acknowledged writes. The map counts each lost write exactly once, in three steps:
 //!
-//! 1. The primary is replaced: the map notes its process. The shard is not served yet.
-//! 2. When all members have what the new primary has, this reports the number of its last record, and serves. So later
-//!    primaries have these records, too, and the number stays right if the new primary is itself replaced.
-//! 3. The old process reads the number, and says how many writes after that record it had answered. With that, the note
-//!    is removed, so the same proposal changes nothing if it arrives once more.
+//! 1. When the primary is replaced, the map records its process. The shard isn't served yet.
+//! 2. Once all members have caught up with the new primary, it reports its last record number and starts
+//!    serving. Later primaries have those records too, so the number stays valid after another failover.
+//! 3. The old process reads the number, and reports how many later writes it had acknowledged. This removes
+//!    the entry from step 1, so a duplicate proposal has no effect.
 //!
-//! If the old process ends before step 3, the number stays unknown, and the event is counted. A primary that hands over as
-//! planned has stopped before, and nothing of it is lost.
+//! If the old process exits before step 3, the map counts a loss of unknown size. A planned handover loses
+//! nothing, because the old primary stops serving first.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -21,20 +20,22 @@ use serde::{Deserialize, Serialize};
 use super::{Incarnation, Map, Proposal};
 use crate::bug::{Bug, Bugs};
 
-/// Async mode in the map. All of this stays empty in a cluster without it.
+/// The state of async mode. All fields stay empty in a synchronous cluster.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default, Serialize, Deserialize)]
 pub struct AsyncMode {
-    /// An answer does not wait for the replicas while they lag behind by less than this. `None` if all answers wait.
+    /// Replies don't wait for the replicas while the replication lag is below this limit. `None` if replies
+    /// always wait.
     pub window: Option<Duration>,
-    /// The nodes that want async mode, with the window that each wants. This counts until shards are assigned.
+    /// The window that each node has requested. Only used until shards are assigned.
     wanted: BTreeMap<NodeId, Duration>,
     /// The shards whose new primary has not reported its last record yet. They are not served.
     pub unreported: BTreeSet<usize>,
-    /// The primary terms that others have ended, by shard and first log entry, until their losses are counted.
+    /// The primary terms that ended in a failover and whose losses aren't counted yet, by shard and first log
+    /// index.
     pub replaced: BTreeMap<(usize, Index), Replaced>,
-    /// How many answered writes were lost.
+    /// The number of acknowledged writes that were lost.
     pub lost_writes: u64,
-    /// How many processes ended before they could say how many answered writes were lost.
+    /// The number of processes that exited before they could report their lost writes.
     unknown_losses: u64,
 }
 
@@ -43,11 +44,11 @@ pub struct AsyncMode {
 pub struct Replaced {
     /// The process.
     pub process: Incarnation,
-    /// The last of its records that the next primary has. `None` until that has reported it.
+    /// The last record that the successor received from this process. `None` until the successor reports it.
     pub last: Option<u64>,
 }
 
-/// A number that concerns one primary term of a shard.
+/// A record number or a count of lost writes, for one primary term of a shard.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub struct TermCount {
     /// The shard.
@@ -64,33 +65,34 @@ impl AsyncMode {
         self.wanted.get(&node).copied()
     }
 
-    /// How many processes have not said how many of their answered writes were lost: they have ended, or do not know yet
-    /// that they were replaced.
+    /// Returns the number of processes that haven't reported their lost writes, because they have exited or
+    /// don't know yet that they were replaced.
     pub fn unknown_losses(&self) -> u64 {
         let open: BTreeSet<Incarnation> = self.replaced.values().map(|replaced| replaced.process).collect();
         self.unknown_losses + open.len() as u64
     }
 
-    /// Shards are assigned to these nodes. Writes can be lost only if all of them want that.
+    /// Sets the window when shards are first assigned. Async mode can lose writes, so all of `nodes` must
+    /// have requested it.
     pub(super) fn found(&mut self, nodes: &[NodeId]) {
         let wanted: Option<Vec<Duration>> = nodes.iter().map(|node| self.wanted_by(*node)).collect();
         self.window = wanted.and_then(|windows| windows.into_iter().min());
         self.wanted.clear();
     }
 
-    /// A shard has another primary, which has to report. Returns whether the one before may have answered writes that
-    /// are lost: a primary that has not reported yet has answered nothing.
+    /// In async mode, marks a shard as waiting for its new primary's report. Returns true if acknowledged
+    /// writes of the old primary may be lost. A primary that never reported hasn't acknowledged any.
     pub(super) fn replace(&mut self, shard: usize) -> bool {
         self.window.is_some() && self.unreported.insert(shard)
     }
 
-    /// A shard starts again empty: everything before is lost.
+    /// Records that a shard was reset to empty, which loses all of its earlier writes.
     pub(super) fn empty(&mut self, shard: usize) {
         self.unreported.remove(&shard);
         self.survives(shard, 0, Bugs::none());
     }
 
-    /// The new primary of a shard, and all members that can follow it, have the records up to this one.
+    /// Records that a shard's new primary and all of its possible successors have the records up to `last`.
     fn survives(&mut self, shard: usize, last: u64, bugs: Bugs) {
         for (_, replaced) in self.replaced.range_mut((shard, Index(0))..=(shard, Index(u64::MAX))) {
             let known = replaced.last.filter(|_| !bugs.has(Bug::ReportAgain));
@@ -98,7 +100,8 @@ impl AsyncMode {
         }
     }
 
-    /// A process has ended. `may_lose` tells whether it was a primary until then.
+    /// Records that a process has exited. `may_lose` is true if it was a primary whose acknowledged writes
+    /// may be lost.
     pub(super) fn end(&mut self, process: Incarnation, may_lose: bool) {
         let open = self.replaced.len();
         self.replaced.retain(|_, replaced| replaced.process != process);

@@ -1,4 +1,4 @@
-//! The map as a state machine of Raft, and its formats in the log and in snapshots.
+//! The Raft state machine for the cluster map, and its log and snapshot formats.
 //!
 //! Both formats begin with a version byte. The fields follow in their order, as `postcard` encodes them.
 //!
@@ -65,7 +65,7 @@ impl From<First> for Map {
     fn from(first: First) -> Map {
         let First { version, copies, min_in_sync, losses, founders, nodes, shards } = first;
         let all: Vec<NodeId> = nodes.keys().copied().collect();
-        // All nodes were there when the shards were assigned.
+        // In version 1, all nodes had registered by the time the shards were assigned.
         let homes = if copies == 0 { Vec::new() } else { in_turns(&all, shards.len(), copies) };
         let placement = Placement { homes, ..Placement::default() };
         let map = Map::new(0);
@@ -75,7 +75,7 @@ impl From<First> for Map {
 
 /// Reads the fields of a snapshot of version 2. The cluster replicates synchronously.
 fn second(fields: &[u8]) -> Result<Map, postcard::Error> {
-    // The fields of a map follow each other, so the missing one is appended.
+    // Fields are encoded back to back, so append a default for the missing last field.
     postcard::from_bytes(&postcard::to_extend(&AsyncMode::default(), fields.to_vec())?)
 }
 
@@ -121,7 +121,7 @@ pub struct Machine {
 /// The result of a proposal or of a query.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Reply {
-    /// Whether it changed the map.
+    /// True if the proposal changed the map.
     Changed(bool),
     /// The map.
     Map(Arc<Map>),

@@ -1,4 +1,4 @@
-//! Tests of each rule of the map, and of what holds under random proposals.
+//! Tests each rule of the map, and its invariants under random proposals.
 
 use bytes::Bytes;
 use proptest::prelude::*;
@@ -158,7 +158,7 @@ fn first_snapshot_format_is_migrated() {
     expected.shards.truncate(2);
     expected.placement.homes.truncate(2);
     expected.nodes.values_mut().for_each(|known| known.address = "a".to_owned());
-    // Nothing of a later placement is known.
+    // Version 1 doesn't record placement changes.
     (expected.placement.changed, expected.placement.of) = (Index(0), Index(0));
     expected.placement.is_first = false;
     assert_eq!(**machine.map(), expected);
@@ -200,7 +200,7 @@ fn node_comes_and_is_forgotten_when_it_holds_nothing() {
     assert!(!map.apply(Index(14), &register(1, 11, None)), "it does not return");
 }
 
-/// Each primary of a new cluster gives its shard these members.
+/// Sets the primary and members of every shard in a new cluster, as proposed by its current primary.
 fn shrink(map: &mut Map, index: u64, primary: u16, members: &[u16]) {
     for (shard, index) in (0..4).zip(index..) {
         let by = 10 * u64::from(map.shards[shard].primary.unwrap().0);
@@ -240,7 +240,7 @@ fn shard_whose_members_all_leave_can_be_abandoned() {
     assert_eq!((map.losses, &map.shards[1].members), (1, &nodes(&[1, 2, 3])));
 }
 
-/// Otherwise a cluster that grows from one node would refuse writes until everything is copied.
+/// Otherwise, a cluster that grows from one node would reject writes until all shards were copied.
 #[test]
 fn more_members_are_required_once_all_shards_have_them() {
     let mut map = Map::new(2);
@@ -300,7 +300,7 @@ proptest! {
             let (old, new) = (&before.shards[0], &map.shards[0]);
             prop_assert!(new.members.contains(&new.primary.unwrap()));
             prop_assert!(new.members.iter().all(|node| map.nodes.contains_key(node)));
-            // Unless the data was lost, a member that held it before holds it still.
+            // Unless the data was lost, at least one of the old members remains.
             prop_assert!(new.generation == Index(index) || !old.members.is_disjoint(&new.members));
             prop_assert!(map.losses >= before.losses);
         }

@@ -1,16 +1,17 @@
-//! The cheapest way to give each shard its nodes while no node gets too many shards: a min-cost flow, which is exact.
+//! Finds the cheapest assignment of shards to nodes that overloads no node, by solving a min-cost flow
+//! problem.
 //!
-//! First, each shard gets its cheapest nodes, whatever their loads. Some nodes then have shards in excess. These are
-//! passed on one by one: a *step* replaces one node of a shard by another one, and each excess shard takes the
-//! cheapest chain of steps that ends at a node with free capacity (successive shortest paths). Such chains keep the
-//! flow at the least cost for what has been passed on so far, so it is the cheapest one at the end.
+//! First, each shard gets its cheapest nodes, regardless of load. Overloaded nodes then shed their excess
+//! shards one at a time. A *step* replaces one of a shard's nodes, and each excess shard takes the cheapest
+//! chain of steps that ends at a node with spare capacity (successive shortest paths). The partial flow has
+//! minimum cost after each chain, so the final flow does too.
 //!
-//! The first node of a shard in each zone is free, and each further one in that zone costs the same. That is still a
-//! flow, with one more vertex for each shard and zone. In that network, a cheapest chain with the fewest steps visits no
-//! vertex twice, so the costs of its steps do add up.
+//! A shard's first node in each zone is free, and every additional node in that zone has a fixed penalty.
+//! This is still a flow problem, with an extra vertex per shard and zone. The shortest of the cheapest chains
+//! visits no vertex twice, so its cost is the sum of its steps' costs.
 
-/// What an assignment costs, in units of which each is greater than any sum of the smaller ones. So the assignment is
-/// best in the greatest unit, then in the next one, and so on.
+/// The cost of an assignment. Each unit below exceeds any sum of the smaller units, so costs compare
+/// lexicographically.
 pub(super) type Cost = i128;
 
 /// One step in a chain: of two equally cheap chains, the shorter one is taken.
@@ -19,7 +20,7 @@ const STEP: Cost = 1;
 pub(super) const DETAIL: Cost = 1 << 16;
 /// A shard above the node's share rounded down.
 const UNEVEN: Cost = 1 << 56;
-/// A node in a zone in which the shard has another one.
+/// The penalty for an additional copy of a shard in the same zone.
 const SAME_ZONE: Cost = 1 << 76;
 /// A copy on a node that did not hold it before.
 pub(super) const MOVED: Cost = 1 << 96;
@@ -33,12 +34,12 @@ pub(super) struct Limits {
     pub share: usize,
     /// The share, rounded up.
     pub quota: usize,
-    /// A number that nodes of the same zone have in common.
+    /// The zone's ID.
     pub zone: usize,
 }
 
-/// Nodes are numbered as in `limits`. For each shard, `options` has the nodes that it can get, with their costs.
-/// Returns the nodes of each shard: as many as `copies`.
+/// Assigns `copies` nodes to each shard. `options` lists each shard's candidate nodes and their costs. Nodes
+/// are indexes into `limits`.
 pub(super) fn assign(limits: &[Limits], options: &[Vec<(usize, Cost)>], copies: usize) -> Vec<Vec<usize>> {
     let shards = options.iter().map(|options| cheapest(limits, options, copies)).collect();
     let mut flow = Flow { limits, options, shards, steps: vec![vec![None; limits.len()]; limits.len()] };
@@ -60,7 +61,7 @@ pub(super) fn assign(limits: &[Limits], options: &[Vec<(usize, Cost)>], copies: 
     flow.shards
 }
 
-/// The cheapest nodes for one shard by itself.
+/// Returns the cheapest nodes for one shard, ignoring their load.
 fn cheapest(limits: &[Limits], options: &[(usize, Cost)], copies: usize) -> Vec<usize> {
     let mut chosen = Vec::with_capacity(copies);
     for _ in 0..copies {
@@ -71,7 +72,7 @@ fn cheapest(limits: &[Limits], options: &[(usize, Cost)], copies: usize) -> Vec<
     chosen
 }
 
-/// What it costs that nodes of the same zone are in this shard already, without the node `except`.
+/// Returns the penalty for `node` sharing a zone with any of `others`, ignoring `except`.
 fn zone_cost(limits: &[Limits], node: usize, others: &[usize], except: Option<usize>) -> Cost {
     let is_same = |other: &usize| limits[*other].zone == limits[node].zone && Some(*other) != except;
     if others.iter().any(is_same) { SAME_ZONE } else { 0 }
@@ -82,7 +83,8 @@ struct Flow<'a> {
     options: &'a [Vec<(usize, Cost)>],
     /// The nodes of each shard.
     shards: Vec<Vec<usize>>,
-    /// `steps[from][to]` is the cheapest way to replace one node by another one: what it costs, and in which shard.
+    /// `steps[from][to]` holds the cost and the shard of the cheapest step that replaces node `from` with
+    /// node `to`.
     steps: Vec<Vec<Option<(Cost, usize)>>>,
 }
 
@@ -141,7 +143,7 @@ impl Flow<'_> {
     /// Finds the cheapest steps from this node to all others, after some shards have changed.
     fn update_steps(&mut self, from: usize, is_changed: &[bool]) {
         let steps = &mut self.steps[from];
-        // A step in a changed shard may be gone, so all shards are searched for another one.
+        // A step in a changed shard may no longer be valid, so search all shards for a replacement.
         let is_lost: Vec<bool> =
             steps.iter().map(|step| step.is_some_and(|(_, shard)| is_changed[shard])).collect();
         for (step, _) in steps.iter_mut().zip(&is_lost).filter(|(_, is_lost)| **is_lost) {
@@ -155,7 +157,7 @@ impl Flow<'_> {
             let saved = own + zone_cost(self.limits, from, nodes, Some(from));
             for (to, cost) in options.iter().filter(|(to, _)| is_changed[shard] || is_lost[*to]) {
                 let cost = cost - saved;
-                // The zone can only add to the cost, so most steps need no look at it.
+                // The zone penalty only raises the cost, so most steps can be ruled out without computing it.
                 if steps[*to].is_some_and(|(known, _)| known <= cost) || nodes.contains(to) {
                     continue;
                 }

@@ -1,4 +1,4 @@
-//! What changes between two assignments, to be shown before it is done.
+//! Compares two assignments, to preview a rebalance.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -13,7 +13,7 @@ pub enum Move {
     Copy {
         /// The number of the shard.
         shard: usize,
-        /// The node that holds a copy until now, and none afterwards. `None` if the shard gets one copy more.
+        /// The node that gives up its copy, or `None` if the shard gains a copy.
         from: Option<NodeId>,
         /// The node that gets a copy.
         to: NodeId,
@@ -22,16 +22,16 @@ pub enum Move {
     Remove {
         /// The number of the shard.
         shard: usize,
-        /// The node that holds a copy until now.
+        /// The node that gives up its copy.
         from: NodeId,
     },
     /// Another node becomes the primary.
     Lead {
         /// The number of the shard.
         shard: usize,
-        /// The primary until now, if there is one.
+        /// The current primary, if any.
         from: Option<NodeId>,
-        /// The next primary. If it gets its copy by another move, that one comes first.
+        /// The new primary. If it needs a copy, the `Copy` move comes first.
         to: NodeId,
     },
 }
@@ -96,16 +96,16 @@ impl Rebalance {
     }
 }
 
-/// How much a node holds.
+/// The number of shards on a node.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
 pub struct Load {
-    /// The shards of which it holds a copy.
+    /// The number of shards that the node has a copy of.
     pub copies: usize,
-    /// The shards of which it is the primary.
+    /// The number of shards that the node leads.
     pub primaries: usize,
 }
 
-/// What each node holds before and after a change. A node that is in neither assignment is not listed.
+/// Returns each node's load before and after a change. Nodes that are in neither assignment are omitted.
 pub fn loads(current: &[Vec<NodeId>], next: &[Vec<NodeId>]) -> BTreeMap<NodeId, [Load; 2]> {
     let mut loads: BTreeMap<NodeId, [Load; 2]> = BTreeMap::new();
     for (side, shards) in [current, next].into_iter().enumerate() {

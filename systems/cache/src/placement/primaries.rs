@@ -1,19 +1,20 @@
-//! Which member of each shard is its primary.
+//! Chooses each shard's primary from its members.
 //!
-//! Each node has to lead its share of the shards. Within that, the sum of slot ranges and changed primaries should be
-//! small. The shares make this hard to solve exactly, so it is done in two steps. Without shares, the best primaries are
-//! found shard by shard (dynamic programming, as in Viterbi's algorithm). So each node gets a *price* for each shard
-//! that it leads. The price rises while the node leads too many shards, and falls while it leads too few (Lagrangian
-//! relaxation). What is still missing is corrected by the [flow](super::flow), so the shares are kept exactly.
+//! Each node must lead its share of the shards. Subject to that, we want few slot ranges and few primary
+//! changes. This is hard to solve exactly, but without the shares, dynamic programming finds the optimum (as
+//! in the Viterbi algorithm). The first step therefore replaces the shares with a *price* that each node pays
+//! per shard that it leads. The price rises while the node leads too many shards, and falls while it leads
+//! too few (Lagrangian relaxation). In the second step, the [flow](super::flow) corrects any remaining
+//! imbalance.
 //!
-//! If the primaries are balanced already, they stay as they are. So a second placement changes nothing.
+//! Primaries that are already balanced don't change, so placement is idempotent.
 
 use super::flow::{self, Cost, DETAIL, Limits};
 
-/// What one slot range, and one changed primary, cost. Prices are fractions of these.
+/// The costs of a slot range and of a primary change. Prices are fractions of these costs.
 const RANGE: i64 = 128;
 const CHANGED: i64 = 64;
-/// How often the prices are adjusted.
+/// The number of price adjustments.
 const ROUNDS: i64 = 20;
 /// How far the price of a node moves in the first round if it leads twice its share.
 const FIRST_STEP: i64 = 64;
@@ -53,7 +54,7 @@ pub(super) fn choose(limits: &[Limits], members: &[Vec<usize>], current: &[Optio
 
 struct Shards<'a> {
     members: &'a [Vec<usize>],
-    /// The primaries until now.
+    /// The current primaries.
     current: &'a [Option<usize>],
 }
 
@@ -68,7 +69,7 @@ impl Shards<'_> {
         changes + signed(ends) * RANGE
     }
 
-    /// What it costs if this shard alone gets another primary than in the draft.
+    /// Returns the extra cost of making `node` the primary of `shard`, with the rest of the draft unchanged.
     fn deviation(&self, draft: &[usize], shard: usize, node: usize) -> i64 {
         if node == draft[shard] {
             return 0;
@@ -77,11 +78,11 @@ impl Shards<'_> {
         let neighbours = [before, draft.get(shard + 1).copied()];
         let ends = |node: usize| signed(neighbours.iter().flatten().filter(|next| **next != node).count());
         let ranges = ends(node) - ends(draft[shard]);
-        // The 1 keeps the draft where another primary would be as good.
+        // Add 1 to break ties in favour of the draft.
         ranges * RANGE + self.change(shard, node) - self.change(shard, draft[shard]) + 1
     }
 
-    /// The primaries of the least cost with which each node leads its share.
+    /// Returns the cheapest choice of primaries in which each node leads its share.
     fn balance(&self, limits: &[Limits], cost: impl Fn(usize, usize) -> i64) -> Vec<usize> {
         let option = |shard, node: &usize| (*node, Cost::from(cost(shard, *node)) * DETAIL);
         let options = self.members.iter().enumerate();
@@ -91,9 +92,10 @@ impl Shards<'_> {
         flow::assign(limits, &options, 1).into_iter().flatten().collect()
     }
 
-    /// The primaries of the least cost if each node has a price for each shard that it leads.
+    /// Returns the cheapest choice of primaries, given each node's price per shard.
     fn cheapest(&self, prices: &[i64]) -> Vec<usize> {
-        // For each shard and member: the least cost up to here if it is the primary, and the primary before it.
+        // For each shard and member: the minimum cost so far with that member as primary, the member, and the
+        // previous shard's primary.
         let mut table: Vec<Vec<(i64, usize, usize)>> = Vec::with_capacity(self.members.len());
         for (shard, members) in self.members.iter().enumerate() {
             let row = members.iter().map(|node| {

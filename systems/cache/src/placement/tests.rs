@@ -1,4 +1,4 @@
-//! The goals of the placement, under random joins and removals and against a search that tries everything.
+//! Tests the placement goals under random joins and removals, and against an exhaustive search.
 
 use std::collections::BTreeSet;
 
@@ -32,7 +32,7 @@ fn copies_moved(current: &[Vec<NodeId>], next: &[Vec<NodeId>]) -> usize {
     moves(current, next).iter().filter(|step| matches!(step, Move::Copy { .. })).count()
 }
 
-/// How many copies are in a zone in which their shard has another copy.
+/// Counts the copies beyond the first that a shard has in any zone.
 fn copies_in_same_zone(nodes: &Nodes, shards: &[Vec<NodeId>]) -> usize {
     let surplus = |members: &Vec<NodeId>| {
         let zones: Vec<&String> = members.iter().filter_map(|id| nodes[id].zone.as_ref()).collect();
@@ -64,8 +64,8 @@ fn quotas(nodes: &Nodes, shards: usize, copies: usize) -> BTreeMap<NodeId, usize
     quotas
 }
 
-/// The fewest moved copies within the quotas, and with these the fewest copies in the same zone. Tries all members for
-/// every shard, and remembers the best result for each distribution of loads.
+/// Finds the fewest moves within the quotas, breaking ties by the fewest same-zone copies. Tries every member
+/// set for every shard, and keeps the best result for each load distribution.
 fn best_by_search(nodes: &Nodes, current: &[Vec<NodeId>], copies: usize) -> Option<(usize, usize)> {
     let quotas: Vec<usize> = quotas(nodes, current.len(), copies).into_values().collect();
     let ids: Vec<NodeId> = nodes.keys().copied().collect();
@@ -112,7 +112,7 @@ fn check_balance(nodes: &Nodes, shards: &[Vec<NodeId>], copies: usize) {
     }
 }
 
-/// What happens to a cluster: a node joins, or the one at this place leaves.
+/// A membership change: a node joins, or the node at the given index leaves.
 #[derive(Clone, Copy, Debug)]
 enum Step {
     Join,

@@ -1,4 +1,4 @@
-//! The map in async mode: when a cluster has it, and how lost writes are counted.
+//! Tests how async mode is enabled, and how the map counts lost writes.
 
 use super::*;
 
@@ -8,7 +8,8 @@ fn want(node: u16, window: Option<u64>) -> Proposal {
     Proposal::WantAsync { node: NodeId(node), window: window.map(Duration::from_millis) }
 }
 
-/// As [`founded`], after these nodes have said that they want async mode. Shards are assigned by entry 6.
+/// Builds a map like [`founded`], with each node requesting the given async window. Entry 6 assigns the
+/// shards.
 fn founded_with(windows: [Option<u64>; 3]) -> Map {
     let mut map = Map::new(4);
     for (node, window) in (1..).zip(windows) {
@@ -24,7 +25,7 @@ fn founded_async() -> Map {
     founded_with([Some(100); 3])
 }
 
-/// A number about the primary term of shard 0 that began with this entry.
+/// Returns a count for the primary term of shard 0 that began at index `since`.
 fn term(since: u64, count: u64) -> Vec<TermCount> {
     vec![TermCount { shard: 0, since: Index(since), count }]
 }
@@ -77,7 +78,8 @@ fn lost_writes_of_a_replaced_primary_count_once() {
     assert_eq!((map.async_mode.lost_writes, map.async_mode.unknown_losses()), (5, 0));
 }
 
-/// The second primary has answered nothing. What the third one has decides what is lost of the first.
+/// The second primary acknowledged nothing, so the third primary's report determines the first primary's
+/// losses.
 #[test]
 fn primary_replaced_before_its_report_loses_nothing() {
     let mut map = founded_async();
@@ -90,7 +92,7 @@ fn primary_replaced_before_its_report_loses_nothing() {
     assert_eq!(map.async_mode.replaced[&(0, Index(6))].last, Some(38));
 }
 
-/// The second primary has answered writes of its own, so the numbers of the third say nothing about the first.
+/// The second primary acknowledged its own writes, so the third primary's report doesn't apply to the first.
 #[test]
 fn later_report_does_not_change_an_earlier_one() {
     let survivors_of_the_first = |bugs| {
@@ -110,7 +112,8 @@ fn later_report_does_not_change_an_earlier_one() {
 #[test]
 fn process_that_ends_before_it_has_counted_is_one_unknown_loss() {
     let mut map = founded_async();
-    // It leads shards 0 and 3. One was taken over before its restart, the other by it.
+    // Node 1 leads shards 0 and 3. Shard 0 fails over before the node restarts, and shard 3 because it
+    // restarts.
     assert!(proposed(&mut map, 7, 20, change(6, 2, &[2, 3])));
     map.apply(Index(8), &register(1, 11, Some(10)));
     assert_eq!((map.async_mode.unknown_losses(), map.async_mode.replaced.len()), (1, 0));
