@@ -1,16 +1,16 @@
-//! The set of known bugs that are switched on, to test the tests.
+//! Deliberate bugs that can be enabled to check that the tests find them.
 //!
-//! Switched on, a bug must be found. None is on by default, and with `--no-default-features` none can be. Bugs of the
-//! protocol replace one of its rules: see `mutants.rs`. Those of the log on disk are in `wal`, those of replies to
-//! clients in `replica`, each marked by its name.
+//! No bug is enabled by default, and `--no-default-features` compiles them all out. A protocol bug replaces
+//! one of Raft's rules (see `mutants.rs`). Storage bugs are in `wal`, and bugs in client replies are in
+//! `replica`. Search for a bug's name to find its code.
 //!
-//! A bug has the effect of the real mistake and no other. Where the real one would go unnoticed by the node,
-//! an assert should not reveal it either: what is measured is whether the damage is found.
+//! A bug must have exactly the effect of the real mistake. If a node wouldn't notice the real mistake, no
+//! assertion should reveal the bug either, because the aim is to measure whether the tests detect the damage.
 
 pub use known_bugs::UnknownBug;
 pub use known_bugs::raft::Bug;
 
-/// From this bit on, a set has the bugs of the state machine.
+/// The first bit that is reserved for state machine bugs.
 #[cfg(feature = "bugs")]
 const MACHINE: u32 = 64;
 
@@ -27,7 +27,7 @@ impl Bugs {
         )
     }
 
-    /// These bugs.
+    /// Creates a set that contains `bugs`.
     #[cfg(feature = "bugs")]
     pub fn of(bugs: impl IntoIterator<Item = Bug>) -> Bugs {
         Bugs(bugs.into_iter().fold(0, |set, bug| set | Bugs::bit(bug)))

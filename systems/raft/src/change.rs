@@ -1,22 +1,21 @@
 //! Membership changes on the leader (§6; dissertation §4).
 //!
-//! [`membership`](crate::membership) says which membership may follow which. Here is *when* a leader accepts
-//! a change, what it does once the change is committed, and how removed nodes are told.
+//! [`membership`](crate::membership) defines which changes are valid. This module decides *when* a leader
+//! accepts a change, what it does once the change is committed, and how it notifies removed nodes.
 //!
-//! A change is refused if it would leave the cluster without a live quorum: fewer of the new voters than a
-//! quorum have answered this leader lately. A voter that was added and never started has not answered, so
-//! each new voter must be started before the next one is added. The exception is a cluster of one voter,
-//! which could otherwise only grow by learners.
+//! The leader rejects a change unless a quorum of the new voters has responded recently. A voter that was
+//! added but never started doesn't count, so start each new voter before adding the next. A cluster with a
+//! single voter is exempt, because it could otherwise only grow by adding learners.
 //!
-//! One request changes the members once, even if the network repeats its message. Repeated commands are
-//! recognised when they are applied, but members change when the entry is *appended*. So a leader drops a
-//! change whose request is in its log already. If that entry was compacted, it was applied, and the caller
-//! must recognise the request by its session table: see [`Raft::knows_commit`].
+//! A request changes the membership at most once, even if the network duplicates it. Commands are
+//! deduplicated when they are applied, but a membership takes effect when it is *appended*. The leader
+//! therefore drops a change whose request is already in its log. If the entry has been compacted, it has also
+//! been applied, and the caller must detect the duplicate in its session table. See [`Raft::knows_commit`].
 //!
-//! A removed node would start elections for ever if it did not learn of its removal. So the leader keeps
-//! sending to it until it has the entry and knows that it is committed, or stops answering. If it never
-//! learns, it still does no harm: nodes that hear from a leader ignore its vote requests
-//! (`Raft::must_ignore`).
+//! A node that didn't learn of its removal would keep starting elections. The leader therefore replicates to
+//! a removed node until the node has the entry and has been sent the commit index, or until it stops
+//! responding. A node that never finds out is still harmless, because nodes that hear from a leader ignore
+//! its vote requests (`Raft::must_ignore`).
 
 use std::collections::BTreeSet;
 
@@ -30,7 +29,7 @@ use crate::raft::{Raft, Standing};
 use crate::rules;
 
 impl Raft {
-    /// The membership after these changes, if they are possible now.
+    /// Returns the membership that results from `changes`, or the reason why the leader must reject them.
     pub(crate) fn membership_after(
         &self,
         leader: &Leader,
@@ -49,9 +48,9 @@ impl Raft {
         Ok(next)
     }
 
-    /// Whether this node leads and has committed an entry of its term. Then it has applied everything that
-    /// was ever committed, so its session table has all those requests. Until then it refuses membership
-    /// changes.
+    /// True if this node is the leader and has committed an entry in its own term. It has then applied all
+    /// previously committed entries, so its session table covers their requests. Until then, it rejects
+    /// membership changes.
     pub fn knows_commit(&self) -> bool {
         match &self.standing {
             Standing::Leader(leader) => rules::knows_commit(self.commit, leader.first_of_term),
@@ -59,8 +58,8 @@ impl Raft {
         }
     }
 
-    /// A learner can only become a voter if it answers and has nearly the whole log; otherwise the next
-    /// entries would wait for it (dissertation §4.2.1).
+    /// Checks that each promoted learner is responsive and has nearly the whole log. Otherwise, commits could
+    /// stall while it catches up (dissertation §4.2.1).
     fn check_caught_up(&self, leader: &Leader, next: &Membership) -> Result<(), Unchanged> {
         let last = self.log.last().index;
         let behind = |node: &NodeId| {
@@ -75,13 +74,13 @@ impl Raft {
         }
     }
 
-    /// How many other nodes the leader has heard from lately, which is within one to two election timeouts.
+    /// Returns the number of peers that the leader has heard from in the last one to two election timeouts.
     pub fn heard(&self) -> usize {
         let Standing::Leader(leader) = &self.standing else { return 0 };
         leader.followers.values().filter(|progress| progress.heard_lately()).count()
     }
 
-    /// Whether a quorum of the new voters has answered lately.
+    /// Checks that a quorum of the new voters has responded recently.
     fn check_live_quorum(&self, leader: &Leader, next: &Membership) -> Result<(), Unchanged> {
         let own = self.config.id;
         let answers =
@@ -128,8 +127,8 @@ impl Raft {
         self.become_follower(None, out);
     }
 
-    /// If a removed node has the entry that removes it, tells it that this is committed, and stops sending to
-    /// it.
+    /// Sends the commit index to a removed node and stops replicating to it, once the removal is committed
+    /// and the node has that entry.
     pub(crate) fn notify_removed(&mut self, node: NodeId, out: &mut Output) {
         let since = self.log.membership_since();
         if self.membership.contains(node) || since > self.commit {

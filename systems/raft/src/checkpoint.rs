@@ -1,8 +1,8 @@
-//! A checkpoint: what must be known of a discarded part of the log (§7).
+//! Checkpoints, which hold the metadata of a compacted log prefix (§7).
 //!
-//! That is the ID of its last entry, for the consistency check of the next append; its time stamp; and the
-//! membership. Everything else is in the state machine. A log in memory starts at a checkpoint, and a
-//! snapshot is the state of a state machine *at* one.
+//! A checkpoint stores the ID of the last entry, which the next append's consistency check needs, along with
+//! that entry's timestamp and the membership. Everything else is in the state machine. The in-memory log
+//! starts at a checkpoint, and a snapshot is the state machine's state at a checkpoint.
 
 use std::fmt;
 use std::sync::Arc;
@@ -35,7 +35,7 @@ impl Checkpoint {
     }
 }
 
-/// `12@t3`, the ID of its last entry.
+/// Formats the ID of the last entry, as in `12@t3`.
 impl fmt::Display for Checkpoint {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.id.fmt(f)

@@ -1,8 +1,8 @@
 //! Binary encoding of entries and envelopes, for the network and the log on disk.
 //!
-//! Written by hand, so that the core needs no protocol compiler. Numbers are little-endian with a fixed
-//! width. Each entry and each envelope starts with a version byte, and a reader refuses versions it does not
-//! know. Decoded commands are not copied: they share the buffer they came in.
+//! The codec is handwritten, so that the core needs no schema compiler. Integers are fixed-width and
+//! little-endian. Each entry and envelope starts with a version byte, and the decoder rejects unknown
+//! versions. Decoded commands share the input buffer instead of copying it.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -20,7 +20,7 @@ use crate::quorum::Voters;
 /// The version that this build writes and reads.
 pub const VERSION: u8 = 1;
 
-/// Why bytes cannot be decoded.
+/// A decoding error.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum Malformed {
     /// The input is too short.
@@ -35,7 +35,7 @@ pub enum Malformed {
     /// A kind byte is unknown.
     #[error("{what} of unknown kind {kind}")]
     Kind {
-        /// What the kind byte belongs to.
+        /// The name of the item that was being decoded.
         what: &'static str,
         /// The kind byte.
         kind: u8,
@@ -552,8 +552,8 @@ fn put_len(length: usize, out: &mut Vec<u8>) {
     out.put_u32_le(u32::try_from(length).expect("batches are limited, so a length fits 32 bits"));
 }
 
-/// Decodes a count and that many items. No memory is reserved by the count, which may be wrong: a false one
-/// runs out of bytes first.
+/// Decodes a length-prefixed list. The length may be corrupt, so it isn't used to preallocate memory. If it
+/// is too large, decoding fails at the end of the input.
 fn get_list<T>(
     from: &mut Bytes,
     mut item: impl FnMut(&mut Bytes) -> Result<T, Malformed>,

@@ -11,8 +11,8 @@ use crate::membership::{Change, Membership};
 /// A command for the state machine: opaque bytes here.
 pub type Command = Bytes;
 
-/// What makes a retried request safe (dissertation §6.3). It is stored in the entry, so all nodes decide
-/// alike whether the command was executed before.
+/// The metadata that deduplicates retried requests (dissertation §6.3). It is stored in the entry, so that
+/// all nodes agree on whether the command has already been executed.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct Request {
     /// Its ID.
@@ -27,11 +27,11 @@ pub struct Request {
 pub struct Proposal {
     /// The session and number of the request.
     pub request: Request,
-    /// What the entry is to do.
+    /// The requested operation.
     pub wanted: Wanted,
 }
 
-/// What a client can ask for. The leader turns it into a [`Payload`].
+/// An operation that a client can request. The leader converts it to a [`Payload`].
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub enum Wanted {
     /// Open the session of this request, so that its later requests are executed at most once.
@@ -57,7 +57,7 @@ impl Wanted {
 /// The approximate size of the fixed fields, in bytes.
 const FIXED: usize = 64;
 
-/// What an entry does when it is applied.
+/// The content of a log entry.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub enum Payload {
     /// Nothing. A new leader appends one: committing it tells the leader how far the log is committed
@@ -92,9 +92,9 @@ pub struct Entry {
     pub id: EntryId,
     /// The leader's wall-clock time when it created the entry; never less than the stamp of the entry before.
     pub stamp: Wall,
-    /// The client request behind it; `None` for a `Noop`.
+    /// The client request that created the entry, or `None` if the leader created it, as for a `Noop`.
     pub request: Option<Request>,
-    /// What it does.
+    /// The entry's content.
     pub payload: Payload,
 }
 
@@ -127,7 +127,7 @@ impl fmt::Display for Entry {
     }
 }
 
-/// Consecutive entries that continue a log: what a leader sends and a follower writes.
+/// A run of consecutive log entries, as sent by a leader and written by a follower.
 ///
 /// `Suffix::new` guarantees that indexes are consecutive from `after`, that terms and stamps never decrease,
 /// and that no term is below that of `after`.
@@ -138,7 +138,7 @@ pub struct Suffix {
 }
 
 impl Suffix {
-    /// Checks the guarantees above; `None` if they do not hold.
+    /// Creates a suffix, or returns `None` if the entries violate the type's guarantees.
     pub fn new(after: EntryId, entries: Vec<Entry>) -> Option<Suffix> {
         let mut last = after;
         let mut stamp = Wall(0);
@@ -178,8 +178,8 @@ impl Suffix {
         self.entries.is_empty()
     }
 
-    /// This suffix with `more` appended, which may overwrite the end of it. `None` if `more` does not
-    /// continue it.
+    /// Appends `more`, replacing any entries after `more.after`. Returns `None` if `more` doesn't connect to
+    /// this suffix.
     #[must_use]
     pub(crate) fn followed_by(self, more: Suffix) -> Option<Suffix> {
         let mut entries = self.entries;

@@ -23,8 +23,8 @@ impl fmt::Display for NodeId {
 pub struct Term(pub u64);
 
 impl Term {
-    /// Terms from here on are invalid. No cluster reaches them, and a message that claims one is dropped:
-    /// after the greatest term there could be no further election.
+    /// The first invalid term. No cluster gets this far, so messages with this or a higher term are dropped.
+    /// Accepting the maximum term would make further elections impossible.
     pub const BEYOND: Term = Term(1 << 63);
 
     /// The term after this one, in which a candidate runs.
@@ -90,15 +90,15 @@ impl fmt::Display for EntryId {
     }
 }
 
-/// A session of a client, or of a node, which numbers its requests so that a retry is recognised. Chosen at
-/// random by its owner.
+/// Identifies a client's or node's session. Requests are numbered within a session, so that retries can be
+/// detected. The session's owner picks the ID at random.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct SessionId(pub u64);
 
 /// The ID of a request: its session and its number there, written `5f-12` (the session in hexadecimal).
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct RequestId {
-    /// The session that numbers it.
+    /// The session that the request belongs to.
     pub session: SessionId,
     /// Its number in the session. Request 1 opens the session.
     pub seq: u64,
@@ -129,13 +129,13 @@ impl Mono {
     }
 }
 
-/// A wall-clock time in nanoseconds since 1970. The protocol decides nothing by it: a leader copies it into
-/// its entries, and never lets it go back.
+/// A wall-clock time in nanoseconds since 1970. No protocol decision depends on it. The leader only uses it
+/// to timestamp entries, and ensures that timestamps never decrease.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
 pub struct Wall(pub u64);
 
-/// The time as the caller read it. It must be read after the inputs were taken from their queue: otherwise a
-/// process that was paused would take an old message for a fresh one.
+/// The current time, supplied by the caller. The caller must read the clocks after dequeuing the inputs.
+/// Otherwise, a process that was paused could mistake an old message for a recent one.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
 pub struct Now {
     /// For leases, and for ignoring vote requests while a leader is alive.

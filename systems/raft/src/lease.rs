@@ -13,42 +13,42 @@
 //! - A process that was paused reads the clock after it took its inputs from the queue, so an expired lease
 //!   is noticed.
 //!
-//! Not here: measuring the drift. The bound is an assumption.
+//! The drift bound is an assumption. This module doesn't measure it.
 
 use std::collections::VecDeque;
 
 use crate::ids::Mono;
 
-/// The assumption about clocks on which leases rest.
+/// The clock assumption that leases depend on.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub struct Lease {
-    /// The greatest deviation of a clock's speed, in thousandths.
+    /// The maximum error in a clock's rate, in thousandths.
     pub drift: u32,
 }
 
 /// A leader's lease, and the heartbeat rounds that may extend it.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(crate) struct LeaderLease {
-    /// The time at which each round was sent, from the oldest that no quorum has answered.
+    /// The send time of each round that a quorum hasn't acknowledged yet, oldest first.
     sent: VecDeque<(u64, Mono)>,
     until: Option<Mono>,
     ended: bool,
 }
 
 impl LeaderLease {
-    /// A round of heartbeats is sent.
+    /// Records the send time of a heartbeat round.
     pub(crate) fn sent(&mut self, round: u64, now: Mono) {
         if !self.ended {
             self.sent.push_back((round, now));
         }
-        // Without a reply for so many rounds there is no lease to extend.
+        // Bound the queue. A round this old is of no use for extending the lease.
         if self.sent.len() > 64 {
             self.sent.pop_front();
         }
     }
 
-    /// A quorum has answered `round`, and with it all earlier ones. Returns when that round was sent, if it was
-    /// not answered before.
+    /// Records that a quorum has acknowledged `round`, which covers all earlier rounds. Returns the round's
+    /// send time, or `None` if it is no longer pending.
     pub(crate) fn answered(&mut self, round: u64) -> Option<Mono> {
         let count = self.sent.partition_point(|(sent, _)| *sent <= round);
         self.sent.drain(..count).next_back().map(|(_, at)| at)

@@ -34,7 +34,7 @@ pub struct Log {
 #[derive(Debug, Default)]
 struct Discarded(Vec<Vec<Entry>>);
 
-/// A copy is never needed.
+/// A clone starts empty, because discarded entries are never read.
 impl Clone for Discarded {
     fn clone(&self) -> Discarded {
         Discarded::default()
@@ -53,12 +53,12 @@ impl Discarded {
     }
 }
 
-/// How often the log was written to, and from which index the last times: for observers that cannot compare
-/// the whole log after every step.
+/// The number of writes to the log, and where the most recent writes started. Observers use this to avoid
+/// comparing the whole log after every step.
 #[derive(Clone, Copy, Debug, Default)]
 struct Writes {
     count: u64,
-    /// The first index that each of the last writes changed, at the write's number modulo the length.
+    /// A ring buffer of the first index that each recent write changed.
     from: [Index; 4],
 }
 
@@ -86,7 +86,7 @@ impl Log {
         Some(log)
     }
 
-    /// The checkpoint at which it starts; earlier entries are not here.
+    /// Returns the checkpoint at which the log starts. Earlier entries have been compacted.
     pub fn base(&self) -> &Checkpoint {
         &self.base
     }
@@ -101,22 +101,22 @@ impl Log {
         self.entries.last().map_or(self.base.stamp, |entry| entry.stamp)
     }
 
-    /// The ID of the entry at `index`, if it is here.
+    /// Returns the ID at `index`, or `None` if the index is before the base or past the end.
     pub fn id_at(&self, index: Index) -> Option<EntryId> {
         if index == self.base.id.index { Some(self.base.id) } else { self.get(index).map(|entry| entry.id) }
     }
 
-    /// The term of the entry at `index`, if it is here.
+    /// Returns the term at `index`, or `None` if the index is before the base or past the end.
     pub fn term_at(&self, index: Index) -> Option<Term> {
         self.id_at(index).map(|id| id.term)
     }
 
-    /// Whether the entry with this ID is here.
+    /// True if `id` identifies an entry in the log, or the log's base.
     pub fn has(&self, id: EntryId) -> bool {
         self.id_at(id.index) == Some(id)
     }
 
-    /// The stamp of the entry at `index`, if it is here.
+    /// Returns the timestamp at `index`, or `None` if the index is before the base or past the end.
     pub fn stamp_at(&self, index: Index) -> Option<Wall> {
         if index == self.base.id.index { Some(self.base.stamp) } else { Some(self.get(index)?.stamp) }
     }
@@ -131,7 +131,7 @@ impl Log {
         self.memberships.last().map_or(&self.base.membership, |(_, membership)| membership)
     }
 
-    /// The index of that entry; 0 for the initial membership.
+    /// Returns the index of the latest membership entry, or 0 for the initial membership.
     pub fn membership_since(&self) -> Index {
         self.memberships.last().map_or(self.base.since, |(since, _)| *since)
     }
@@ -147,7 +147,7 @@ impl Log {
         asked.any(|asked| asked.id == request)
     }
 
-    /// The checkpoint at `index`; `None` if that entry is not here.
+    /// Returns the checkpoint at `index`, or `None` if the index is before the base or past the end.
     pub fn checkpoint(&self, index: Index) -> Option<Checkpoint> {
         let id = self.id_at(index)?;
         let stamp = self.stamp_at(index)?;
@@ -167,8 +167,8 @@ impl Log {
         &self.entries[from..to.max(from)]
     }
 
-    /// The entries after `after`, at most `bytes` of them but at least one if there is any. `None` if `after`
-    /// is not here.
+    /// Returns up to `bytes` bytes of entries following `after`. The first entry is included even if it
+    /// exceeds the limit. Returns `None` if `after` is before the base or past the end.
     pub fn suffix(&self, after: Index, bytes: usize) -> Option<Suffix> {
         let id = self.id_at(after)?;
         let mut room = bytes;
@@ -184,13 +184,13 @@ impl Log {
         Some(Suffix::new(id, taken).expect("entries of a log are consecutive"))
     }
 
-    /// The index of the first entry of `suffix` that is not here, where a write must begin. `None` if all are
-    /// here.
+    /// Returns the index of the first entry in `suffix` that the log lacks, which is where a write must
+    /// begin. Returns `None` if the log has all the entries.
     pub fn first_new(&self, suffix: &Suffix) -> Option<Index> {
         suffix.entries().iter().find(|entry| !self.has(entry.id)).map(|entry| entry.id.index)
     }
 
-    /// Deletes everything after `suffix.after()`, which must be here, and appends `suffix`.
+    /// Truncates the log after `suffix.after()`, which must be in the log, and appends `suffix`.
     pub fn replace(&mut self, suffix: Suffix) {
         assert!(self.has(suffix.after()), "a log has the entry before a new suffix");
         let first = suffix.first_index();
@@ -249,9 +249,9 @@ impl Log {
         self.writes.0.count
     }
 
-    /// The lowest index changed since there had been `count` writes; `None` if there was no write since. Only
-    /// the last few are recorded: if there were more, the result is the first index, as any entry may have
-    /// changed.
+    /// Returns the lowest index that has changed since the write count was `count`, or `None` if there have
+    /// been no writes. Only the last few writes are tracked. If there were more, any entry may have changed,
+    /// so the result is the log's first index.
     pub fn touched_since(&self, count: u64) -> Option<Index> {
         let Uncompared(writes) = &self.writes;
         let remembered = writes.from.len() as u64;
@@ -261,8 +261,8 @@ impl Log {
         (count..writes.count).map(|number| writes.from[writes.offset(number)]).min()
     }
 
-    /// The last entry here that can also be in a log whose entry at `other.index` is `other`: one at or
-    /// before that index, and of no later term. The base, if that entry was compacted.
+    /// Returns the last entry that could match a log that contains `other`. This is the last entry whose
+    /// index and term don't exceed `other`'s. Returns the base if there is no such entry after it.
     pub fn agree(&self, other: EntryId) -> EntryId {
         let within = self.between(self.base.id.index, other.index);
         let count = within.partition_point(|entry| entry.id.term <= other.term);

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use crate::entry::{Command, Entry};
 use crate::membership::Membership;
 
-/// A part of the state that never changes again and is stored in a file of its own. The first has number 1.
+/// An immutable part of the state, stored in its own file. Attachments are numbered from 1.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub struct Attachment {
     /// Its length in bytes.
@@ -31,8 +31,8 @@ pub trait StateMachine {
     /// and none is empty.
     type Frozen: Iterator<Item = Bytes> + Send + 'static;
 
-    /// Checks a committed command before it is executed. The node stops if this build cannot execute it: a later
-    /// one wrote it.
+    /// Checks that this build can execute a committed command. If it can't, a newer build wrote the command,
+    /// and the node stops.
     ///
     /// # Errors
     /// The command has a version, a kind or a field that this build does not know.
@@ -40,8 +40,8 @@ pub trait StateMachine {
         Ok(())
     }
 
-    /// The highest level of commands that this build executes. The first commands of a machine have level 0. A
-    /// release that adds a command, or changes what one does, gives it the next level.
+    /// Returns the highest command level that this build supports. A state machine's original commands have
+    /// level 0. A release that adds a command or changes its behavior assigns it the next level.
     fn level(&self) -> u32 {
         0
     }
@@ -81,8 +81,8 @@ pub trait StateMachine {
         None
     }
 
-    /// The next attachment is stored and survives a crash, so its content need not stay in memory. Nodes may
-    /// differ in this; replies must not depend on it.
+    /// Reports that the next attachment is durable, so its content can be dropped from memory. This happens
+    /// at different times on different nodes, so replies must not depend on it.
     fn stored(&mut self, _attachment: Attachment) {}
 
     /// Appends an encoded reply to `out`. The session table, which has replies, is part of a snapshot.
@@ -95,7 +95,7 @@ pub trait StateMachine {
     fn decode_reply(from: &mut Bytes) -> Result<Self::Reply, Unreadable>;
 }
 
-/// A snapshot whose bytes are intact but not readable, as another build wrote them.
+/// An error for data that is intact but can't be decoded, because a different build wrote it.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("{0}")]
 pub struct Unreadable(pub String);

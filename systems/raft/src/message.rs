@@ -34,7 +34,7 @@ pub enum Message {
         /// The last entry of the sender's log.
         last: EntryId,
     },
-    /// The reply to a pre-vote request. It is no promise: the receiver may still vote for another node.
+    /// The reply to a pre-vote request. It isn't binding, so the sender may still vote for another node.
     PreVote {
         /// Whether it is granted.
         granted: bool,
@@ -68,7 +68,8 @@ pub enum Message {
     Diverged {
         /// The entry it lacks.
         after: EntryId,
-        /// The last entry of the follower that the leader may have too: the next one to try.
+        /// The follower's last entry that could match the leader's log. The leader uses it to pick where to
+        /// retry.
         probe: EntryId,
     },
     /// Sent by a leader at regular intervals, so that no follower starts an election (§5.2). Replies also
@@ -84,7 +85,7 @@ pub enum Message {
         /// The round it answers.
         round: u64,
     },
-    /// The sender's term is out of date: a reply to its message, whose envelope has the current term.
+    /// The reply to a message with a stale term. The reply's envelope carries the current term.
     Outdated,
     /// Proposals of a follower's clients. They are forwarded once, never twice.
     Forward {
@@ -110,9 +111,9 @@ pub enum Message {
         /// The index to apply first.
         index: Index,
     },
-    /// Leadership transfer: start an election at once (dissertation §3.10).
+    /// Tells the target of a leadership transfer to start an election immediately (dissertation §3.10).
     TimeoutNow,
-    /// The log no longer has what the follower needs: it must fetch this snapshot (§7).
+    /// Tells a follower to fetch this snapshot, because the entries that it needs have been compacted (§7).
     Snapshot {
         /// The last entry and the membership that the snapshot covers.
         checkpoint: Checkpoint,

@@ -1,5 +1,5 @@
-//! The rules as the protocol calls them: each is the one of [`rules`], unless a bug is switched on that breaks
-//! it.
+//! Wrappers through which the protocol calls [`rules`]. Each wrapper applies the correct rule, unless an
+//! enabled bug breaks that rule.
 //!
 //! Without the feature `bugs`, [`Bugs::has`] is always false, and only the rules are left.
 
@@ -22,7 +22,7 @@ use crate::snapshot::Tail;
 #[derive(Clone, Copy)]
 pub(crate) struct Rules(pub(crate) Bugs);
 
-/// Each method is named after the rule that it calls. Some take more, for the broken version.
+/// Each method is named after the rule that it wraps. Some take extra arguments that only the bug needs.
 impl Rules {
     pub(crate) fn enters_term(self, own: Term, seen: Term, leads: bool) -> bool {
         rules::enters_term(own, seen) && !(leads && self.0.has(Bug::IgnoreGreaterTerm))
@@ -133,7 +133,7 @@ impl Rules {
         members
     }
 
-    /// Where a follower replaces its log by the entries of an append.
+    /// Returns the index from which a follower overwrites its log with an append's entries, if any.
     pub(crate) fn replaces_from(
         self,
         first_new: Option<Index>,
@@ -152,7 +152,7 @@ impl Rules {
         }
     }
 
-    /// Up to where a leader counts itself.
+    /// Returns the index up to which the leader counts its own log toward a quorum.
     pub(crate) fn own_match(self, on_disk: Index, last: Index) -> Index {
         if self.0.has(Bug::CountUnsynced) { last } else { on_disk }
     }
@@ -162,7 +162,7 @@ impl Rules {
         if self.0.has(Bug::WrongSnapshotTerm) { EntryId { term: current, ..last } } else { last }
     }
 
-    /// What a node finds when it starts.
+    /// Applies the bugs that alter a node's configuration or recovered state at startup.
     pub(crate) fn on_restart(self, config: &mut Config, restored: &mut Restored) {
         let last = restored.log.last().term;
         if self.0.has(Bug::ForgetVote) {
@@ -176,7 +176,7 @@ impl Rules {
         }
     }
 
-    /// Whether a leadership transfer ends when its time is over.
+    /// True if a leadership transfer is aborted when it times out.
     pub(crate) fn transfer_ends(self) -> bool {
         !self.0.has(Bug::KeepTransfer)
     }

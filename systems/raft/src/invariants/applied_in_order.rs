@@ -1,11 +1,11 @@
 //! A node applies each entry once, in the order of the log, without gaps (§5.3).
 //!
-//! After a restart it begins again with the first, or after its snapshot.
+//! After a restart, the node starts again from the first entry, or from the entry after its snapshot.
 
 use super::Violation;
 use crate::ids::{EntryId, Index, NodeId};
 
-/// `node` applies `entry`; the last one before was at `applied`.
+/// Checks that `entry` directly follows `applied`, the last index that `node` applied.
 pub(super) fn check(node: NodeId, applied: Index, entry: EntryId) -> Result<(), Violation> {
     let due = applied.next();
     if entry.index == due { Ok(()) } else { Err(Violation::OutOfTurn { node, entry, due }) }

@@ -12,7 +12,7 @@ use crate::ids::{NodeId, Term};
 pub(super) struct Leaders(BTreeMap<Term, NodeId>);
 
 impl Leaders {
-    /// `node` is leader in `term`.
+    /// Records `node` as the leader of `term`. Fails if the term already has a different leader.
     pub(super) fn claim(&mut self, term: Term, node: NodeId) -> Result<(), Violation> {
         let first = *self.0.entry(term).or_insert(node);
         if first == node { Ok(()) } else { Err(Violation::TwoLeaders { term, first, second: node }) }

@@ -1,15 +1,15 @@
 //! Leader Completeness: the leader of a later term has all entries that were committed before (§5.4).
 //!
-//! It has them when it is elected, or never will. So this is checked when a node becomes leader, and for all
-//! current leaders when an entry of an older term is committed. Only the last such entry is compared; [Log
-//! Matching](super::log_matching) covers those before.
+//! A leader never receives entries, so it must have them when it is elected. The check runs when a node
+//! becomes leader, and on all current leaders when an entry from an older term is committed. It compares only
+//! the last such entry, because [Log Matching](super::log_matching) covers the earlier entries.
 
 use super::state_machine_safety::Committed;
 use super::{View, Violation};
 use crate::ids::NodeId;
 use crate::interface::Role;
 
-/// If `node` leads a term after the one in which `committed` was committed, it must have it.
+/// Checks that `node` has the committed entry, if it is the leader of a term after the commit.
 pub(super) fn check(node: NodeId, view: &View, committed: &Committed) -> Result<(), Violation> {
     let term = view.state.hard.term;
     if view.state.role != Role::Leader || term <= committed.term || view.has(committed.id) {

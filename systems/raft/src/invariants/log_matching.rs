@@ -11,7 +11,7 @@ use crate::ids::{EntryId, Index, NodeId};
 /// Every entry that any log ever had.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(super) struct KnownEntries {
-    /// By index. Nearly every index only ever has one entry.
+    /// The entries seen at each index. Most indexes only ever have one entry.
     places: Vec<Vec<KnownEntry>>,
 }
 
@@ -23,7 +23,8 @@ struct KnownEntry {
 }
 
 impl KnownEntries {
-    /// `node` has `entry` at index `place`, after `before`.
+    /// Records that `node` has `entry` at index `place`, after `before`. Fails if that contradicts the
+    /// entry's ID or an earlier record.
     pub(super) fn record(
         &mut self,
         node: NodeId,

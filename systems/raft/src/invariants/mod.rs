@@ -23,9 +23,9 @@
 //! restart compares a whole log.
 //!
 //! # Not detected
-//! Messages that are sent before their write is on disk, unless a crash follows; timing; replies to clients.
-//! After [`lost_disk`](Invariants::lost_disk) every property may be violated by correct code, since the node
-//! forgot its promises.
+//! These checks don't cover timing or client replies. A message that is sent before its write is durable is
+//! only detected if a crash follows. After [`lost_disk`](Invariants::lost_disk), even correct code can
+//! violate any property, because the node has forgotten its votes and acknowledgments.
 
 mod applied_in_order;
 mod election_safety;
@@ -79,7 +79,7 @@ struct View {
     state: State,
     /// The IDs of its entries, from index 1.
     log: Vec<EntryId>,
-    /// How often its log had been written to.
+    /// The log's write count at the last observation.
     writes: Uncompared<u64>,
     applied: Index,
     promises: Promises,
@@ -105,7 +105,7 @@ impl State {
 }
 
 impl View {
-    /// A node without a state yet, with the promises of its messages before a restart.
+    /// Creates an empty view that keeps the promises that the node made before a restart.
     fn blank(promises: Promises) -> View {
         let state = State { hard: HardState::default(), role: Role::Follower, commit: Index(0) };
         View { state, log: Vec::new(), writes: Uncompared(0), applied: Index(0), promises }
@@ -123,12 +123,12 @@ fn has(log: &[EntryId], id: EntryId) -> bool {
 }
 
 impl Invariants {
-    /// `node` took a step. If it is new, nothing is compared: it started.
+    /// Checks `node` after a step. The first observation of a node is treated as its startup.
     pub fn observe(&mut self, node: &Raft) -> Result<(), Violation> {
         self.check_once(|whole| whole.on_step(node))
     }
 
-    /// `envelope` was sent. The sender's last step must have been observed.
+    /// Reports that `envelope` was sent. The sender's last step must already have been observed.
     pub fn sent(&mut self, envelope: &Envelope) -> Result<(), Violation> {
         self.pre_votes.sent(envelope);
         self.check_once(|whole| match whole.nodes.get_mut(&envelope.from) {
@@ -137,7 +137,7 @@ impl Invariants {
         })
     }
 
-    /// `node` applies `entry`.
+    /// Reports that `node` applied `entry`.
     pub fn applied(&mut self, node: NodeId, entry: &Entry) -> Result<(), Violation> {
         self.check_once(|whole| {
             let view = whole.nodes.entry(node).or_insert_with(|| View::blank(Promises::default()));
@@ -147,22 +147,22 @@ impl Invariants {
         })
     }
 
-    /// `node` restarted. Its memory is lost, its promises are not.
+    /// Reports that `node` restarted, and checks that it persisted everything that its messages promised.
     pub fn restarted(&mut self, node: &Raft) -> Result<(), Violation> {
         self.check_once(|whole| whole.on_start(node))
     }
 
-    /// `node` lost its disk, and with it what it promised.
+    /// Reports that `node` lost its disk, which releases it from its promises.
     pub fn lost_disk(&mut self, node: NodeId) {
         self.nodes.remove(&node);
     }
 
-    /// A read was given to any node.
+    /// Reports that a read was submitted to a node.
     pub fn asked(&mut self, read: RequestId) {
         self.reads.asked(read, self.committed_log.upto());
     }
 
-    /// `node` answered a request.
+    /// Reports the result that `node` returned for a request.
     pub fn answered(&mut self, node: NodeId, answer: &Answer) -> Result<(), Violation> {
         self.check_once(|whole| whole.reads.answered(node, answer))
     }
@@ -172,7 +172,8 @@ impl Invariants {
         self.committed_log.upto()
     }
 
-    /// After the first violation, later ones may follow from it, so the first one is returned for good.
+    /// Runs a check, unless an earlier check failed. In that case, returns the first violation again, because
+    /// later violations may only be its consequences.
     fn check_once(
         &mut self,
         look: impl FnOnce(&mut Invariants) -> Result<(), Violation>,
@@ -225,7 +226,8 @@ impl Invariants {
         }
     }
 
-    /// Compares the log of `node`, which was written to from index `from` on.
+    /// Checks the log of `node` from index `from`, the first index that may have changed, and updates its
+    /// view.
     fn read_log(&mut self, node: &Raft, from: Index, before: State) -> Result<(), Violation> {
         let (id, log) = (node.id(), node.log());
         self.take_over_base(id, log, before.commit)?;
@@ -258,8 +260,8 @@ impl Invariants {
         }
     }
 
-    /// If the log of `id` starts at a snapshot that is new to it, takes over the committed entries up to
-    /// there. The last of them must be the last entry of the snapshot.
+    /// If node `id` has installed a new snapshot, copies the committed entries that it covers into the node's
+    /// view. The snapshot must end with a committed entry.
     fn take_over_base(&mut self, id: NodeId, log: &Log, commit: Index) -> Result<(), Violation> {
         let base = log.base().id;
         let view = self.nodes.get_mut(&id).expect("the node was observed before");
@@ -296,7 +298,7 @@ impl Invariants {
             .map_or(Ok(()), |committed| leader_completeness::check(id, view, committed))
     }
 
-    /// `node` has advanced its commit index from `before`.
+    /// Checks the entries that `node` has committed since its commit index was `before`.
     fn on_commit(&mut self, node: &Raft, before: Index) -> Result<(), Violation> {
         let id = node.id();
         let view = &self.nodes[&id];

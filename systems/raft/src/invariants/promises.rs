@@ -1,8 +1,8 @@
 //! After a restart, a node remembers everything that its messages promised (Figure 2, "persistent state").
 //!
-//! A vote, or a vote request, is a vote given. A reply to a leader means that the node has seen its term. An
-//! acknowledgement means that entries are on disk. After a crash, the disk must have at least that much; it
-//! may have more.
+//! A vote or vote request promises that the node's vote is persisted. A reply to a leader promises the same
+//! for the term, and an acknowledgment for the entries. After a crash, the disk must hold at least this
+//! state.
 //!
 //! A later leader may overwrite acknowledged entries that are not committed. Once the node has done so in
 //! memory, they are no longer promised, and the disk may have them or not.
@@ -20,12 +20,12 @@ pub(super) struct Promises {
     term: Term,
     /// Its last vote.
     vote: Option<(Term, NodeId)>,
-    /// The last index it acknowledged and did not have to delete since.
+    /// The last index that the node has acknowledged and not truncated since.
     acknowledged: Index,
 }
 
 impl Promises {
-    /// `envelope` was sent by a node in state `state`, with the log `log`.
+    /// Records the promises that `envelope` makes. `state` and `log` belong to the sender.
     pub(super) fn sent(
         &mut self,
         envelope: &Envelope,
@@ -35,7 +35,7 @@ impl Promises {
         match envelope.message {
             Message::RequestVote { .. } => self.vote(envelope.from, envelope.term, envelope.from)?,
             Message::Vote { granted: true } => self.vote(envelope.from, envelope.term, envelope.to)?,
-            // What was acknowledged in an earlier term may be overwritten already.
+            // Entries acknowledged in an earlier term may already have been overwritten.
             Message::Matched { upto } if envelope.term == state.hard.term => {
                 let last = log.last().copied().unwrap_or_default();
                 if upto > last.index {
@@ -63,12 +63,13 @@ impl Promises {
         }
     }
 
-    /// The node had to delete everything after the first `kept` entries.
+    /// Records that the node truncated its log to the first `kept` entries.
     pub(super) fn dropped(&mut self, kept: usize) {
         self.acknowledged = self.acknowledged.min(Index(kept as u64));
     }
 
-    /// The node restarts with `hard` and `log` on its disk; before, its log was `before`.
+    /// Checks the recovered `hard` and `log` against the node's promises. `before` is its log before the
+    /// restart.
     pub(super) fn kept(
         &self,
         node: NodeId,

@@ -1,10 +1,10 @@
 //! A committed entry is in the logs of a quorum, and stays there (§5.3).
 //!
-//! This is why it cannot be lost: every later leader needs a vote of a node that has it. Checked when an
-//! entry is first committed, when a node deletes it, and when a node restarts with a shorter log. The check
-//! uses the logs in memory; an acknowledgement that was sent before the write was on disk shows when the node
-//! restarts. The quorum is one of the membership with which the entry was committed, as the first node saw it
-//! that committed the entry.
+//! This keeps the entry from being lost, because every later leader needs a vote from a node that has it. The
+//! check runs when an entry is first committed, when a node deletes it, and when a node restarts with a
+//! shorter log. It uses the in-memory logs, so an acknowledgment of an unsynced write is only detected after
+//! a restart. The quorum is based on the membership of the first node to commit the entry, at the time of
+//! that commit.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,7 +12,7 @@ use super::state_machine_safety::Committed;
 use super::{View, Violation};
 use crate::ids::NodeId;
 
-/// Whether a quorum has `committed`. `node` is the one whose step made the check necessary.
+/// Checks that a quorum has `committed`. `node` is the node whose step triggered the check.
 pub(super) fn check(
     nodes: &BTreeMap<NodeId, View>,
     committed: &Committed,

@@ -1,4 +1,4 @@
-//! A read sees everything that was committed when it was asked (dissertation §6.4).
+//! A read sees everything that was committed before it was submitted (dissertation §6.4).
 //!
 //! So the read's index must not be below the highest commit index of any node at that time.
 
@@ -8,7 +8,7 @@ use super::Violation;
 use crate::ids::{Index, NodeId, RequestId};
 use crate::interface::Answer;
 
-/// Unanswered reads, with the index that was committed when they were asked.
+/// The pending reads, each with the commit index at the time it was submitted.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(super) struct Reads(BTreeMap<RequestId, Index>);
 

@@ -18,7 +18,7 @@ use crate::entry::Entry;
 use crate::ids::{EntryId, Index, NodeId, Term};
 use crate::membership::Membership;
 
-/// The committed entries, by the highest commit index of any node.
+/// The committed entries, up to the highest commit index of any node.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(super) struct CommittedLog(Vec<Committed>);
 
@@ -31,7 +31,7 @@ pub(super) struct Committed {
     /// the same of those before it.
     pub(super) term: Term,
     by: NodeId,
-    /// The membership that this node used.
+    /// The membership that node `by` used when it committed the entry.
     pub(super) members: Arc<Membership>,
 }
 
@@ -62,7 +62,8 @@ impl CommittedLog {
         self.at(count.checked_sub(1)?)
     }
 
-    /// `node` commits the entry at position `at`, in `term`.
+    /// Records that `node` committed entry `id` at position `at`, in `term`. Fails if a different entry is
+    /// committed there.
     pub(super) fn commit(
         &mut self,
         node: NodeId,
@@ -82,7 +83,7 @@ impl CommittedLog {
         Ok(())
     }
 
-    /// `node`, whose commit index is `commit`, deletes `lost`.
+    /// Checks that the deleted entry `lost` is beyond `commit`, the commit index of `node`.
     pub(super) fn dropped(node: NodeId, commit: Index, lost: EntryId) -> Result<(), Violation> {
         if lost.index <= commit { Err(Violation::CommittedDropped { node, entry: lost }) } else { Ok(()) }
     }
@@ -93,7 +94,7 @@ impl CommittedLog {
         known.zip(lost).take_while(|(known, lost)| known.id == **lost).map(|(known, _)| known).last()
     }
 
-    /// `node` applies `entry`.
+    /// Checks that the entry that `node` applies has the committed entry's ID and content.
     pub(super) fn execute(
         &self,
         node: NodeId,

@@ -26,7 +26,7 @@ pub(super) struct PreVotes {
 }
 
 impl PreVotes {
-    /// `envelope` was sent.
+    /// Records `envelope` if it grants a pre-vote or transfers leadership.
     pub(super) fn sent(&mut self, envelope: &Envelope) {
         self.any_sent = true;
         if envelope.message == Message::TimeoutNow {
@@ -45,7 +45,7 @@ impl PreVotes {
         }
     }
 
-    /// `node` took a step.
+    /// Checks that `node` had a quorum of pre-votes, if it started an election in this step.
     pub(super) fn check(
         &self,
         members: &Membership,

@@ -1,4 +1,4 @@
-//! Each property is violated once, by hand-made states, and the message names the nodes and entries.
+//! Violates each property with handcrafted states, and checks that the error names the nodes and entries.
 
 use super::*;
 use crate::checkpoint::Checkpoint;

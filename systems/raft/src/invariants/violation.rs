@@ -38,7 +38,7 @@ pub enum Property {
     /// state").
     #[strum(serialize = "promises kept")]
     PromisesKept,
-    /// A read sees everything that was committed when it was asked (dissertation §6.4).
+    /// A read sees everything that was committed before it was submitted (dissertation §6.4).
     #[strum(serialize = "reads are current")]
     ReadsAreCurrent,
     /// A node starts an election only after a quorum granted its pre-vote (dissertation §9.6).
@@ -53,7 +53,7 @@ impl Property {
     /// All properties.
     pub const ALL: [Property; 12] = *Property::VARIANTS.as_array().unwrap();
 
-    /// The name: that of Figure 3, if it is there.
+    /// Returns the property's name. Properties from Figure 3 use the paper's names.
     pub fn name(self) -> &'static str {
         self.into()
     }
@@ -102,21 +102,21 @@ pub enum Violation {
         entry: EntryId,
         /// The node that had it first.
         first: NodeId,
-        /// Its predecessor there.
+        /// The entry's predecessor on `first`.
         other: EntryId,
         /// The node where the predecessor differs.
         node: NodeId,
-        /// Its predecessor here.
+        /// The entry's predecessor on `node`.
         before: EntryId,
     },
-    /// Violates [`Property::LogMatching`]: an entry at another index than its ID says.
+    /// Violates [`Property::LogMatching`]: an entry is stored at an index that doesn't match its ID.
     #[error("{node} stored {} at log index {place}", Entry(*.entry))]
     OutOfPlace {
         /// The node.
         node: NodeId,
         /// The entry.
         entry: EntryId,
-        /// The index at which it is.
+        /// The index at which the entry is stored.
         place: Index,
     },
     /// Violates [`Property::LeaderCompleteness`].
@@ -131,7 +131,7 @@ pub enum Violation {
         term: Term,
         /// The entry that it lacks.
         entry: EntryId,
-        /// The term in which that was committed, at the latest.
+        /// The entry was committed in this term or earlier.
         committed: Term,
     },
     /// Violates [`Property::StateMachineSafety`].
@@ -139,11 +139,11 @@ pub enum Violation {
     TwoCommitted {
         /// The second node to commit the index.
         node: NodeId,
-        /// Its entry there.
+        /// The entry that `node` committed.
         entry: EntryId,
         /// The first node.
         first: NodeId,
-        /// Its entry there.
+        /// The entry that `first` committed.
         other: EntryId,
     },
     /// Violates [`Property::StateMachineSafety`].
@@ -319,7 +319,7 @@ pub enum Violation {
         node: NodeId,
         /// The term.
         term: Term,
-        /// How many did, itself included.
+        /// The number of pre-votes granted, including the node's own.
         consented: usize,
         /// The size of the quorum.
         quorum: usize,
@@ -333,7 +333,7 @@ pub enum Violation {
         read: RequestId,
         /// The index that it will see.
         index: Index,
-        /// The index that was committed when it was asked.
+        /// The commit index when the read was submitted.
         committed: Index,
     },
 }
@@ -372,7 +372,7 @@ impl fmt::Display for Vote {
 }
 
 impl Violation {
-    /// Which property does not hold.
+    /// Returns the violated property.
     pub fn property(&self) -> Property {
         match self {
             Violation::TwoLeaders { .. } => Property::ElectionSafety,
