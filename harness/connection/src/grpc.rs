@@ -1,5 +1,5 @@
-//! Calls of gRPC. Messages are encoded before a call and decoded after it, so the transport is compiled once, and not
-//! again for each kind of message.
+//! Unary gRPC calls. Messages are encoded before a call and decoded after it, so the transport is compiled
+//! once instead of once per message type.
 
 use std::marker::PhantomData;
 
@@ -31,7 +31,7 @@ impl<Q: Message, R: Message + Default> Method<Q, R> {
         self.call_with(channel, None, request).await
     }
 
-    /// The same, with the token of a login to etcd.
+    /// Sends the request once, with an optional etcd auth token.
     pub async fn call_with(
         &self,
         channel: &Channel,
@@ -53,7 +53,7 @@ async fn call(channel: Channel, path: &'static str, request: Request<Vec<u8>>) -
     Ok(grpc.unary(request, PathAndQuery::from_static(path), Encoded).await?.into_inner())
 }
 
-/// Messages that are encoded already.
+/// A pass-through codec for messages that are already encoded.
 struct Encoded;
 
 impl Codec for Encoded {

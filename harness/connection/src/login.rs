@@ -7,7 +7,7 @@ use system_url::{Account, Environment, Password, Startup};
 
 use crate::transport::Transport;
 
-/// The user, the database, and the way to the nodes. By default there is no login, and the way is plain TCP.
+/// A client's credentials, database and transport. The default is plain TCP without authentication.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 #[non_exhaustive]
 pub struct Login {
@@ -19,7 +19,7 @@ pub struct Login {
     pub database: String,
     /// Opens the connections.
     pub transport: Transport,
-    /// What else the login sends.
+    /// Additional parameters to send when logging in.
     pub startup: Startup,
 }
 
@@ -29,9 +29,9 @@ impl From<Account> for Login {
     }
 }
 
-/// The variables, the user and the home folder of this process, which complete a URL.
+/// Returns this process's environment variables, user and home directory, which supply a URL's defaults.
 pub fn process_environment() -> Environment {
-    // A static program does not find the users of a directory service.
+    // A statically linked binary can't look up users in a directory service, so fall back to `USER`.
     let account = User::from_uid(Uid::effective()).ok().flatten();
     let user = account.map(|account| account.name).or_else(|| env::var("USER").ok());
     Environment::new(env::vars_os().collect(), user, env::home_dir())

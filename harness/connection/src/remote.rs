@@ -1,4 +1,4 @@
-//! A system that already runs, on hosts of its own.
+//! An external cluster, which the harness connects to but doesn't start.
 
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -12,14 +12,14 @@ use crate::error::{OpenError, Problem};
 use crate::login::Login;
 use crate::transport::Transport;
 
-/// How long the lookup of a name may take.
+/// The timeout for resolving a host name.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The nodes that a URL names. Clones share their routes.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Remote {
-    /// It names the user and the database of `login`.
+    /// The cluster's URL, with the same user and database as `login`.
     pub url: Url,
     /// The login of its clients.
     pub login: Login,
@@ -38,7 +38,7 @@ impl Remote {
         Remote { url, login }
     }
 
-    /// Whether it needs TLS, and this build lacks the feature `tls`.
+    /// True if the URL requires TLS but this build lacks the `tls` feature.
     pub fn lacks_tls(&self) -> bool {
         self.url.tls.is_some() && !cfg!(feature = "tls")
     }
@@ -62,14 +62,14 @@ impl Remote {
         Ok(addresses)
     }
 
-    /// A Unix socket is known by its position in the URL, and by the port 0.
+    /// Returns a placeholder address for a Unix socket: the IP is its position in the URL, and the port is 0.
     fn address_of_socket(&self, host: &Host) -> SocketAddr {
         let position = self.url.hosts.iter().take_while(|other| other.socket != host.socket).count();
         let position = u32::try_from(position).expect("a URL has few hosts");
         SocketAddr::from((Ipv4Addr::from_bits(position), 0))
     }
 
-    /// The reason why a node does not serve, with the remedy if it is one of the usual ones.
+    /// Explains why a node is unavailable, and suggests a fix for common causes.
     pub fn explain(&self, why: &str) -> String {
         let has = |words: &[&str]| words.iter().any(|word| why.to_lowercase().contains(word));
         let is_about_login = has(&["password", "noauth", "access denied", "user name is empty"]);

@@ -1,4 +1,4 @@
-//! TLS for clients, by `rustls`. There is no way to switch verification off.
+//! Client-side TLS, using `rustls`. Verification can't be disabled.
 
 use std::io;
 use std::path::Path;
@@ -45,7 +45,7 @@ impl Tls {
         let pinned = if settings.ca.is_some() { trusted.clone() } else { Vec::new() };
         let verifier = Arc::new(Verifier { usual, pinned, ignores_name: settings.ignores_name });
 
-        // Add the certificate that clients show, if there is one.
+        // Add the client certificate, if there is one.
         let builder = ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
         let builder = builder
             .expect("ring supports TLS 1.2 and 1.3")
@@ -114,8 +114,8 @@ fn unreadable(path: &Path, why: impl Into<Box<dyn std::error::Error + Send + Syn
 #[derive(Debug)]
 struct Verifier {
     usual: Arc<WebPkiServerVerifier>,
-    /// The content of `ca`. A server may show one of these itself, as a self-signed PostgreSQL does. That
-    /// identifies the server, so the certificate need not name it.
+    /// The certificates in `ca`. A server may present one of them directly, as a self-signed PostgreSQL does.
+    /// That identifies the server, so the host name need not match.
     pinned: Vec<CertificateDer<'static>>,
     ignores_name: bool,
 }
@@ -137,7 +137,7 @@ impl ServerCertVerifier for Verifier {
             CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. } => {
                 self.ignores_name || is_pinned
             }
-            // `rustls` has no variant of its own for an authority's certificate in the place of a server's.
+            // `rustls` has no error variant for a CA certificate that is used as a server certificate.
             CertificateError::Other(why) => is_pinned && format!("{why:?}").contains("CaUsedAsEndEntity"),
             _ => false,
         };

@@ -1,8 +1,9 @@
-//! The way from a client to a node.
+//! Opens connections from clients to nodes.
 //!
-//! A run knows each node by an IP address and a port. For a node that already runs, that is not enough: TLS needs its
-//! name, the name may point to another machine after a failover, and a proxy of the harness may stand in front of it.
-//! A node behind a Unix socket has an address with the port 0, at which no connection can arrive by mistake.
+//! A run identifies each node by IP address and port. An external node needs more: TLS requires its host
+//! name, the name may point to another machine after a failover, and a harness proxy may sit in front of it.
+//! A node behind a Unix socket gets a placeholder address with port 0, which nothing can connect to by
+//! mistake.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -17,20 +18,20 @@ use tokio::net::{TcpStream, UnixStream};
 use crate::error::Problem;
 use crate::tls::Tls;
 
-/// How long a node on this machine has to answer a probe.
+/// The probe timeout for a local node.
 pub const PROBE_TIMEOUT: Duration = Duration::from_millis(500);
-/// How long a node that may be far away has to answer a probe, which includes TLS and a login.
+/// The probe timeout for an external node. It includes the TLS handshake and the login.
 const REMOTE_PROBE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// A connection with or without TLS. What is written must be flushed.
+/// A connection with or without TLS. Writes must be flushed.
 pub type Stream = Box<dyn Duplex>;
 
-/// What a [`Stream`] can do.
+/// The traits that a [`Stream`] implements.
 pub trait Duplex: AsyncRead + AsyncWrite + Send + Sync + Unpin {}
 
 impl<T: AsyncRead + AsyncWrite + Send + Sync + Unpin> Duplex for T {}
 
-/// A connection after the handshake of TLS, if there was one.
+/// A connection that has completed its TLS handshake, if it uses TLS.
 #[non_exhaustive]
 pub struct Secured {
     /// The connection.
@@ -43,23 +44,23 @@ pub struct Secured {
 #[derive(Clone, Default)]
 pub struct Transport(Option<Arc<Shared>>);
 
-/// The state of a transport to nodes that already run.
+/// The state of a transport to an external cluster.
 struct Shared {
     settings: Option<TlsSettings>,
     tls: OnceLock<Tls>,
-    /// By the address that clients are given.
+    /// The routes, keyed by the address that clients are given.
     routes: Mutex<BTreeMap<SocketAddr, Route>>,
 }
 
 #[derive(Clone)]
 struct Route {
     host: Host,
-    /// What the name meant when the run began.
+    /// The address that the host name resolved to when the run began.
     real: SocketAddr,
 }
 
 impl Transport {
-    /// For nodes that already run.
+    /// Creates a transport to an external cluster.
     pub(crate) fn remote(settings: Option<TlsSettings>) -> Transport {
         Transport(Some(Arc::new(Shared { settings, tls: OnceLock::new(), routes: Mutex::default() })))
     }
@@ -90,7 +91,7 @@ impl Transport {
         if self.0.is_some() { REMOTE_PROBE_TIMEOUT } else { PROBE_TIMEOUT }
     }
 
-    /// The node as the user has named it.
+    /// Returns the node's host as the user specified it.
     pub fn host(&self, address: SocketAddr) -> Host {
         self.route(address).map_or_else(|| address.into(), |route| route.host)
     }
@@ -101,7 +102,8 @@ impl Transport {
         direct.map_or_else(|| address.into(), |route| route.host)
     }
 
-    /// The address for a node that another node has referred to. None if the user has not named that node.
+    /// Returns the client-facing address of a node that another node referred to, or `None` if the user
+    /// didn't list it.
     pub fn address_of(&self, named: &str) -> Option<SocketAddr> {
         let real = named.parse().ok();
         let Some(routes) = self.routes() else { return real };
@@ -126,7 +128,8 @@ impl Transport {
         Ok(Box::new(stream))
     }
 
-    /// Begins TLS, if the URL asks for it. `alpn` names the protocol inside, for servers that need that.
+    /// Performs the TLS handshake, if the URL asks for TLS. `alpn` names the application protocol, for
+    /// servers that require it.
     pub async fn secure(
         &self,
         stream: Stream,

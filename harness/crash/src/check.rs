@@ -1,4 +1,4 @@
-//! Runs the user's check on a state, at most once for equal states.
+//! Runs the user's check on crash states, and caches the result for each distinct state.
 
 use std::collections::HashMap;
 use std::hash::BuildHasher as _;
@@ -17,17 +17,17 @@ use crate::args::{DATA, OUTPUT, Settings};
 use crate::commands::{Commands, Ending, cannot, end_of, last_lines};
 use crate::title;
 
-/// After this many checks without an answer, no more are started. Each costs the whole timeout.
+/// No more checks start once this many were undecided, because each can cost the whole timeout.
 const MAX_UNDECIDED: usize = 4;
 
 /// How many characters of a message are kept.
 const MAX_MESSAGE: usize = 4096;
 
-/// Identifies all that the check can see. A collision could only skip a state.
+/// A hash of everything the check can see. At worst, a collision skips a state.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub(crate) struct Fingerprint(u64);
 
-/// What the check says about a state.
+/// The result of checking a state.
 #[derive(Clone, Debug)]
 pub(crate) enum Answer {
     Passed,
@@ -40,11 +40,11 @@ pub(crate) enum Answer {
 #[derive(Debug)]
 pub(crate) struct Complaint {
     pub(crate) ending: Ending,
-    /// Whether it was killed before it had an answer.
+    /// True if the check was killed before it produced a result.
     pub(crate) is_undecided: bool,
     /// The end of its output, with placeholders for the temporary paths.
     pub(crate) output: String,
-    /// The line of the output that says most.
+    /// The most informative line of the output.
     pub(crate) message: String,
     /// Equal for failures of the same kind.
     pub(crate) kind: String,
@@ -53,7 +53,7 @@ pub(crate) struct Complaint {
 pub(crate) struct Checker<'a> {
     settings: &'a Settings,
     commands: &'a Commands,
-    /// All that the program has printed.
+    /// The program's complete output.
     output: &'a [u8],
     answers: Mutex<HashMap<Fingerprint, Answer>>,
     runs: AtomicUsize,
@@ -89,7 +89,7 @@ impl<'a> Checker<'a> {
         self.commands.is_interrupted()
     }
 
-    /// Skips all states after this time, until it gets a new budget.
+    /// Sets a time budget. Once it expires, all states are skipped until a new budget is set.
     pub(crate) fn set_budget(&self, budget: Option<Duration>) {
         *lock(&self.deadline) = budget.map(|budget| Instant::now() + budget);
     }
@@ -105,13 +105,14 @@ impl<'a> Checker<'a> {
             || self.undecided.load(Ordering::Relaxed) >= MAX_UNDECIDED
     }
 
-    /// The same files are another state once the program has acknowledged more.
+    /// Hashes a state. If the check reads the output, the same files with more acknowledgements are a
+    /// different state.
     pub(crate) fn fingerprint(&self, image: &Image, printed: usize) -> Fingerprint {
         let visible = if self.reads_output() { printed } else { 0 };
         Fingerprint(FixedState::default().hash_one((image, visible)))
     }
 
-    /// The answer for these files and this many bytes of output.
+    /// Checks these files with the first `printed` bytes of output, or returns the cached result.
     pub(crate) fn check(&self, image: &Image, printed: usize) -> Result<Answer, Refusal> {
         let fingerprint = self.fingerprint(image, printed);
         if let Some(known) = lock(&self.answers).get(&fingerprint) {
@@ -125,7 +126,7 @@ impl<'a> Checker<'a> {
         Ok(answer)
     }
 
-    /// Runs the command, even if the answer is known or other checks gave none.
+    /// Runs the check even if its result is cached or too many checks were undecided.
     pub(crate) fn check_again(&self, image: &Image, printed: usize) -> Result<Answer, Refusal> {
         self.run(printed, |data| image.save(data))
     }
@@ -156,7 +157,7 @@ impl<'a> Checker<'a> {
         Ok(false)
     }
 
-    /// Runs the command on the folder that `save` creates.
+    /// Runs the check on the directory that `save` creates.
     fn run(&self, printed: usize, save: impl FnOnce(&Path) -> io::Result<()>) -> Result<Answer, Refusal> {
         if self.is_interrupted() {
             return Ok(Answer::Skipped);
@@ -184,13 +185,13 @@ impl<'a> Checker<'a> {
             }
         };
 
-        // What cannot be deleted now is deleted with the temporary folder.
+        // Anything left over is deleted with the temporary directory.
         let _ = (fs::remove_dir_all(&data), fs::remove_file(&output), fs::remove_file(&log));
         Ok(answer)
     }
 }
 
-/// Replaces the content of each file in a folder by a few other bytes. Links are not followed.
+/// Recursively replaces the contents of each file in a directory with garbage. Symlinks are not followed.
 fn ruin(folder: &Path) -> io::Result<()> {
     for entry in fs::read_dir(folder)? {
         let entry = entry?;
@@ -230,7 +231,7 @@ impl Complaint {
         Complaint { ending, is_undecided, output: last_lines(output.as_bytes()), message, kind }
     }
 
-    /// What the check says, and how it ended.
+    /// Returns the check's message and how it exited.
     pub(crate) fn summary(&self) -> String {
         let said = if self.message.is_empty() { "the check printed nothing" } else { &self.message };
         format!("{said} ({})", self.ending)

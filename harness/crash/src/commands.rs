@@ -26,11 +26,11 @@ const END_BYTES: u64 = 256 << 10;
 const TAIL_BYTES: usize = 4096;
 const TAIL_LINES: usize = 20;
 
-/// The bounds of the interval at which a running command is looked at.
+/// The bounds of the polling interval for a running command.
 const MIN_POLL_INTERVAL: Duration = Duration::from_millis(3);
 const MAX_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-/// Starts commands, and has a folder for their files.
+/// Starts commands, and owns a temporary directory for their files.
 pub(crate) struct Commands {
     supervisor: Supervisor,
     scratch: Scratch,
@@ -38,13 +38,13 @@ pub(crate) struct Commands {
     interrupt: &'static AtomicBool,
 }
 
-/// Why the wait for a command is over.
+/// The reason why waiting for a command ended.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Ending {
     Exited(ExitStatus),
     TimedOut(Duration),
     TooMuchOutput,
-    /// By Ctrl-C, or by the caller's condition.
+    /// Stopped by Ctrl-C or by the caller's condition.
     Stopped,
 }
 
@@ -52,11 +52,11 @@ pub(crate) enum Ending {
 pub(crate) struct Running<'a> {
     process: Process,
     outputs: [PathBuf; 2],
-    /// Dropped after the process, whose end can leave orphans.
+    /// Dropped after `process`, because killing the process can leave orphans.
     turn: Turn<'a>,
 }
 
-/// The time in which a command may have orphans.
+/// A guard that keeps a command's orphans from being killed until it is dropped.
 struct Turn<'a> {
     number: u64,
     commands: &'a Commands,
@@ -82,7 +82,7 @@ impl Commands {
         self.orphans.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// A path in the temporary folder.
+    /// Returns a path in the temporary directory.
     pub(crate) fn path(&self, name: &str) -> PathBuf {
         self.scratch.path().join(name)
     }
@@ -112,12 +112,13 @@ impl Commands {
 }
 
 impl Running<'_> {
-    /// Whether processes of a command that has exited were still running then. No other command may be running.
+    /// True if the command left processes running when it exited. No other command may be running during this
+    /// call.
     pub(crate) fn was_outlived(&self) -> bool {
         self.turn.commands.orphans().reap()
     }
 
-    /// Unless the command has exited, it is still running afterwards.
+    /// Waits until the command exits, exceeds a limit or should stop. This doesn't kill the command.
     pub(crate) fn wait(
         &mut self,
         timeout: Duration,
@@ -184,12 +185,13 @@ pub(crate) fn last_lines(output: &[u8]) -> String {
     lines[lines.len().saturating_sub(TAIL_LINES)..].join("\n")
 }
 
-/// For `map_err`: says what the machine did not allow.
+/// Returns a `map_err` adapter that reports an I/O error as `cannot WHAT: ERROR`.
 pub(crate) fn cannot(what: &str) -> impl FnOnce(io::Error) -> Refusal {
     move |error| Refusal::broken(format_args!("cannot {what}: {error}"))
 }
 
-/// The path needs no quotes in a shell, so a placeholder works both inside and outside of quotes.
+/// Creates a temporary directory whose path needs no shell quoting, so that placeholders work both inside and
+/// outside quotes.
 fn create_scratch() -> io::Result<Scratch> {
     let is_plain = |path: &PathBuf| path.to_str().is_some_and(|text| quote(text) == text);
     let parent = env::temp_dir().canonicalize().ok().filter(is_plain).unwrap_or_else(|| "/tmp".into());

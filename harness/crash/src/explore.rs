@@ -39,25 +39,25 @@ pub(crate) enum Purpose<'a> {
 /// The result of checking the states of a recording.
 #[derive(Default)]
 pub(crate) struct Explored {
-    /// The states that were to be checked, those that were, and those that did not pass.
+    /// The numbers of states that were selected, were checked, and failed.
     pub(crate) selected: usize,
     pub(crate) checked: usize,
     pub(crate) failed: usize,
     /// How many of the checked states lack something that the program had written.
     pub(crate) lossy: usize,
-    /// At how many moments states were checked.
+    /// The number of crash points at which states were checked.
     pub(crate) checked_moments: usize,
     pub(crate) moments: Moments,
     /// Whether every possible state was checked.
     pub(crate) is_complete: bool,
-    /// The kinds of failure: those with an answer first, and among them the least loss first.
+    /// The kinds of failure. Decided failures come first, ordered by increasing data loss.
     pub(crate) groups: Vec<Group>,
 }
 
 /// The failures of one kind.
 pub(crate) struct Group {
     pub(crate) states: usize,
-    /// The state that loses least, and what the check says about it.
+    /// The state that loses the least data. `complaint` is its check result.
     state: State,
     pub(crate) complaint: Arc<Complaint>,
     rank: Rank,
@@ -90,13 +90,13 @@ impl Example {
     }
 }
 
-/// The answers so far.
+/// The results so far.
 #[derive(Default)]
 struct Tally {
     checked: usize,
     failed: usize,
     lossy: usize,
-    /// The moments of the checked states, as the numbers of ops before them.
+    /// The crash points of the checked states, each identified by the number of ops before it.
     moments: BTreeSet<usize>,
     groups: BTreeMap<String, Group>,
 }
@@ -178,7 +178,7 @@ impl Explorer<'_> {
         let mut groups: Vec<Group> = groups.into_values().collect();
         groups.sort_by_key(|group| (group.complaint.is_undecided, group.rank));
         let is_complete = selection.is_complete && checked == selected;
-        // A moment may leave only states that an earlier one has left, too.
+        // A crash point whose states all duplicate earlier states still counts as checked.
         let planned = selection.moments;
         let checked_moments =
             if checked == selected { planned.total - planned.skipped } else { moments.len() };

@@ -59,9 +59,10 @@ use crate::remedy::Remedy;
 use crate::report::{Blindness, Finding, Findings, Report};
 use crate::work::Work;
 
-/// How many kinds of failure are shrunk and reported. A check that quotes damaged data has a kind for each state.
+/// The maximum number of failure kinds to reduce and report. A check that quotes corrupt data produces a new
+/// kind for each state.
 const MAX_KINDS: usize = 8;
-/// The number of moments at which a check that has passed every state is first tried on bad ones.
+/// The number of crash points at which a check that passed every state is first tested on damaged states.
 const BLINDNESS_MOMENTS: usize = 8;
 
 /// Runs `harness crash`. The command line `_argv` is ignored.
@@ -84,7 +85,7 @@ pub fn crash(args: CrashArgs, _argv: &[String]) -> Result<Exit, Refusal> {
     let result = examined.and_then(|report| {
         let case = cases.push_mut(TestCase::from_record(&report.record, began.elapsed()));
         case.name = settings.program_line();
-        // A reader of CI must see what a valid run has not tested.
+        // CI reports must show what a valid run didn't test.
         if case.reason.is_empty() {
             case.reason = report.notes.iter().join("; ");
         }
@@ -121,7 +122,7 @@ fn examine(settings: &Settings, out: &Path, board: &Board, purpose: Purpose<'_>)
     Ok(report)
 }
 
-/// Refuses a check that fails before the program has started, or after it has ended. No program could pass it.
+/// Rejects a check that fails before the program starts or after it finishes, since no program could pass it.
 fn require_sound_check(recorded: &Recorded, checker: &Checker<'_>) -> Result<(), Refusal> {
     let recording = &recorded.recording;
     let mut states = Vec::new();
@@ -174,12 +175,13 @@ fn find_failures(
     } else {
         None
     };
-    // A program that was stopped has to do less in order to finish, so its work sets no standard.
+    // A program that was cut off must do less work to finish, so this run can't serve as a baseline.
     let work = recorded.cut.is_none().then_some(work);
     Ok(Findings { explored, kinds, combined, blindness, work, shortfall })
 }
 
-/// Tries a check that has passed every state on states that it should refuse. A check without the output is noted anyway.
+/// Tests a check that passed every state on states that it should reject. A check that ignores the output
+/// gets a note regardless.
 fn find_blindness(
     recorded: &Recorded,
     explorer: &Explorer<'_>,
@@ -191,20 +193,21 @@ fn find_blindness(
         return Ok(None);
     }
 
-    // A program may delete what it has written, so the end alone need not demand anything.
+    // A program may delete what it wrote, so the check may rightly accept anything at the last crash point.
     explorer.board.phase("testing whether the check can fail");
     let at_first = blindness_at(&recording.critical_moments(), BLINDNESS_MOMENTS, recording, checker)?;
     if at_first != Some(Blindness::ToEverything) {
         return Ok(at_first);
     }
 
-    // That would make the run unknown, so the check gets a chance with each part of the output.
+    // This result would make the verdict unknown, so first retry with the other prefixes of the output.
     let mut moments: Vec<usize> = (recording.uncertain_ops()..=recording.steps.len()).collect();
     moments.dedup_by_key(|ops| recording.printed_after(*ops));
     blindness_at(&moments, max_states, recording, checker)
 }
 
-/// What the check does not see at any of these moments. At most `limit` of them are tried, the last one always.
+/// Returns the damage that the check misses at all of these crash points. Tries at most `limit` of them,
+/// always including the last.
 fn blindness_at(
     moments: &[usize],
     limit: usize,

@@ -1,8 +1,8 @@
-//! Ends the processes that commands leave behind, such as daemons.
+//! Kills the processes that commands leave behind, such as daemons.
 //!
-//! A daemon leaves the group of its command and outlives its parent, so nothing tells which command it belongs to. This
-//! process adopts all orphans. An orphan belongs to a command that had started when the orphan was first seen, so it is
-//! killed when all of those have ended.
+//! A daemon leaves its process group and outlives its parent, so we can't tell which command started it. The
+//! harness therefore adopts all orphans as a subreaper. An orphan must belong to a command that started
+//! before the orphan was first seen, so it is killed once all those commands have exited.
 //!
 //! Not covered: if the harness is killed, daemons keep running.
 
@@ -42,7 +42,7 @@ impl Orphans {
     pub(crate) fn end_command(&mut self, number: u64) {
         self.running.remove(&number);
         let oldest = self.running.first().copied().unwrap_or(u64::MAX);
-        // The children of a killed orphan are the next orphans.
+        // Repeat, because killing an orphan turns its children into orphans.
         loop {
             self.look();
             let left: Vec<(Pid, u64)> = self.seen.extract_if(.., |_, last| *last < oldest).collect();
@@ -80,7 +80,8 @@ impl Orphans {
     }
 }
 
-/// The children of the main thread, to which the kernel gives orphans. Commands are children of another thread.
+/// Returns the main thread's children. The kernel reparents orphans to that thread, while another thread
+/// spawns the commands.
 fn children() -> Vec<Pid> {
     let list = fs::read_to_string(format!("/proc/self/task/{}/children", process::id())).unwrap_or_default();
     list.split_whitespace().filter_map(|pid| pid.parse().ok()).map(Pid::from_raw).collect()

@@ -1,4 +1,4 @@
-//! Runs the setup on a plain folder, and then the program on a disk that reports each op.
+//! Runs the setup in an ordinary directory, and then runs the program on a disk that records each op.
 
 use std::ffi::{OsStr, OsString};
 use std::fs::{self, File};
@@ -22,9 +22,9 @@ use crate::commands::{Commands, Ending, MAX_OUTPUT, cannot, last_lines, tail};
 use crate::recording::Recording;
 use crate::steps::{self, Reported};
 
-/// The memory for a recording, in bytes.
+/// The memory limit for a recording, in bytes.
 const MAX_RECORDED: usize = 512 << 20;
-/// What is charged for each op beside its data, and for each new file, which takes a page in a replay.
+/// The memory overhead charged per op and per new file. A file occupies a page during replay.
 const OP_COST: usize = 512;
 const FILE_COST: usize = 4096;
 /// The bytes that the program can print between two reads of its output.
@@ -37,11 +37,11 @@ pub(crate) struct Recorded {
     pub(crate) output: Vec<u8>,
     /// The end of its standard error.
     pub(crate) errors: String,
-    /// Why the recording ends before the program did, if so.
+    /// The reason why the recording was cut short, if it was.
     pub(crate) cut: Option<String>,
     /// Whether some of its processes were still running when it exited.
     pub(crate) was_outlived: bool,
-    /// Why the recording proves nothing, if so.
+    /// The reason why the recording is inconclusive, if it is.
     pub(crate) flaw: Option<String>,
 }
 
@@ -53,7 +53,7 @@ impl Recorded {
     }
 }
 
-/// Collects ops. The disk calls it before it answers the program, so no acknowledgement precedes its op.
+/// Collects ops. The disk calls it before responding to the program, so no acknowledgement precedes its op.
 struct Recorder {
     ops: Vec<Reported>,
     bytes: usize,
@@ -109,7 +109,7 @@ impl Recorder {
 fn open_pipe(path: &Path) -> io::Result<File> {
     mkfifo(path, Mode::S_IRUSR | Mode::S_IWUSR)?;
     let pipe = File::options().read(true).custom_flags(OFlag::O_NONBLOCK.bits()).open(path)?;
-    // With the default size, a program that prints much is only slower.
+    // Ignore errors: the default pipe size only slows down a program that prints a lot.
     let _ = fcntl(&pipe, FcntlArg::F_SETPIPE_SZ(PIPE_SIZE));
     Ok(pipe)
 }
@@ -126,8 +126,9 @@ pub(crate) fn record(settings: &Settings, commands: &Commands) -> Result<Recorde
     }
 }
 
-/// None if it `sees_writeback` and a signal has interrupted a call. That may have been `sync_file_range` as well as `sync`,
-/// and the program has got an error that the real call never returns.
+/// Records one run. Returns `None` if `sees_writeback` is set and a signal interrupted a call. That call
+/// could have been either `sync_file_range` or `sync`, and the program got an error that the real call never
+/// returns.
 fn record_once(
     settings: &Settings,
     commands: &Commands,
@@ -198,7 +199,7 @@ fn record_once(
         Ending::TooMuchOutput | Ending::Stopped => Some(ending.to_string()),
     };
 
-    // A state that refers to this folder by its absolute path must not find the files of the setup there.
+    // A state that refers to this directory by absolute path must not find the setup's files there.
     let _ = fs::remove_dir_all(&data);
     let output = std::mem::take(&mut recorder.output);
     let steps = steps::of(&start, &std::mem::take(&mut recorder.ops));
@@ -217,7 +218,7 @@ fn set_up(settings: &Settings, commands: &Commands, data: &Path) -> Result<(), R
     }
 }
 
-/// How to start the program so that it sees the disk in place of the data folder.
+/// Returns the launch settings that make the program see the disk in place of the data directory.
 fn on_disk(settings: &Settings, disk: &Disk, data: &Path) -> Launch {
     let mut words = settings.case.program.iter().map(|word| with_folder(word, data));
     let program = words.next().expect("the parser requires a program");
@@ -233,7 +234,7 @@ fn on_disk(settings: &Settings, disk: &Disk, data: &Path) -> Launch {
     }
 }
 
-/// Replaces the placeholder in a word, which need not be UTF-8.
+/// Replaces the data directory placeholder in an argument, which need not be UTF-8.
 fn with_folder(word: &OsStr, data: &Path) -> OsString {
     let mut replaced = Vec::new();
     for chunk in word.as_bytes().utf8_chunks() {

@@ -6,18 +6,18 @@ use faulty_disk::model::{FileSystem, Op};
 
 use crate::steps::Step;
 
-/// What a program did to its files. Ops are numbered from 1, as in the crash model.
+/// The file operations of a program. Ops are numbered from 1, as in the crash model.
 pub(crate) struct Recording {
     /// The files before the first op.
     pub(crate) start: FileSystem,
     pub(crate) steps: Vec<Step>,
     /// The length of the program's output at the end, in bytes.
     pub(crate) printed: usize,
-    /// The files that it has changed through a mapping. Such stores are seen late, and in no particular order.
+    /// The files modified through `mmap`. Such stores are observed late and in no particular order.
     pub(crate) mapped_files: Vec<String>,
 }
 
-/// A moment between two ops, at which the power can fail.
+/// A crash point: a point between two ops at which the power can fail.
 #[derive(Clone)]
 pub(crate) struct Moment {
     /// The number of ops before it.
@@ -27,7 +27,7 @@ pub(crate) struct Moment {
     pub(crate) printed: usize,
 }
 
-/// Goes through a recording, forwards only.
+/// A forward-only cursor over a recording.
 pub(crate) struct Replay<'a> {
     recording: &'a Recording,
     files: Arc<FileSystem>,
@@ -35,10 +35,11 @@ pub(crate) struct Replay<'a> {
 }
 
 impl Recording {
-    /// The moments that are worth a power failure, as the numbers of ops before them.
+    /// Returns the crash points worth testing, each as the number of ops before it.
     ///
-    /// Most ops only add to the states that a power failure can leave, since they can be lost. So it is enough to look
-    /// at the end, and just before each op that can be durable at once. The program has also acknowledged most by then.
+    /// Most ops can be lost, so they only add to the set of possible crash states. It is therefore enough to
+    /// crash at the end, and just before each op that can become durable immediately. These are also the
+    /// points at which the program has acknowledged the most.
     pub(crate) fn critical_moments(&self) -> Vec<usize> {
         let is_durable = |ops: &usize| {
             let op = &self.steps[*ops].op;
@@ -47,8 +48,8 @@ impl Recording {
         (self.uncertain_ops()..self.steps.len()).filter(is_durable).chain([self.steps.len()]).collect()
     }
 
-    /// How many of the first ops may be in another order than the program saw: a sync that was recorded late belongs
-    /// somewhere among them. A power failure there could lose what the program had synced.
+    /// Returns the number of leading ops whose order is uncertain, because a sync that was recorded late
+    /// belongs somewhere among them. A simulated crash there could lose data that the program had synced.
     pub(crate) fn uncertain_ops(&self) -> usize {
         self.steps.iter().rposition(|step| step.op == Op::LateSyncAll).map_or(0, |last| last + 1)
     }
@@ -75,7 +76,7 @@ impl Replay<'_> {
     }
 }
 
-/// The position of the op with this number among the steps.
+/// Converts a 1-based op number to an index into the steps.
 pub(crate) fn position(number: u64) -> usize {
     usize::try_from(number - 1).expect("each op is in memory")
 }

@@ -1,7 +1,7 @@
 //! Reduces a failing state to the least loss that causes the same kind of failure.
 //!
-//! A greater pick never loses more. So picks are raised for as long as the check fails alike: first many at once, by
-//! delta debugging, and then each by bisection.
+//! A higher pick never loses more data. So picks are raised as long as the check fails in the same way: first
+//! in groups by delta debugging, and then individually by bisection.
 
 use std::sync::Arc;
 
@@ -15,7 +15,7 @@ use crate::recording::{Moment, Recording, position};
 /// How many states are tried for one example.
 const MAX_ATTEMPTS: u64 = 200;
 
-/// When the power fails, and what that leaves.
+/// A crash point, and the picks that decide which data survives.
 #[derive(Clone)]
 struct State {
     moment: Moment,
@@ -69,7 +69,7 @@ pub(crate) fn shrink(
         return Ok(example);
     };
 
-    // As few choices as possible lose anything.
+    // Minimize the number of choices that lose data.
     let greatest = example.moment.files.crash().greatest_picks();
     let lossy_choices = |picks: &[usize]| -> Vec<usize> {
         (0..greatest.len()).filter(|choice| picks[*choice] < greatest[*choice]).collect()
@@ -84,7 +84,7 @@ pub(crate) fn shrink(
     let latest_first: Vec<usize> = lossy_choices(&example.picks).into_iter().rev().collect();
     reducer.drop_items(&latest_first, |_| 1, lose_only);
 
-    // Each of them gets a version that is as late as possible.
+    // For each remaining choice, find the latest version that still fails.
     for choice in lossy_choices(&reducer.case().picks) {
         let failing = reducer.case().picks[choice] as u64;
         reducer.bisect(failing, greatest[choice] as u64, 1, |state, pick| {
@@ -92,8 +92,8 @@ pub(crate) fn shrink(
         });
     }
 
-    // The failure may need no loss at all, but only a program that stops before the first lost op. With a mapping,
-    // the program may never have been in that state.
+    // Try crashing just before the first lost op, since the failure may not need any data loss. Skip this for
+    // a program that uses `mmap`, which may never have been in that state.
     let first_lost = reducer.run().as_ref().and_then(|smallest| smallest.outcome.lost_ops.first().copied());
     if let Some(first) = first_lost.filter(|_| recording.mapped_files.is_empty()) {
         let moment = recording.replay().until(position(first));

@@ -1,9 +1,10 @@
 //! Chooses the states to check: all distinct ones if they are few enough, and otherwise a sample.
 //!
-//! A power failure makes one pick for each unsynced sector, length and name, so the combinations grow exponentially. A
-//! sample is spread evenly over the groups of similar [moments], and then over some moments of each. At each, it begins
-//! with the extremes; then losses of a single sector or name, which leave the holes that recovery code tends to miss,
-//! alternate with random losses.
+//! A power failure picks a version of each unsynced sector, length and name, so the combinations grow
+//! exponentially. A sample is spread evenly over the groups of similar crash points (see [moments]), and then
+//! over some points in each group. At each point, it starts with the extremes of losing everything and
+//! nothing. It then alternates random losses with losses of a single sector or name, which leave the holes
+//! that recovery code tends to miss.
 
 use std::collections::hash_map::Entry;
 use std::collections::{BTreeMap, HashMap};
@@ -21,15 +22,15 @@ use crate::recording::{Moment, Recording};
 
 /// How many combinations are built for each state that may be checked, in the hope that most are equal.
 const COMBINATIONS_PER_STATE: usize = 32;
-/// The same for a sample.
+/// The number of candidates generated per state when sampling.
 const DRAWS_PER_STATE: usize = 8;
 /// Within a group, a sample leaves out moments rather than giving each fewer states than this.
 const MIN_STATES_PER_MOMENT: usize = 8;
 
-/// The states to check, in the order of their moments. No two look alike to the check.
+/// The states to check, in crash point order and without duplicates.
 pub(crate) struct Selection {
     pub(crate) states: Vec<State>,
-    /// Whether there are no others.
+    /// True if these are all the possible states.
     pub(crate) is_complete: bool,
     pub(crate) moments: Moments,
 }
@@ -40,7 +41,7 @@ pub(crate) struct Moments {
     pub(crate) total: usize,
     pub(crate) skipped: usize,
     pub(crate) groups: usize,
-    /// The groups of which all moments are left out.
+    /// The number of groups that were skipped entirely.
     pub(crate) skipped_groups: usize,
 }
 
@@ -52,14 +53,14 @@ pub(crate) struct State {
     pub(crate) loss: Loss,
 }
 
-/// Stands for the picks of a power failure, of which there can be too many to keep for each state.
+/// A compact encoding of a power failure's picks, which can be too many to store for each state.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Loss {
     /// The combination with this number. Number 0 loses nothing.
     Combination(usize),
     /// One choice has this pick, and the others lose nothing.
     Single { choice: usize, pick: usize },
-    /// Drawn with this seed.
+    /// Picks generated from this pattern and seed.
     Drawn(Pattern, u64),
 }
 
@@ -101,7 +102,7 @@ pub(crate) fn select(
     Selection { states: sample(recording, checker, shares, &mut rng), is_complete: false, moments }
 }
 
-/// Collects states without duplicates. Of several ways to the same state, it keeps the one that loses the fewest ops.
+/// Deduplicates states. If several losses produce the same state, keeps the one that loses the fewest ops.
 struct Distinct<'a> {
     checker: &'a Checker<'a>,
     /// The position of each state, and the number of its lost ops.
@@ -145,7 +146,7 @@ fn combinations(moment: &Moment) -> usize {
     greatest.iter().fold(1, |product: usize, pick| product.saturating_mul(pick + 1))
 }
 
-/// All states; none if there are too many.
+/// Returns all states, or `None` if there are too many.
 fn all(recording: &Recording, checker: &Checker<'_>, max_states: usize) -> Option<Vec<State>> {
     let mut distinct = Distinct::new(checker);
     let mut budget = max_states * COMBINATIONS_PER_STATE;
@@ -168,7 +169,7 @@ fn sample(
     shares: BTreeMap<usize, usize>,
     rng: &mut ChaCha8Rng,
 ) -> Vec<State> {
-    // What a moment leaves of its share, because its states are equal, goes to the next one.
+    // If a crash point has too few distinct states to use its share, the rest goes to the next point.
     let mut distinct = Distinct::new(checker);
     let mut replay = recording.replay();
     let mut total = 0;
@@ -187,7 +188,7 @@ fn shares_of_moments(
     groups: &[Vec<usize>],
     max_states: usize,
 ) -> BTreeMap<usize, usize> {
-    // Each moment gets a state at least, so later ones have no chance.
+    // Each crash point gets at least one state, so only the first `max_states` points can be chosen.
     let eligible = in_turns(groups.to_vec()).into_iter().take(max_states);
     let mut replay = recording.replay();
     let sizes: HashMap<usize, usize> =

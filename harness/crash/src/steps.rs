@@ -19,7 +19,7 @@ pub(crate) struct Reported {
 pub(crate) struct Step {
     pub(crate) op: Op,
     pub(crate) action: Action,
-    /// The file or folder that it changes, names or syncs.
+    /// The file or directory that the op changes, names or syncs.
     pub(crate) subject: Option<Inode>,
     /// The path of the subject, by which the program knew it.
     pub(crate) path: String,
@@ -32,7 +32,7 @@ pub(crate) struct Step {
     pub(crate) printed: usize,
 }
 
-/// What an op does, whatever its file is called.
+/// The kind of an op, independent of its file.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub(crate) enum Action {
     Append,
@@ -77,7 +77,8 @@ impl Action {
 }
 
 impl Step {
-    /// A sync that the program would make right after this step. It would wait for it before it prints anything more.
+    /// Returns a sync step that directly follows this step. The program would print nothing until the sync
+    /// returns.
     pub(crate) fn followed_by(&self, sync: Op) -> Step {
         Step { action: Action::Sync, subject: sync.synced_inode(), op: sync, ..self.clone() }
     }
@@ -120,7 +121,7 @@ pub(crate) fn of(start: &FileSystem, reported: &[Reported]) -> Vec<Step> {
     steps
 }
 
-/// The one write that the kernel has split into these pieces.
+/// Reassembles a write that the kernel split into pieces.
 fn joined(pieces: &[Reported]) -> Op {
     let mut op = pieces[0].op.clone();
     if let (Op::Write(_, _, whole) | Op::Store(_, _, whole), [_, _, ..]) = (&mut op, pieces) {

@@ -5,8 +5,8 @@
 //! possible.
 #![forbid(unsafe_code)]
 
-/// Leaves out as many items as `fails` allows: chunks first, then single ones (delta debugging, Zeller 1999). `fails`
-/// keeps the cases that it accepts.
+/// Removes as many items as possible while `fails` returns true: chunks first, then single items (Zeller
+/// 1999). Nothing is returned, so `fails` must save the last failing list.
 pub fn minimise<T: Clone>(items: &[T], fails: &mut dyn FnMut(&[T]) -> bool) {
     let mut items = items.to_vec();
     if items.is_empty() || fails(&[]) {

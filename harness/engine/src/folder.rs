@@ -1,5 +1,5 @@
-//! The folder of a run, `OUT/GROUP/NAME`. `OUT/latest` links to the newest. What is in it depends on the engine, but the
-//! verdict is always in `results.json` and on the page `report.html`.
+//! The run directory, `OUT/GROUP/NAME`. `OUT/latest` links to the newest run. The contents depend on the
+//! engine, but the verdict is always in `results.json` and `report.html`.
 
 use std::fs::{self, File};
 use std::io;
@@ -10,30 +10,30 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use serde::Serialize;
 
-/// The folder of one run.
+/// A run directory.
 #[derive(Clone, Debug)]
 pub struct Folder {
-    /// It is absolute.
+    /// The absolute path.
     path: PathBuf,
     /// Tells `harness runs` and `harness clean` that the run is in progress, until the last clone is dropped.
     lock: Option<Arc<File>>,
 }
 
-/// A folder or a file in it cannot be written.
+/// An error writing a run directory or one of its files.
 #[derive(Debug, thiserror::Error)]
 #[error("{}: {source}", path.display())]
 #[non_exhaustive]
 pub struct FolderError {
-    /// The folder or the file.
+    /// The path of the directory or file.
     pub path: PathBuf,
     /// The cause.
     pub source: io::Error,
-    /// Whether the folder could not be created at all. The user can then choose another one.
+    /// True if the directory could not be created at all. The user can then choose another one.
     pub is_user_error: bool,
 }
 
 impl Folder {
-    /// The name of the page in a folder.
+    /// The file name of the HTML report.
     pub const PAGE: &str = "report.html";
     /// The link in the output directory to the newest run.
     pub const LATEST: &str = "latest";
@@ -116,22 +116,22 @@ impl Folder {
         Folder::open(&path)
     }
 
-    /// A folder that exists.
+    /// Opens an existing directory.
     pub fn open(path: &Path) -> Result<Folder, FolderError> {
         Ok(Folder { path: fs::canonicalize(path).map_err(of_folder(path))?, lock: None })
     }
 
-    /// Its path.
+    /// Returns the directory's absolute path.
     pub fn path(&self) -> &Path {
         &self.path
     }
 
-    /// The path of a file in it.
+    /// Returns the path of a file in the directory.
     pub fn file(&self, name: &str) -> PathBuf {
         self.path.join(name)
     }
 
-    /// Creates a new file in it.
+    /// Creates a file in the directory. Fails if the file exists.
     pub fn create_file(&self, name: &str) -> Result<File, FolderError> {
         let path = self.file(name);
         File::create_new(&path).map_err(of_file(&path))
@@ -160,7 +160,7 @@ fn of_file(path: &Path) -> impl FnOnce(io::Error) -> FolderError {
     move |source| FolderError { path: path.to_owned(), source, is_user_error: false }
 }
 
-/// The time in the name of a folder, such as `20261122T235803`, in UTC.
+/// Formats a UTC timestamp for a directory name, such as `20261122T235803`.
 pub fn stamp(time: SystemTime) -> String {
     let seconds = time.duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs());
     let (days, rest) = (seconds / 86_400, seconds % 86_400);

@@ -189,8 +189,8 @@ impl<'a, E: Reducible> Reducer<'a, E> {
 mod tests {
     use super::*;
 
-    /// A case is a seed and some numbers. It fails if it has 3 and a number from 50 on, and a seed that 3 divides.
-    /// Without any number, the engine has an error if it is brittle.
+    /// A test engine whose case is a seed and some numbers. A case fails if it contains 3 and a number of at
+    /// least 50, and its seed is divisible by 3. A brittle engine returns an error for an empty list.
     struct Numbers {
         threads: usize,
         is_brittle: bool,

@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use crate::coverage::Coverage;
 use crate::finding::{Kind, Known};
 
-/// What some runs add up to. [`Rule::count`](crate::Rule::count) makes the totals of one run.
+/// The aggregated results of several runs. [`Rule::count`](crate::Rule::count) returns the totals of one run.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Totals {
@@ -21,7 +21,7 @@ pub struct Totals {
     pub runs: u64,
     /// How many of them could have shown a violation.
     pub conclusive: u64,
-    /// The ops of their clients.
+    /// The number of client ops.
     pub ops: u64,
     /// The sum of the checksums of the runs.
     pub checksum: u32,
@@ -29,10 +29,10 @@ pub struct Totals {
     pub faults: BTreeMap<String, Tally>,
     /// The situations that occurred, or could have.
     pub situations: BTreeMap<String, Tally>,
-    /// What all runs together have tried. Files of earlier releases have none.
+    /// The combined coverage of all runs. Absent in files from earlier releases.
     #[serde(default)]
     pub coverage: Coverage,
-    /// What users must hear of even if the series is valid, by signature.
+    /// Notes to show even if the series is valid, by signature.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub notes: BTreeMap<String, Note>,
     /// The invalid runs, by the signature of their finding.
@@ -48,18 +48,18 @@ pub struct Totals {
     pub(crate) fault_free_runs: u64,
     /// The runs that make their series unknown, by the signature of their finding.
     pub unknown: BTreeMap<String, Group>,
-    /// The first of the runs that prove nothing but are tolerated.
+    /// The first tolerated inconclusive run.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub first_inconclusive: Option<Inconclusive>,
 }
 
-/// A run that proves nothing.
+/// An inconclusive run.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Inconclusive {
     /// Its seed.
     pub seed: u64,
-    /// Why it proves nothing.
+    /// The reason why the run is inconclusive.
     pub sentence: String,
     /// The command that repeats it. It is empty in files of earlier releases, and for some engines.
     #[serde(default, skip_serializing_if = "String::is_empty")]
@@ -73,9 +73,9 @@ pub struct Inconclusive {
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Tally {
-    /// In how many runs.
+    /// The number of runs in which it occurred.
     pub runs: u64,
-    /// How often in all.
+    /// The total number of occurrences.
     pub times: u64,
 }
 
@@ -83,11 +83,11 @@ pub struct Tally {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Note {
-    /// Their number.
+    /// The number of runs.
     pub runs: u64,
     /// The smallest of their seeds.
     pub seed: u64,
-    /// What that run has noted.
+    /// The note from the run with that seed.
     pub sentence: String,
 }
 
@@ -101,7 +101,7 @@ pub struct Group {
     pub smallest: Example,
 }
 
-/// A run that stands for its group.
+/// A representative run of a group.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Example {
@@ -113,13 +113,13 @@ pub struct Example {
     /// The [precondition](crate::Finding::precondition) of its finding.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub precondition: Option<String>,
-    /// What went wrong.
+    /// A description of the failure.
     pub sentence: String,
     /// Its number of ops.
     pub ops: u64,
     /// Its number of faults.
     pub faults: u64,
-    /// Whether it was reduced to what the failure needs.
+    /// True if the run was reduced.
     pub minimized: bool,
     /// The ops and faults that show it, as text.
     pub evidence: String,
@@ -130,7 +130,7 @@ pub struct Example {
     /// The directory of a run of the reduced case, if that is not `folder`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reduced_run: Option<PathBuf>,
-    /// The account for summaries. Files of earlier releases have none.
+    /// The short description used in summaries. Absent in files from earlier releases.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub synopsis: Option<Synopsis>,
     /// A sentence that says what reducing has achieved, or why it failed.
@@ -196,7 +196,7 @@ impl Totals {
         count_seeds(&self.unknown)
     }
 
-    /// The number of runs that prove nothing, but are tolerated while they are few.
+    /// The number of inconclusive runs, which are tolerated as long as they are few.
     pub fn inconclusive_runs(&self) -> u64 {
         self.runs.saturating_sub(self.conclusive).saturating_sub(self.unknown_runs())
     }
@@ -213,7 +213,8 @@ fn is_zero(number: &u64) -> bool {
     *number == 0
 }
 
-/// Real runs differ, so two copies of a part can have one seed in two groups.
+/// Counts distinct seeds. Real runs are nondeterministic, so two copies of a part can put one seed in two
+/// groups.
 fn count_seeds(groups: &BTreeMap<String, Group>) -> u64 {
     groups.values().flat_map(|group| &group.seeds).unique().count() as u64
 }

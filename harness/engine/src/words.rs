@@ -1,8 +1,8 @@
-//! Words for messages and for the commands that repeat a run.
+//! String helpers for messages and for the commands that repeat a run.
 
 use history::printable;
 
-/// `1 node`, `3 nodes`.
+/// Formats a count with its noun, such as `1 node` or `3 nodes`.
 pub fn count(number: u64, what: &str) -> String {
     if number == 1 { format!("1 {what}") } else { format!("{number} {what}s") }
 }
@@ -33,7 +33,8 @@ pub fn quote(word: &str) -> String {
     }
 }
 
-/// As `$'a\tb'`. A terminal is not sent control characters, and pasting would change them.
+/// Quotes a word as `$'a\tb'`. Raw control characters must not reach the terminal, and wouldn't survive
+/// pasting.
 fn quote_with_escapes(word: &str) -> String {
     let mut quoted = "$'".to_owned();
     for letter in word.chars() {

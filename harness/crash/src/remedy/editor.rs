@@ -27,11 +27,12 @@ pub(crate) struct AddedSync {
     pub(super) candidate: Candidate,
 }
 
-/// The ops that probably come from the same line of the program: they do the same, and their files have the same fate.
+/// An inferred call site. Ops probably come from the same line of code if they have the same action, and the
+/// same action follows on their files.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) struct Site {
     pub(super) action: Action,
-    /// The next other action on the file.
+    /// The next different action on the file.
     then: Option<Action>,
 }
 
@@ -39,9 +40,9 @@ pub(super) struct Site {
 #[derive(PartialEq, Eq)]
 pub(super) struct Losable {
     pub(super) site: Site,
-    /// The file or folder whose sync makes it durable.
+    /// The file or directory that must be synced to make the op durable.
     synced: Inode,
-    /// The path without its digits. For a file, it is the last path, since a temporary one can be random.
+    /// The path with digits removed. A file's final path is used, since a temporary name can be random.
     path: String,
 }
 
@@ -49,7 +50,7 @@ pub(super) struct Losable {
 #[derive(Clone)]
 pub(super) struct Candidate {
     pub(super) site: Site,
-    /// The position of the lost op that has led to it.
+    /// The position of the lost op that suggested this sync.
     pub(super) cause: usize,
     /// Whether it follows each of several consecutive ops, or only the last of them.
     pub(super) follows_each: bool,
@@ -60,7 +61,7 @@ pub(super) struct Candidate {
 /// Adds the syncs of candidates to a recording.
 pub(super) struct Editor<'a> {
     pub(super) recording: &'a Recording,
-    /// By position.
+    /// The losable ops, indexed by position in the recording.
     pub(super) ops: Vec<Option<Losable>>,
 }
 
@@ -96,7 +97,7 @@ impl<'a> Editor<'a> {
         self.with_syncs(|at| candidates.iter().find_map(|candidate| self.sync_after(candidate, at)))
     }
 
-    /// The recording with syncs after some positions, and for each of its ops the position in the original.
+    /// Returns the recording with syncs inserted, and the original position of each of its ops.
     pub(super) fn with_syncs(&self, sync_after: impl Fn(usize) -> Option<Op>) -> (Recording, Vec<usize>) {
         let (mut steps, mut origins) = (Vec::new(), Vec::new());
         for (at, step) in self.recording.steps.iter().enumerate() {
@@ -141,7 +142,7 @@ impl<'a> Editor<'a> {
         syncs
     }
 
-    /// None if the program has all its syncs already.
+    /// Describes a candidate, or returns `None` if the program already makes all of its syncs.
     fn describe(&self, candidate: &Candidate) -> Option<AddedSync> {
         let added = self.syncs_of(candidate);
         let (after, sync) = added.iter().find(|(at, _)| *at >= candidate.cause).or(added.last())?;

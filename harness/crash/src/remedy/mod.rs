@@ -1,9 +1,10 @@
 //! Finds the syncs that would have prevented a failure, and verifies them.
 //!
-//! The candidate is a sync after the first lost op. It is inserted into the recording, also after all similar ops, as a
-//! change to the program's code would do. Then the states of the new recording are checked. If one still fails alike,
-//! its first lost op gives the next candidate. A sync is suggested only when no such failure is left, and only
-//! if the failure returns without it. That no sync helps is said only if one after every op does not.
+//! The first candidate is a sync after the first lost op. It is inserted into the recording there and after
+//! all similar ops, as a code change would do. Then the new recording's states are checked. If one still
+//! fails in the same way, its first lost op gives the next candidate. A sync is suggested only if the failure
+//! is gone, and returns without that sync. We report that no sync helps only if the failure remains with a
+//! sync after every op.
 //!
 //! Each kind of failure has its own search. [`combine`] then merges the results into one list, and verifies that list.
 
@@ -26,28 +27,28 @@ const MAX_ROUNDS: usize = 5;
 /// How many states are checked to verify a candidate.
 const MAX_STATES: usize = 500;
 
-/// What prevents a kind of failure.
+/// The fix for one kind of failure.
 pub(crate) enum Remedy {
     /// These syncs together. `is_complete` says whether all states were checked with them, or a sample.
     Syncs {
         syncs: Vec<AddedSync>,
         is_complete: bool,
     },
-    /// A sync after every op, but none of the shorter lists that were tried.
+    /// Syncing after every op prevents the failure, but none of the shorter lists that were tried does.
     SyncEverything,
-    /// No sync, since the failure needs no loss.
+    /// No sync helps, since the failure occurs without data loss.
     NothingLost {
         has_mappings: bool,
     },
     /// The failure remained with a sync after every op.
     NoSync,
-    /// No sync between the recorded ops. One between two stores into a mapping might help.
+    /// No sync between recorded ops helps, but a sync between two stores into a mapping might.
     HiddenByMapping,
     OutOfTime,
     NotSearched,
 }
 
-/// The search for the remedy of one kind of failure.
+/// The search for a fix for one kind of failure.
 struct Search<'a> {
     editor: Editor<'a>,
     explorer: &'a Explorer<'a>,
@@ -92,7 +93,8 @@ impl Search<'_> {
     fn few_syncs(&self, mut cause: usize) -> Result<Option<Remedy>, Refusal> {
         let mut candidates: Vec<Candidate> = Vec::new();
         for _ in 0..MAX_ROUNDS {
-            // If the site has a sync already, the order of its consecutive ops may matter. That of stores is not known.
+            // If the site already has a sync, the order of its consecutive ops may matter. The order of
+            // stores is unknown.
             let Some(Losable { site, .. }) = self.editor.ops[cause] else { break };
             match candidates.iter_mut().find(|candidate| candidate.site == site) {
                 Some(candidate) if candidate.follows_each || site.action == Action::Store => break,
@@ -117,7 +119,7 @@ impl Search<'_> {
         Ok(None)
     }
 
-    /// The remedy for candidates that prevent the failure, without the syncs that it does not need.
+    /// Builds a fix from candidates that prevent the failure, dropping unnecessary syncs.
     fn least_syncs(
         &self,
         mut candidates: Vec<Candidate>,

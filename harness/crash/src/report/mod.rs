@@ -30,14 +30,14 @@ use crate::states::Moments;
 use crate::variations::SIGNATURE;
 use crate::work::Work;
 
-/// What the checks have found.
+/// The results of the checks.
 #[derive(Default)]
 pub(crate) struct Findings {
     pub(crate) explored: Explored,
     /// The first kinds of failure.
     pub(crate) kinds: Vec<Finding>,
     pub(crate) combined: Option<CombinedSyncs>,
-    /// What the check does not notice, if it has passed all states.
+    /// The damage that the check fails to detect. Only set if it passed all states.
     pub(crate) blindness: Option<Blindness>,
     /// The work that a fixed program must still do.
     pub(crate) work: Option<Work>,
@@ -45,21 +45,21 @@ pub(crate) struct Findings {
     pub(crate) shortfall: Option<String>,
 }
 
-/// What a check accepts although it should not.
+/// The damage that a check wrongly accepts.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Blindness {
     /// The loss of all writes, after all output.
     ToLosses,
-    /// That, and files whose contents were overwritten.
+    /// Both the loss of all writes and files overwritten with garbage.
     ToEverything,
 }
 
 /// One kind of failure.
 pub(crate) struct Finding {
     pub(crate) example: Example,
-    /// How many states fail alike.
+    /// The number of states that fail in the same way.
     pub(crate) states: usize,
-    /// False if the check gave no answer, or passed when it was repeated.
+    /// False if the check was undecided, or passed when it was repeated.
     pub(crate) is_certain: bool,
     pub(crate) remedy: Remedy,
 }
@@ -76,7 +76,7 @@ pub(crate) struct Report {
     syncs: usize,
     states: States,
     crash_points: Moments,
-    /// How often the check ran, including the runs that shrink failures and verify syncs.
+    /// The number of check runs, including those that reduce failures and verify syncs.
     checks: usize,
     failures: Vec<Failure>,
     /// The syncs to add for all failures together.

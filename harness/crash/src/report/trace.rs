@@ -37,11 +37,11 @@ pub(super) enum Row {
     Printed(String),
     /// The file or directory that should be synced here.
     MissingSync(String),
-    /// With the op that had not taken effect yet, if the program had not finished.
+    /// The power failure, with the next op if the program had not finished.
     PowerFailure(Option<String>),
 }
 
-/// What a reader should notice about an op.
+/// The highlighting of an op.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Mark {
     None,
