@@ -10,7 +10,7 @@ use crate::flags::unknown;
 
 pub use known_bugs::KnownBug;
 
-/// The systems that have such bugs.
+/// The systems that have switchable bugs.
 pub const SYSTEMS: [&str; 3] = ["raft", "cache", "event-store"];
 
 /// The suite for the event store.
@@ -21,7 +21,7 @@ pub const CACHE_SUITE: &str = "bugs-cache";
 /// The suite for the watches and leases of the key-value store.
 pub const STORE_SUITE: &str = "bugs-kv";
 
-/// The suites, which search for these bugs, with a description.
+/// Returns the name and description of each suite that searches for these bugs.
 pub fn suites() -> Vec<(&'static str, &'static str)> {
     let store =
         "search for each known bug of watches and leases in the simulator; then test with no bug enabled";
@@ -63,13 +63,13 @@ fn of_protocol() -> Vec<KnownBug> {
     raft::Bug::ALL.map(|bug| *bug.known()).into()
 }
 
-/// The bugs of the key-value store without those of Raft.
+/// The key-value store's own bugs, excluding the Raft bugs.
 pub fn of_store() -> impl Iterator<Item = KnownBug> {
     let added = kv_added::Bug::ALL.iter().map(|bug| *bug.known());
     kv::Bug::ALL.into_iter().map(|bug| *bug.known()).chain(added)
 }
 
-/// The bugs of the event store without those of Raft.
+/// The event store's own bugs, excluding the Raft bugs.
 pub fn of_events() -> impl Iterator<Item = KnownBug> {
     event_store::Bug::ALL.into_iter().map(|bug| *bug.known()).chain(of_groups())
 }
@@ -79,7 +79,7 @@ pub fn of_groups() -> impl Iterator<Item = KnownBug> {
     event_store_added::Bug::ALL.iter().map(|bug| *bug.known())
 }
 
-/// The names of the bugs of `system` with these names or numbers.
+/// Looks up bugs of `system` by name or number, and returns their canonical names.
 pub fn named(flag: &str, system: &str, asked: &[String]) -> Result<Vec<String>, Refusal> {
     if asked.is_empty() {
         return Ok(Vec::new());
@@ -100,7 +100,7 @@ pub fn named(flag: &str, system: &str, asked: &[String]) -> Result<Vec<String>, 
     Ok(among(flag, &known, asked)?.into_iter().map(str::to_owned).collect())
 }
 
-/// The names of those bugs in `known` with these names or numbers.
+/// Looks up bugs in `known` by name or number, and returns their canonical names.
 pub fn among(flag: &str, known: &[KnownBug], asked: &[String]) -> Result<Vec<&'static str>, Refusal> {
     let find = |asked: &String| {
         let is_meant = |bug: &&KnownBug| {
@@ -115,7 +115,7 @@ pub fn among(flag: &str, known: &[KnownBug], asked: &[String]) -> Result<Vec<&'s
     asked.iter().map(find).collect()
 }
 
-/// The bugs of Raft with these names or numbers.
+/// Looks up Raft bugs by name or number.
 pub fn of_raft(flag: &str, asked: &[String]) -> Result<Vec<raft::Bug>, Refusal> {
     let names = named(flag, "raft", asked)?;
     let of_store = |name| {

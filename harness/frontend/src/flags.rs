@@ -1,4 +1,4 @@
-//! Parses and checks the values of flags, and words messages. Each error names the flag.
+//! Helpers for parsing and validating flag values, and for formatting messages. Each error names the flag.
 
 use std::fmt::Display;
 use std::fs;
@@ -72,7 +72,7 @@ pub fn seconds(flag: &str, value: f64, most: Duration) -> Result<Duration, Refus
     }
 }
 
-/// Checks that a folder exists or can be created, and that it is writable, before a long run starts.
+/// Checks that a directory exists or can be created, and is writable. Call this before a long run starts.
 pub fn writable_folder(flag: &str, folder: &Path) -> Result<(), Refusal> {
     let wrong = |why: &dyn Display| Refusal::wrong(format_args!("{flag} {}: {why}", folder.display()));
     let absolute = std::path::absolute(folder).map_err(|error| wrong(&error))?;

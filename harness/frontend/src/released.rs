@@ -27,7 +27,7 @@ impl Exit {
 
 #[doc(hidden)]
 impl Summary {
-    /// What the runs have tried, and the verdict.
+    /// Returns the coverage summary and the verdict line.
     pub fn last_lines(&self) -> String {
         let mut out = Lines::default();
         out.add_coverage(&self.totals().coverage, self.verdict());

@@ -1,4 +1,4 @@
-//! A temporary folder that disappears even if the harness is killed.
+//! A temporary directory that is deleted even if the harness is killed.
 
 use std::os::unix::fs::PermissionsExt as _;
 use std::os::unix::process::CommandExt as _;
@@ -6,23 +6,23 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::{fs, io};
 
-/// Waits until the harness has closed the pipe, and deletes the folder. The second attempt is for folders that a program
-/// has made read-only, and for programs that were still being killed.
+/// A shell script that waits for the harness to close the pipe, and then deletes the directory. It retries
+/// once, in case a program made a directory read-only or was still being killed.
 const CLEANER: &str = r#"read -r _; rm -rf "$1" || { sleep 1; chmod -R u+rwx "$1"; rm -rf "$1"; }"#;
 
-/// A temporary folder, which a process of its own deletes when it is dropped, or when the harness has ended.
+/// A temporary directory. A separate process deletes it when this value is dropped or the harness exits.
 pub struct Scratch {
     path: PathBuf,
     cleaner: Child,
 }
 
 impl Scratch {
-    /// Creates it in `parent`, with a name that begins with `prefix`.
+    /// Creates a directory in `parent` whose name starts with `prefix`.
     pub fn create(parent: &Path, prefix: &str) -> io::Result<Scratch> {
         let private = fs::Permissions::from_mode(0o700);
         let folder = tempfile::Builder::new().prefix(prefix).permissions(private).tempdir_in(parent)?;
 
-        // In its own group, so Ctrl-C does not reach it.
+        // Run the cleaner in its own process group, so that Ctrl-C doesn't kill it.
         let cleaner = Command::new("/bin/sh")
             .args(["-c", CLEANER, "cleaner"])
             .arg(folder.path())
@@ -34,7 +34,7 @@ impl Scratch {
         Ok(Scratch { path: folder.keep(), cleaner })
     }
 
-    /// Where it is.
+    /// Returns the path of the directory.
     pub fn path(&self) -> &Path {
         &self.path
     }
@@ -42,7 +42,7 @@ impl Scratch {
 
 impl Drop for Scratch {
     fn drop(&mut self) {
-        // This closes the pipe first.
+        // `wait` closes the cleaner's stdin first, which triggers the deletion.
         let _ = self.cleaner.wait();
     }
 }

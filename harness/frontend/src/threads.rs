@@ -2,7 +2,7 @@
 
 use crate::exit::Refusal;
 
-/// More threads only wait for each other.
+/// The maximum number of threads. More threads would only add contention.
 pub const MOST: usize = 256;
 
 /// Sets the number of threads of this process. The default is one per core.

@@ -30,7 +30,7 @@ impl Default for Board {
 }
 
 impl Board {
-    /// A board without a line.
+    /// Creates a board with an empty status line.
     pub fn new() -> Board {
         let terminal = io::stderr().is_terminal();
         let bar = ProgressBar::with_draw_target(None, ProgressDrawTarget::stderr());
@@ -50,7 +50,7 @@ impl Board {
         self.bar.finish_and_clear();
     }
 
-    /// Prints a line that stays.
+    /// Prints a permanent line above the status line.
     pub fn line(&self, line: &str) {
         let line = printable(line);
         if self.terminal {

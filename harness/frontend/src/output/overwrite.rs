@@ -1,7 +1,7 @@
 //! Decides which existing files a command may replace: only those that harness wrote.
 //!
-//! With `harness check --html *.jsonl`, the shell passes the first history as the page. That file may be the
-//! only evidence of a run, so it must not be replaced.
+//! For example, `harness check --html *.jsonl` expands so that the first history becomes the path of the HTML
+//! report. That history may be the only evidence of a run, so it must not be overwritten.
 
 use std::fs::{self, File};
 use std::io::{self, Read as _};
@@ -10,10 +10,10 @@ use std::path::Path;
 
 use crate::formats;
 
-/// The last line of every page that a flag can name.
+/// The marker that ends every HTML report written to a user-supplied path.
 pub const PAGE: &str = "<!-- harness check -->\n";
 
-/// A part of the style of all pages, also of those of earlier releases.
+/// A CSS fragment that identifies our HTML reports, including reports from earlier releases.
 const STYLE_MARK: &str = "--culprit-fill:";
 
 /// Whether a file may be replaced: it is empty, written by harness, or a device such as `/dev/null`.
@@ -32,7 +32,7 @@ pub fn may_replace(file: &Path) -> io::Result<bool> {
     Ok(size == 0 || formats::is_ours(&start))
 }
 
-/// How many bytes of a file are searched for the marks of harness.
+/// The number of bytes at the start of a file to search for our markers.
 const START: u64 = 4096;
 
 fn ends_as_page(file: &Path, size: u64) -> io::Result<bool> {
@@ -44,7 +44,7 @@ fn ends_as_page(file: &Path, size: u64) -> io::Result<bool> {
     Ok(end == PAGE.as_bytes())
 }
 
-/// Whether standard output is redirected into this file, which is still to be read.
+/// True if standard output is redirected to this input file.
 pub fn is_standard_output(file: &Path) -> bool {
     let same = |one: fs::Metadata, two: fs::Metadata| {
         one.is_file() && (one.dev(), one.ino()) == (two.dev(), two.ino())

@@ -1,7 +1,8 @@
 //! Prints results on standard output.
 //!
-//! Keys, values and errors come from histories and from the systems under test. So no control character is printed
-//! but the line end, and texts are put together from [`Lines`], so that each line end is one of ours.
+//! Keys, values and errors come from histories and from the systems under test, so they can't be trusted. All
+//! control characters except newlines are escaped. Output is built with [`Lines`], which also escapes
+//! embedded newlines, so that a value can't forge a line.
 
 use std::fmt::{self, Display};
 use std::io::{self, Write as _};
@@ -14,26 +15,26 @@ use history::{printable, printable_lines};
 
 use crate::exit::Refusal;
 
-/// How many characters of an answer are listed.
+/// The maximum number of characters to show of an op's result.
 const RESULT_SHOWN: usize = 300;
 
-/// A text for people, made line by line.
+/// Human-readable output, built line by line.
 #[derive(Clone, Debug, Default)]
 pub struct Lines(String);
 
 impl Lines {
-    /// Adds exactly one line, of a limited length.
+    /// Adds exactly one line, and shortens it if it is too long.
     pub fn add(&mut self, text: impl Display) {
         self.add_whole(abridged(&text.to_string()));
     }
 
-    /// Adds exactly one line, however long: a command must be complete.
+    /// Adds exactly one line without shortening it. Use this for commands, which must be complete.
     pub fn add_whole(&mut self, text: impl Display) {
         self.0.push_str(&printable(&text.to_string()));
         self.0.push('\n');
     }
 
-    /// Adds what was tried, unless the verdict is invalid: then the failure says more.
+    /// Adds the coverage summary. It is omitted for an invalid verdict, where the failure matters more.
     pub fn add_coverage(&mut self, coverage: &engine::Coverage, verdict: engine::Verdict) {
         if verdict != engine::Verdict::Invalid {
             coverage.lines().iter().for_each(|line| self.add_whole(line));
@@ -45,7 +46,7 @@ impl Lines {
         self.add_evidence_after("", verdict);
     }
 
-    /// The same, with a text at the start of its first line.
+    /// Adds the [`evidence`] for a verdict, and prefixes its first line with `start`.
     pub fn add_evidence_after(&mut self, start: &str, verdict: &Verdict) {
         match verdict {
             Verdict::Valid { .. } => {}
@@ -69,7 +70,7 @@ pub fn text(text: &str) -> Result<(), Refusal> {
     verbatim(&printable_lines(text))
 }
 
-/// Prints text that is for a program, and has nothing from outside.
+/// Prints machine-readable output without escaping it. The output must not contain untrusted data.
 pub fn verbatim(text: &str) -> Result<(), Refusal> {
     let mut out = io::stdout().lock();
     ignore_closed_pipe(out.write_all(text.as_bytes()).and_then(|()| out.flush()))
@@ -103,7 +104,7 @@ pub fn evidence(verdict: &Verdict) -> String {
     lines.0
 }
 
-/// The ops that an invariant has named. Only the user knows which of their arguments matter, so all are shown.
+/// Lists the ops that an invariant reported. Only the user knows which arguments matter, so all are shown.
 fn list_ops(out: &mut Lines, witness: &Witness) {
     if witness.ops.is_empty() {
         return;

@@ -23,9 +23,10 @@ pub struct SavedFinding {
     format: u64,
     /// The engine that runs its case.
     pub engine: SavedEngine,
-    /// Its signature. It is empty for a bug report of an earlier release, which then stands for any bug.
+    /// The finding's signature. It is empty for a bug report from an earlier release, and then matches any
+    /// bug.
     pub name: String,
-    /// The rules by which it was named.
+    /// The naming scheme that produced the signature.
     #[serde(default)]
     pub naming: Naming,
     /// The kinds of fault that took effect in its failed run.
@@ -44,7 +45,8 @@ pub struct SavedFinding {
     pub needs_failover: bool,
     /// How often its variations failed, if that was measured.
     pub rate: Option<FailureRate>,
-    /// The number of threads of the command that saved it. With more, a server that has a fixed port would not start.
+    /// The thread count of the command that saved the finding. With more threads, a server that uses a fixed
+    /// port would fail to start.
     pub threads: usize,
     /// The user's command, if the engine has no case file that replaces it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -54,11 +56,11 @@ pub struct SavedFinding {
     setup: Value,
 }
 
-/// A command line of the user, whose paths may be relative.
+/// A command line that the user ran. It may contain relative paths.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct SavedCommand {
-    /// Its words, starting with the name of the program.
+    /// The arguments, starting with the program name.
     pub words: Vec<String>,
     /// Its working directory.
     pub directory: PathBuf,
@@ -150,7 +152,7 @@ impl SavedFinding {
         finding.verdict() == Verdict::Invalid && self.names(finding) && self.unmet_condition(run).is_none()
     }
 
-    /// True if the saved name certainly stands for this finding.
+    /// True if the saved name definitely identifies this finding.
     pub fn names(&self, finding: &Finding) -> bool {
         finding.has_name(&self.name, self.naming)
     }

@@ -1,4 +1,4 @@
-//! The HTML report of a series: the evidence for each finding, then all runs, then what they have tested.
+//! The HTML report of a series. It shows the evidence for each finding, the coverage and a list of runs.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -68,7 +68,7 @@ fn command(label: &str, command: &str) -> String {
     format!("<dl class=\"commands\"><dt>{label}</dt><dd><code>{}</code></dd></dl>\n", escape(command))
 }
 
-/// A card has a heading unless the report's own `headline` is the same.
+/// Renders a card. Its heading is omitted if it would repeat the report's `headline`.
 fn card(verdict: Verdict, synopsis: &Synopsis, headline: &str, content: &str) -> String {
     let header = if abridged(&synopsis.headline) == headline {
         String::new()
@@ -191,7 +191,7 @@ fn link(label: &str, file: &Path, page: &Path) -> Option<String> {
     Some(format!("<a href=\"{}\">{label}</a>", address(file, page)?))
 }
 
-/// The link from a page to a file. It is relative, so that both can be moved together.
+/// Returns the URL of `file` relative to the report at `page`, so that both can be moved together.
 fn address(file: &Path, page: &Path) -> Option<String> {
     const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'/').remove(b'.').remove(b'-').remove(b'_');
     let file = file.canonicalize().ok()?;

@@ -1,7 +1,7 @@
-//! The folder of a part, `OUT/part-N-of-COUNT`.
+//! The directory of a part, `OUT/part-N-of-COUNT`.
 //!
-//! Its record has the totals of the finished seeds and their number, and is replaced as a whole. So whenever a part is
-//! killed, each seed is either counted once, or run again.
+//! The part's record holds the number of finished seeds together with their totals, and is replaced
+//! atomically. No matter when a part is killed, each seed is therefore either counted once or run again.
 
 use std::fs::{self, File, TryLockError};
 use std::io::{self, ErrorKind};
@@ -11,7 +11,7 @@ use super::part::Part;
 use super::record::{FILE, Record};
 use crate::exit::Refusal;
 
-/// Only one process at a time has it open.
+/// A part's directory, locked so that only one process can use it at a time.
 pub(super) struct PartFolder {
     pub(super) path: PathBuf,
     _lock: File,
@@ -26,7 +26,8 @@ impl PartFolder {
         let path = fs::create_dir_all(&path).and_then(|()| path.canonicalize()).map_err(failed)?;
         let lock = File::create(path.join("lock")).map_err(failed)?;
 
-        // Some shared file systems have no locks. There it is up to the scheduler.
+        // Some shared file systems don't support locks. On those, we rely on the scheduler not to run a part
+        // twice concurrently.
         if let Err(TryLockError::WouldBlock) = lock.try_lock() {
             let path = path.display();
             return Err(Refusal::broken(format_args!(
@@ -36,7 +37,8 @@ impl PartFolder {
         Ok(PartFolder { path, _lock: lock })
     }
 
-    /// The record that an earlier process has left for the same work, or else the new one.
+    /// Returns the record that an earlier process saved, or `new` if there is none. Fails if the saved record
+    /// is unreadable or belongs to a different series or part.
     pub(super) fn resume(&self, new: Record) -> Result<Record, Refusal> {
         let why = match Record::read(&self.path) {
             Err(error) if error.kind() == ErrorKind::NotFound => return Ok(new),
@@ -59,7 +61,8 @@ impl PartFolder {
     }
 }
 
-/// An array that repeats some tasks is smaller than the first one, and would divide the seeds anew.
+/// Fails if `out` contains parts with a different part count. A job array that retries only some tasks is
+/// smaller than the original array, and would split the seeds differently.
 fn refuse_other_division(out: &Path, part: Part) -> Result<(), Refusal> {
     let count = |entry: io::Result<fs::DirEntry>| {
         entry.ok()?.file_name().to_str()?.strip_prefix("part-")?.split_once("-of-")?.1.parse::<u32>().ok()

@@ -1,4 +1,4 @@
-//! The file of a part: `part.json`.
+//! `part.json`, the file in which a part saves its progress.
 
 use std::fs::{self, File};
 use std::io::{self, Read as _, Write as _};
@@ -18,7 +18,7 @@ const FORMAT: u32 = 1;
 /// A series with a time budget and this many seeds never reaches its last seed.
 const UNLIMITED_SEEDS: u64 = 1_000_000_000;
 
-/// What all parts of a series have in common.
+/// The settings that all parts of a series share.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub struct Definition {
     pub(crate) command: String,
@@ -40,8 +40,8 @@ pub struct Definition {
 }
 
 impl Definition {
-    /// `command` has the subcommand and all flags that decide what the run of a seed is. `files` is a checksum of the
-    /// files that decide it, too.
+    /// Defines a series. `command` contains the subcommand and every flag that affects a seed's run. `files`
+    /// is a checksum of the input files that affect the run.
     pub fn new(command: String, files: u32, seeds: Range<u64>, rule: Rule) -> Definition {
         let Rule {
             enough_runs, requires_faults, requires_every_run, min_valid_runs, requires_failover, ..
@@ -59,13 +59,14 @@ impl Definition {
         }
     }
 
-    /// The same series, but each part is finished after this time.
+    /// Sets a time budget for each part.
     #[must_use]
     pub fn within(self, budget: Duration) -> Definition {
         Definition { budget_millis: u64::try_from(budget.as_millis()).ok(), ..self }
     }
 
-    /// Whether both have the same runs. Their rules may differ, since earlier releases stored fewer parameters.
+    /// True if both definitions produce the same runs. Their rules may differ, because earlier releases
+    /// stored fewer parameters.
     pub(crate) fn has_same_runs(&self, other: &Definition) -> bool {
         self.command == other.command && self.files == other.files && self.seeds == other.seeds
     }
@@ -103,9 +104,9 @@ pub(crate) struct Record {
     #[serde(rename = "search")]
     pub(crate) definition: Definition,
     pub(crate) part: Part,
-    /// How long the part has worked.
+    /// The part's running time so far.
     pub(crate) millis: u64,
-    /// The totals of the part's first seeds.
+    /// The totals of the finished seeds, which are always a prefix of the part's range.
     #[serde(rename = "results")]
     pub(crate) totals: Totals,
     /// The command that repeats the whole series. Earlier releases wrote none.
@@ -150,7 +151,8 @@ impl Record {
         Ok(record)
     }
 
-    /// Replaces the file. After a kill or a power failure, it has the old content or the new one.
+    /// Replaces the file atomically, so that a kill or a power failure leaves either the old or the new
+    /// content.
     pub(crate) fn write(&self, folder: &Path) -> io::Result<()> {
         let next = folder.join(FILE).with_added_extension("new");
         let mut file = File::create(&next)?;
@@ -200,7 +202,8 @@ impl Record {
     }
 }
 
-/// The version of this program, with the id that the linker gave it: any change of the code may change what a seed does.
+/// Returns this program's version and the start of its build ID. The ID matters because any code change may
+/// change what a seed does.
 pub(crate) fn version() -> String {
     const NOTE: &[u8] = b"\x03\0\0\0GNU\0";
     let mut start = [0; 4096];

@@ -1,4 +1,5 @@
-//! The verdict on a series, a part or many parts, and its JSON and test cases. `text` and `page` render it for people.
+//! Computes the verdict, JSON output and test cases for a series or some of its parts. The `text` and `page`
+//! modules render the human-readable output.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -27,7 +28,7 @@ use crate::{Board, Output};
 pub struct Summary {
     /// The series and the version of the harness, once there is a part.
     origin: Option<(Definition, String)>,
-    /// How long each part has worked.
+    /// The running time of each part.
     durations: Vec<Duration>,
     totals: Totals,
     doubts: Vec<Doubt>,
@@ -36,16 +37,16 @@ pub struct Summary {
     pub(super) listed_runs: Vec<ListedRun>,
     /// The command that repeats the whole series, if a part has recorded it.
     pub(super) repeat: Option<String>,
-    /// Whether a failure has made the remaining seeds needless.
+    /// True if the series stopped at a failure and skipped the remaining seeds.
     pub(super) ended_at_failure: bool,
-    /// The files and folders that have the results, by their name in the output.
+    /// The result files and directories, each with its label in the output.
     pub(super) files: Vec<(&'static str, PathBuf)>,
-    /// Why a file that a flag names could not be written. That does not keep the verdict from being printed.
+    /// The first error from writing a file that the user requested. The verdict is still printed.
     error: Option<Refusal>,
 }
 
 impl Summary {
-    /// Adds a part whose files are in this folder.
+    /// Adds a part whose files are in this directory.
     pub(super) fn add_part(&mut self, mut record: Record, folder: &Path) {
         let left = record.unfinished();
         if !left.is_empty() {
@@ -98,7 +99,7 @@ impl Summary {
         self.doubts.push(Doubt::Incomplete(sentence));
     }
 
-    /// Adds the doubts of the rule, after all parts were added.
+    /// Applies the series' rule, and records any doubts that it raises. Call this after adding all parts.
     pub(super) fn apply_rule(&mut self, is_whole: bool) {
         if let Some((definition, _)) = &self.origin {
             self.doubts.extend(definition.rule().doubts(&self.totals, is_whole));
@@ -109,7 +110,7 @@ impl Summary {
         self.files.push((name, path.to_owned()));
     }
 
-    /// Names a file that was written, or keeps the error.
+    /// Lists the file in the output if it was written, and otherwise records the error.
     pub(super) fn note_written(&mut self, name: &'static str, path: &Path, written: Result<(), Refusal>) {
         match written {
             Ok(()) => self.name_file(name, path),
@@ -117,7 +118,8 @@ impl Summary {
         }
     }
 
-    /// Writes the page and the results into a folder. No flag has asked for them, so a failure is only noted.
+    /// Saves the HTML report and the JSON results. The user didn't request these files, so a failure only
+    /// prints a note.
     pub(super) fn save(&mut self, folder: Result<Folder, FolderError>) {
         let saved = folder.and_then(|folder| {
             let path = folder.file(Folder::PAGE);
@@ -130,7 +132,7 @@ impl Summary {
         }
     }
 
-    /// Writes the files for build servers, prints the whole summary, and returns the verdict.
+    /// Writes the CI report files, prints the summary, and returns the exit status.
     pub(super) fn conclude(mut self, output: &Output) -> Result<Exit, Refusal> {
         match output.reports.write(&self.title(), &self.cases()) {
             Ok(()) => output.reports.files().for_each(|(flag, path)| self.name_file(flag, path)),
@@ -150,17 +152,18 @@ impl Summary {
         Rule::verdict(&self.totals, &self.doubts)
     }
 
-    /// What the runs add up to.
+    /// Returns the totals of all runs.
     pub fn totals(&self) -> &Totals {
         &self.totals
     }
 
-    /// Why the series is not valid, beside the findings of its runs.
+    /// Returns the reasons why the series is not valid, other than the findings of its runs.
     pub fn doubts(&self) -> Vec<String> {
         self.doubts.iter().map(ToString::to_string).collect()
     }
 
-    /// A line for each kind of note on the runs, and the reason of the first inconclusive run unless a doubt gives it.
+    /// Returns one line for each kind of note. Another line explains the first inconclusive run, unless a
+    /// doubt already does.
     pub fn notes(&self) -> Vec<String> {
         let line = |Note { runs, seed, sentence, .. }: &Note| match runs.saturating_sub(1) {
             0 => format!("seed {seed}: {sentence}"),
@@ -194,12 +197,12 @@ impl Summary {
         })
     }
 
-    /// The known findings that some run has had, each with its directory.
+    /// The known findings that occurred in at least one run, each with its directory.
     pub(super) fn seen_known_findings(&self) -> impl Iterator<Item = (&String, &Known)> {
         self.totals.known.iter().filter(|(_, known)| !known.seeds.is_empty())
     }
 
-    /// The findings that decide the verdict. Beside a failure, suspicious runs hardly matter.
+    /// The findings that decide the verdict. If any run failed, findings with an unknown verdict are omitted.
     pub(super) fn deciding_findings(&self) -> Vec<GroupedFinding<'_>> {
         self.findings().filter(|finding| finding.verdict == self.verdict()).collect()
     }
@@ -237,7 +240,7 @@ impl Summary {
         }
     }
 
-    /// Such as `10 runs: 9 valid, 1 invalid, 0 unknown`.
+    /// Formats the run counts, for example `10 runs: 9 valid, 1 invalid, 0 unknown`.
     pub fn counts(&self) -> String {
         let totals = &self.totals;
         let inconclusive = match totals.inconclusive_runs() {
@@ -325,7 +328,8 @@ impl Summary {
     }
 }
 
-/// Makes the paths in the totals of a part lead into the folder where it is now: it may come from another machine.
+/// Resolves the paths in a part's totals against the part's current location, because it may have been copied
+/// from another machine.
 fn relocate(totals: &mut Totals, folder: &Path) {
     for Group { smallest, .. } in totals.failures.values_mut().chain(totals.unknown.values_mut()) {
         smallest.folder = smallest.folder.take().map(|own| folder.join(own));
