@@ -1,7 +1,7 @@
-//! Servers for tests with other projects' clients: those of this repository, and etcd to compare with.
+//! Starts servers for tests with third-party clients: our own servers, and etcd for comparison.
 //!
-//! Each is a cluster of one or more nodes, with a temporary folder and free loopback ports. It ends when its
-//! value is dropped or the test process ends.
+//! Each cluster has one or more nodes, a temporary directory and free loopback ports. It stops when it is
+//! dropped or the test process exits.
 //!
 //! If a tool is missing, a test prints the reason and passes. `.ci/nightly interop` counts that as a failure.
 
@@ -109,7 +109,8 @@ impl Cluster {
         Cluster::start_on(program, reserve(size), |_, client, peer| flags(client, peer))
     }
 
-    /// Starts one node for each pair of ports, for clients and for peers. `flags` gets the number of the node, from 1.
+    /// Starts one node for each pair of client and peer ports. `flags` receives the node's number, starting
+    /// at 1.
     fn start_on(
         program: &Path,
         ports: Vec<(Port, Port)>,
@@ -145,7 +146,7 @@ impl Cluster {
         all.join(",")
     }
 
-    /// The same as URLs, `http://127.0.0.1:2379`.
+    /// The client URLs of all nodes, such as `http://127.0.0.1:2379`, separated by commas.
     #[must_use]
     pub fn urls(&self) -> String {
         let all: Vec<String> = self.nodes.iter().map(|node| url(&node.client)).collect();
@@ -169,13 +170,13 @@ impl Cluster {
     }
 }
 
-/// Free ports for this many nodes.
+/// Reserves a client port and a peer port for each node.
 fn reserve(size: usize) -> Vec<(Port, Port)> {
     let port = || Port::reserve().expect("the machine has a free port");
     (0..size).map(|_| (port(), port())).collect()
 }
 
-/// Starts a server that writes its output into this folder.
+/// Starts a server, and redirects its output to files in this directory.
 fn launch(
     supervisor: &Supervisor,
     program: &Path,
@@ -212,7 +213,8 @@ fn port_flag(client: &Port, _: &Port) -> Vec<(&'static str, String)> {
     vec![("port", client.address().port().to_string())]
 }
 
-/// The path of a server of this repository: from this variable, or where `cargo build --package` puts it.
+/// Returns the path of one of our servers. The environment variable overrides the default, which is the
+/// output of `cargo build --package`.
 ///
 /// # Panics
 /// If it is not built.
@@ -224,7 +226,7 @@ pub fn ours(variable: &str, package: &str) -> PathBuf {
     program
 }
 
-/// The variables that etcd must not get: it reads flags from them.
+/// The environment variables to unset, because etcd would read flags from them.
 fn removed() -> Vec<(OsString, Option<OsString>)> {
     let names = env::vars_os().map(|(name, _)| name);
     let etcds = names.filter(|name| name.as_encoded_bytes().starts_with(b"ETCD_"));
@@ -256,7 +258,7 @@ pub struct Script {
 }
 
 impl Script {
-    /// A Python script of this crate's tests. Several packages are separated by spaces.
+    /// Installs the pip packages for a Python script in `tests/`. Separate multiple packages with spaces.
     ///
     /// # Panics
     /// If the packages can't be installed.
@@ -275,7 +277,7 @@ impl Script {
         Some(Script::installed(script, environment.join("bin/python"), None, folder))
     }
 
-    /// The same for a script in JavaScript and a package of npm.
+    /// Installs the npm packages for a JavaScript file in `tests/`.
     ///
     /// # Panics
     /// If the registry is reachable, but the packages can't be installed.
@@ -331,7 +333,8 @@ impl Script {
         assert!(output.status.success(), "{arguments:?}: {said}");
     }
 
-    /// Runs the script. When it has printed a line, calls `then`, and sends it a line.
+    /// Runs the script, and calls `then` after its first line of output. Then sends it a newline so that it
+    /// continues.
     ///
     /// # Panics
     /// If it fails.
@@ -351,8 +354,8 @@ impl Script {
     }
 }
 
-/// Runs a Python script, once for each argument, with a client that is installed from the package index for this.
-/// Prints that the test is skipped if that is not possible.
+/// Installs a client with pip, and runs a Python script once for each argument. Reports the test as skipped
+/// if Python is missing.
 ///
 /// # Panics
 /// If the script fails.
@@ -363,7 +366,7 @@ pub fn run_python(package: &str, script: &str, arguments: &[String]) {
     }
 }
 
-/// The same for a script in JavaScript and a package of npm.
+/// Installs a client with npm, and runs a JavaScript file once for each argument.
 ///
 /// # Panics
 /// If the script fails.

@@ -52,7 +52,7 @@ impl Divisible {
         Divisible { cluster, metrics, network, _runtime: runtime }
     }
 
-    /// The place of the leader among the nodes. Waits until there is one.
+    /// Waits for a leader, and returns its index.
     fn leader(&self) -> usize {
         let deadline = Instant::now() + START_TIMEOUT;
         loop {
@@ -71,7 +71,7 @@ impl Divisible {
         }
     }
 
-    /// The client addresses of all nodes, with that of the leader first.
+    /// The client addresses of all nodes, starting with the leader's.
     #[must_use]
     pub fn endpoints(&self) -> String {
         let mut all: Vec<&crate::Node> = self.cluster.nodes.iter().collect();

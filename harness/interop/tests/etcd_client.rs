@@ -10,7 +10,7 @@ async fn client(server: &Cluster) -> Client {
     Client::connect([server.endpoints()], None).await.expect("the client connects")
 }
 
-/// A client, once the server has elected a leader.
+/// Connects, and waits until the server has elected a leader.
 async fn ready(server: &Cluster) -> Client {
     let mut client = client(server).await;
     for _ in 0..100 {

@@ -2,7 +2,7 @@
 
 use interop::{Cluster, Script};
 
-/// Patroni imports a driver for PostgreSQL, also if it uses no database.
+/// Patroni imports a PostgreSQL driver even when it doesn't use a database.
 const PYTHON: &str = "etcd3gw==2.8.0 patroni==4.1.5 python-etcd==0.4.5 psycopg2-binary==2.9.13";
 
 #[test]

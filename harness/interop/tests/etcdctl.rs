@@ -21,7 +21,7 @@ struct Step {
     input: String,
 }
 
-/// Splits a line into words, with the quotes of a shell.
+/// Splits a line into words, honoring shell-style quotes.
 fn words(line: &str) -> Vec<String> {
     let mut words = Vec::new();
     let mut word = None::<String>;
@@ -83,7 +83,7 @@ fn run(step: &Step, endpoints: &str) -> String {
     );
     let text = mask(&text);
     if step.arguments.first().is_some_and(|command| command == "alarm") {
-        // Only etcd 3.5 has the header in this answer, not 3.4.
+        // etcd 3.5 includes a header in this response, but 3.4 doesn't.
         let header = Regex::new(r#""header":\{[^}]*\}"#).expect("it is a pattern");
         return header.replace_all(&text, "").into_owned();
     }
@@ -110,7 +110,8 @@ fn await_ready(cluster: &Cluster) {
     }
 }
 
-/// A cluster of etcd and one of `raft-node`, ready to use; none if the test is skipped.
+/// Starts an etcd cluster and a `raft-node` cluster, and waits for both. Returns `None` if the test is
+/// skipped.
 fn both(size: usize) -> Option<[Cluster; 2]> {
     if !interop::are_there(&["etcd", "etcdctl"]) {
         return None;
@@ -120,7 +121,8 @@ fn both(size: usize) -> Option<[Cluster; 2]> {
     Some(both)
 }
 
-/// Masks everything that differs between servers or runs. The columns of a table are as wide as their content.
+/// Masks everything that differs between servers or runs. That includes table padding, which depends on the
+/// content.
 fn mask(text: &str) -> String {
     let masks = [
         (r"127\.0\.0\.1:\d+", "ADDRESS"),
@@ -183,7 +185,7 @@ fn etcdctl_sees_no_difference_with_urls() {
     compare(&steps(include_str!("transcript.txt")), [&etcd.urls(), &ours.urls()], str::to_owned);
 }
 
-/// The order of members differs between clusters, and so does the order of answers.
+/// Sorts the lines, because the order of members and responses differs between clusters.
 fn in_any_order(text: &str) -> String {
     let mut lines: Vec<&str> = text.lines().collect();
     lines.sort_unstable();
@@ -205,7 +207,7 @@ fn etcdctl_sees_no_difference_with_three_nodes() {
     }
 }
 
-/// The id of the member that has started, or of the one that has not.
+/// Returns the ID of the first started member, or the first unstarted member if `started` is false.
 fn member(started: bool, endpoint: &str) -> Option<String> {
     let arguments = ["--endpoints", endpoint, "member", "list"];
     let list = Command::new("etcdctl").args(arguments).output().expect("etcdctl runs");
@@ -239,7 +241,7 @@ fn etcdctl_sees_no_difference_when_members_change() {
     }
 }
 
-/// Requests that are too large are refused with the same error, and change nothing.
+/// Both servers reject oversized requests with the same error, and leave the data unchanged.
 #[test]
 fn too_large_requests_are_refused_alike() {
     let Some([etcd, ours]) = both(1) else { return };

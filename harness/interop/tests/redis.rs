@@ -36,7 +36,7 @@ fn client_uses_keys_of_all_nodes() {
     let sum: i64 = (0..100).map(|number| client.get::<_, i64>(format!("key{number}")).unwrap()).sum();
     assert_eq!(sum, 4950);
     assert_eq!(client.incr::<_, _, i64>("key7", 3).unwrap(), 10);
-    // The client sends one request per node, and joins the answers.
+    // The client splits the request across the nodes, and merges the responses.
     let several: Vec<i64> = client.mget(&["key1", "key2", "key3"]).unwrap();
     assert_eq!(several, [1, 2, 3]);
     let _: () = client.set_ex("short", "x", 100).unwrap();

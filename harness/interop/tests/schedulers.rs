@@ -1,4 +1,4 @@
-//! The packages with pip, and the examples for Slurm and Kubernetes.
+//! Tests the release packages, their installation with pip, and the Slurm and Kubernetes examples.
 
 use std::fs;
 use std::path::Path;
@@ -37,7 +37,7 @@ fn installed_wheel_reaches_a_verdict() {
     }
 }
 
-/// A command that packs a stand-in for the program, with the notices of the workspace in `root`.
+/// Returns a command that packages a placeholder binary with the license notices of the workspace in `root`.
 fn package(root: &Path, out: &Path) -> Command {
     let mut command = Command::new(root.join(".ci/package"));
     // Any program that prints its version last will do.
@@ -72,7 +72,7 @@ fn packages_carry_the_notices_of_linked_code() {
         assert!(expression.split(" AND ").any(|term| term == licence), "no {licence} in {expression}");
     }
 
-    // Linked code is listed with its own texts. Macros, build tools and libraries for tests are not linked.
+    // Linked code is listed with its license text. Macros, build tools and test libraries are not linked.
     let notices = read("THIRD-PARTY-NOTICES.txt");
     for (component, text) in [
         ("The GNU C Library", "GNU LESSER GENERAL PUBLIC LICENSE"),
@@ -102,7 +102,7 @@ fn crate_without_known_licence_stops_packaging() {
         ("license = 'Zlib'", "has no licence file"),
         ("license = 'MIT'\nlinks = 'z'\nbuild = 'lib.rs'", "links the native library z"),
     ] {
-        // A project whose program depends on one foreign crate.
+        // Create a project that depends on one third-party crate.
         let root = tempfile::tempdir().unwrap();
         let root = root.path();
         let write_crate = |folder: &Path, name: &str, rest: &str| {
@@ -133,7 +133,8 @@ fn pods_of_the_manifest_cover_all_seeds() {
     );
 }
 
-/// Slurm listens on all addresses, and its daemons must end with the test. So it gets namespaces of its own.
+/// Slurm runs in its own namespaces, because it listens on all addresses and its daemons must exit with the
+/// test.
 #[test]
 fn slurm_requeues_a_killed_part() {
     let isolated = || {
