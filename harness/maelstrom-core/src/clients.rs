@@ -7,13 +7,13 @@ use crate::message::{Address, Message};
 use crate::workloads::rpc::Request;
 use crate::workloads::{Op, Positions};
 
-/// A name such as `c3`, from which requests go to one node.
+/// A client address, such as `c3`, that sends requests to one node.
 pub(crate) struct Connection {
-    /// The number in its name.
+    /// The number in the address: 3 for `c3`.
     pub(crate) name: usize,
     pub(crate) node: usize,
     pub(crate) last_msg_id: u64,
-    /// The request with that id and its deadline, until it is answered.
+    /// The pending request and its deadline. Its ID is `last_msg_id`.
     pub(crate) waiting: Option<(Request, u64)>,
 }
 
@@ -22,7 +22,7 @@ impl Connection {
         Connection { name, node, last_msg_id: 0, waiting: None }
     }
 
-    /// Begins to wait for the reply to a request, and returns its message.
+    /// Records a request as pending, and returns the message to send.
     pub(crate) fn request(&mut self, request: Request, deadline: u64) -> Message {
         self.last_msg_id += 1;
         let body = request.body(self.last_msg_id);
@@ -41,16 +41,17 @@ pub(crate) struct Client {
     pub(crate) process: Process,
     pub(crate) open: Option<OpenOp>,
     pub(crate) positions: Positions,
-    /// When it may invoke its next final op; none before the final reads, and after its last one.
+    /// The earliest time for the client's next final op. `None` before the final reads start and after the
+    /// client has finished them.
     pub(crate) next_final: Option<u64>,
 }
 
-/// An op that has not ended.
+/// An op in progress.
 pub(crate) struct OpenOp {
     pub(crate) op: Op,
-    /// The line of the history that invokes it.
+    /// The history index of the invocation.
     pub(crate) index: u64,
-    /// Its value, if only the reply to a last request is missing.
+    /// The op's result, held until the reply to its last request arrives.
     pub(crate) pending: Option<Value>,
 }
 

@@ -1,4 +1,4 @@
-//! What the journal suggests about the cause of a failure. A hint never changes a verdict.
+//! Hints about the cause of a failure, derived from the message journal. A hint never changes a verdict.
 
 use std::collections::BTreeSet;
 
@@ -7,16 +7,16 @@ use crate::json;
 use crate::settings::Settings;
 use crate::{MILLISECOND, SECOND};
 
-/// How many messages a second one node may send to another without a remark, once all is calm. Regular gossip every
-/// 100 ms, with replies, stays below it.
+/// The maximum number of messages per second and link that an idle cluster can send without triggering a
+/// hint. Gossip every 100 ms, including replies, stays below this rate.
 const MAX_CALM_RATE: u64 = 25;
 
-/// Says where the reply to the first wanted request went, if that was an address that never asked for it.
+/// Returns a hint if the reply to the first request that matches `is_wanted` went to the wrong address.
 pub(crate) fn misaddressed_reply(journal: &Journal, is_wanted: impl Fn(&Sent) -> bool) -> Option<String> {
     let request = journal.messages().find(|sent| is_wanted(sent))?;
     let (id, kind) = (field(request, "msg_id")?, format!("{}_ok", request.kind));
 
-    // Each sender numbers its own requests, so others may be owed a reply that looks the same.
+    // Message IDs are only unique per sender, so other senders may expect an identical reply.
     let is_alike = |sent: &&Sent| {
         sent.dest == request.dest && sent.kind == request.kind && field(sent, "msg_id") == Some(id)
     };
@@ -33,12 +33,12 @@ pub(crate) fn misaddressed_reply(journal: &Journal, is_wanted: impl Fn(&Sent) ->
     ))
 }
 
-/// A field of a body, unless the journal has only the start of that body.
+/// Returns a field of the message body, or `None` if the journal truncated the body.
 fn field<'a>(sent: &'a Sent, name: &str) -> Option<&'a str> {
     if sent.body.ends_with('}') { json::member(&sent.body, name) } else { None }
 }
 
-/// Remarks on nodes that keep sending at a high rate long after the last op.
+/// Returns a hint if the nodes keep sending at a high rate long after the last op.
 pub(super) fn endless_messages(settings: &Settings, journal: &Journal) -> Option<String> {
     if settings.settle < SECOND {
         return None;
@@ -53,7 +53,7 @@ pub(super) fn endless_messages(settings: &Settings, journal: &Journal) -> Option
     })
 }
 
-/// Remarks on a reply that is harmless here, but not in Maelstrom.
+/// Returns a hint if a node replied to a closed client. That is harmless here, but not in Maelstrom.
 pub(super) fn closed_client(journal: &Journal) -> Option<String> {
     let (node, client, time) = journal.to_closed_client.as_ref()?;
     Some(format!(

@@ -1,10 +1,11 @@
-//! The verdict on a run, at two levels.
+//! Checks a run against two sets of rules.
 //!
-//! Maelstrom's rules decide: the checker of the workload, one success for each kind of op, and the availability that
-//! was asked for. They let some wrong programs pass. What only the stricter rules find is reported beside the verdict,
-//! and decides with [`Settings::strict`]. A cluster that has stopped serving fails with [`Settings::needs_progress`].
+//! By default, Maelstrom's rules decide the verdict: the workload's checker must pass, each kind of op must
+//! succeed at least once, and the requested availability must be met. Some incorrect programs pass these
+//! rules. Violations of our stricter rules are reported separately, and only affect the verdict with
+//! [`Settings::strict`]. With [`Settings::needs_progress`], a cluster that stops serving also fails.
 //!
-//! One rule is ours at both levels: a run that could not have shown a violation is *unknown*, never *valid*.
+//! We add one rule to both sets: a run that could not have revealed a violation is *unknown*, never *valid*.
 
 pub(crate) mod hints;
 pub(crate) mod progress;
@@ -27,18 +28,18 @@ use crate::random::real;
 use crate::record::{Complaint, Ending, ErrorCodes, Finding, PlainHistory, Record};
 use crate::settings::Settings;
 
-/// The steps that a checker gets for a history that is still growing.
+/// The step budget for checking a history while the run is still in progress.
 const INTERIM_STEPS: u64 = 200_000;
 
-/// Whether the nodes have kept the rules.
+/// The result of checking a run.
 #[derive(Clone, PartialEq, Debug)]
 #[non_exhaustive]
 pub enum Verdict {
-    /// They have.
+    /// No rule was violated.
     Valid,
-    /// The run cannot tell, for this reason.
+    /// The run is inconclusive for the given reason.
     Unknown(String),
-    /// They have not.
+    /// A rule was violated.
     Invalid(Finding),
 }
 
@@ -52,7 +53,7 @@ impl Verdict {
         }
     }
 
-    /// Why it is not valid.
+    /// Returns the reason for an unknown or invalid verdict.
     pub fn reason(&self) -> Option<&str> {
         match self {
             Verdict::Valid => None,
@@ -61,7 +62,7 @@ impl Verdict {
         }
     }
 
-    /// The worse of both; of two equally bad ones, the first.
+    /// Returns the worse of two verdicts, or `self` on a tie.
     #[must_use]
     pub fn and(self, other: Verdict) -> Verdict {
         match (&self, &other) {
@@ -71,17 +72,17 @@ impl Verdict {
     }
 }
 
-/// The verdict on a run, and its figures.
+/// The verdict and statistics of a run.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Results {
     /// The verdict on the run.
     pub verdict: Verdict,
-    /// That of the workload's checker alone, by Maelstrom's rules.
+    /// The verdict of the workload's checker alone, under Maelstrom's rules.
     pub workload: Verdict,
-    /// What only the stricter rules have found.
+    /// The violations that only the stricter rules found.
     pub stricter: Vec<Finding>,
-    /// What the checkers remark.
+    /// Notes and hints from the checkers.
     pub remarks: Vec<String>,
     /// The first of the `stack_traces`.
     pub stack_trace: Option<String>,
@@ -91,33 +92,34 @@ pub struct Results {
     pub is_suspicious: bool,
     /// The violations besides the one in the verdict.
     other_findings: Vec<Finding>,
-    /// Whether some kind of op was no longer served at the end.
+    /// Set if some kind of op was no longer being served at the end of the run.
     pub stall: Option<Stall>,
-    /// How all ops ended.
+    /// The outcome counts for all ops.
     pub ops: Counts,
-    /// The same for each kind of op.
+    /// The outcome counts for each kind of op.
     pub by_f: BTreeMap<String, Counts>,
-    /// The figures of the workloads `broadcast` and `g-set`.
+    /// Statistics for the `broadcast` and `g-set` workloads.
     pub set: Option<SetFigures>,
-    /// What became of the acknowledged writes, if a checker can tell.
+    /// The fates of the acknowledged writes, if the checker tracks them.
     pub fates: Option<Fates>,
     /// The anomalies of transactions that the checks have found, each with its witness.
     pub isolation_anomalies: Vec<(Witness, IsolationAnomaly)>,
-    /// The history as the stricter rules read it, if that is another one and they decide.
+    /// The history as the stricter rules interpret it. Only set in strict mode, for workloads whose ops they
+    /// reinterpret.
     pub strict_history: Option<PlainHistory>,
 }
 
-/// How ops have ended.
+/// Op counts by outcome.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize)]
 #[non_exhaustive]
 pub struct Counts {
-    /// How many were invoked.
+    /// The number of ops invoked.
     pub count: u64,
-    /// How many happened.
+    /// The number of ops that succeeded.
     pub ok: u64,
-    /// How many certainly did not.
+    /// The number of ops that definitely failed.
     pub fail: u64,
-    /// How many have no known outcome.
+    /// The number of ops with an unknown outcome.
     pub info: u64,
 }
 
@@ -136,7 +138,7 @@ impl Counts {
         if self.count == 0 { 1.0 } else { real(self.ok) / real(self.count) }
     }
 
-    /// So many messages for each op; none if there are no ops.
+    /// Returns the average number of messages per op, or `None` if there are no ops.
     pub fn per_op(&self, messages: u64) -> Option<f64> {
         (self.count > 0).then(|| real(messages) / real(self.count))
     }
@@ -194,13 +196,13 @@ impl Results {
     }
 }
 
-/// Whether the start of a history is invalid, however it goes on. Its open ops count as unknown.
+/// True if a partial history is invalid no matter how it continues. Pending ops have an unknown outcome.
 pub(crate) fn is_already_invalid(
     settings: &Settings,
     history: &PlainHistory,
     error_codes: &ErrorCodes,
 ) -> bool {
-    // Steps are the same on every machine, so a seed ends at the same time everywhere.
+    // Limit steps rather than time, so that a seed's run stops at the same point on every machine.
     let budget = Budget { steps: INTERIM_STEPS, ..Budget::default() };
     let mut results = Results::empty();
     let strict = rules::apply(settings, history, error_codes, &budget, &mut results);
@@ -219,7 +221,8 @@ pub fn check(settings: &Settings, record: &Record, budget: &Budget) -> Results {
         results.by_f.entry(attempt.op.0.f.clone()).or_default().add(&attempt.outcome);
     }
 
-    // The rules assume final reads and ops that have had their time, so a run that ended early is not checked.
+    // Don't check a run that ended early. The rules assume that the final reads ran and that ops had time to
+    // complete.
     let early = match &record.ending {
         Ending::Complete => None,
         Ending::Broken(finding) => Some(Verdict::Invalid(finding.clone())),
@@ -306,7 +309,7 @@ fn finding_of(Complaint { rule, sentence, count, .. }: &Complaint) -> Finding {
     Finding::new(rule, format!("{sentence}{times}"))
 }
 
-/// The ops whose lack of success a finding is about.
+/// Returns the unsuccessful ops that a finding refers to.
 fn failed_ops<'a>(finding: &Finding, record: &'a Record, results: &Results) -> Vec<&'a PlainAttempt> {
     let unsuccessful = kind_without_success(results).map(|(f, _)| f);
     let is_meant = |op: &&PlainAttempt| match finding.rule {

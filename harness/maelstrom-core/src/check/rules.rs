@@ -1,7 +1,7 @@
 //! The rules of each workload: Maelstrom's, and the stricter ones.
 //!
-//! The stricter rules are the checkers of the harness. Maelstrom's are mostly the same checkers on a weaker view of the
-//! history, without the answers that Maelstrom ignores.
+//! The stricter rules use the harness's checkers. Maelstrom's rules mostly use the same checkers, but on a
+//! filtered history that omits the responses that Maelstrom ignores.
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
@@ -17,7 +17,7 @@ use crate::record::{ErrorCodes, PlainHistory};
 use crate::settings::Settings;
 use crate::workloads::{FINAL, Workload};
 
-/// Adds the verdict by Maelstrom's rules to the results, and returns the one by the stricter rules.
+/// Stores the verdict under Maelstrom's rules in `results`, and returns the verdict under the stricter rules.
 pub(super) fn apply(
     settings: &Settings,
     history: &PlainHistory,
@@ -68,7 +68,7 @@ pub(super) fn apply(
     conclude(lenient, strict, results)
 }
 
-/// Adds one check by Maelstrom's rules to the results, and returns the verdict of its stricter twin.
+/// Adds the `lenient` check to `results`, and returns the verdict under the stricter rules.
 fn conclude(lenient: Checked, strict: Option<Checked>, results: &mut Results) -> Verdict {
     results.is_suspicious |= lenient.is_suspicious() || strict.as_ref().is_some_and(Checked::is_suspicious);
     for Checked { assessment, .. } in [&lenient].into_iter().chain(&strict) {
@@ -85,7 +85,7 @@ fn conclude(lenient: Checked, strict: Option<Checked>, results: &mut Results) ->
     strict.map_or(Verdict::Valid, |strict| strict.verdict).and(mismatch)
 }
 
-/// Every echo is answered, with the same text.
+/// Checks that every echo request got a reply with the same payload.
 fn echoes(history: &PlainHistory) -> Verdict {
     if history.attempts.is_empty() {
         return Verdict::Unknown("no op was invoked".to_owned());
@@ -115,17 +115,17 @@ fn unanswered(attempt: &PlainAttempt, rule: &str) -> Option<crate::Finding> {
     ))
 }
 
-/// Of a counter, Maelstrom checks only the final reads.
+/// Drops all counter reads except the final reads, because Maelstrom checks only those.
 fn without_early_reads(attempt: &PlainAttempt) -> Option<Cow<'_, PlainAttempt>> {
     (attempt.op.0.f != "read" || attempt.op.0.value == FINAL).then_some(Cow::Borrowed(attempt))
 }
 
-/// To Maelstrom's checker, a read of null fits any value of a register.
+/// Drops reads that returned null, because Maelstrom's checker accepts them for any register value.
 fn without_empty_reads(attempt: &PlainAttempt) -> Option<Cow<'_, PlainAttempt>> {
     attempt.ret().is_none_or(|answered| !answered.value.is_null()).then_some(Cow::Borrowed(attempt))
 }
 
-/// The errors 20 and 22 are answers, too: the key was absent, or had another value.
+/// Treats errors 20 (key absent) and 22 (value differs) as results, because they reveal the register's state.
 fn with_refusals<'a>(attempt: &'a PlainAttempt, error_codes: &ErrorCodes) -> Cow<'a, PlainAttempt> {
     let code = error_codes.get(&attempt.invoked.index).copied();
     let answered = match (attempt.op.0.f.as_str(), code) {
@@ -141,7 +141,7 @@ fn transactions(settings: &Settings, job: Job<'_>, results: &mut Results) -> Ver
     for level in &settings.levels {
         let check = Check::new(*level);
         let whole = job.by_checker(&check);
-        // A weaker view can only have fewer anomalies.
+        // Filtering can only remove anomalies, so a valid history needs no second check.
         let of_level = if settings.workload == Workload::TxnRwRegister && whole.verdict != Verdict::Valid {
             let registers = Registers::of(job.history, *level);
             let lenient = Job { view: &|attempt| Some(registers.view(attempt)), ..job }.by_checker(&check);
@@ -154,7 +154,7 @@ fn transactions(settings: &Settings, job: Job<'_>, results: &mut Results) -> Ver
     strict
 }
 
-/// Which reads of registers Maelstrom's checker, Elle, draws conclusions from.
+/// Determines which register reads are used by Elle, Maelstrom's checker.
 struct Registers {
     /// Every key and value that some transaction writes.
     written: BTreeSet<(Option<u64>, Option<u64>)>,

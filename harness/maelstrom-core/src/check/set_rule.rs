@@ -1,11 +1,11 @@
 //! Maelstrom's rule for sets, which is Jepsen's `set-full`, and the latencies that the challenges grade.
 //!
-//! An element is *known* when its add, or a read that shows it, first ends. Of the reads that end after its add began,
-//! take the last to begin that shows it, and the last to begin that lacks it. The element is *stable* if the one that
-//! shows it began later. It is *lost* if the one that lacks it began later, and after the element was known.
+//! An element becomes *known* as soon as its add succeeds or a read returns it. Among the reads that complete
+//! after the add was invoked, consider the read that was invoked last. The element is *stable* if that read
+//! contains it. It is *lost* if that read lacks it and was invoked after the element became known.
 //!
-//! So only the very last read decides, whichever node it asks. Its *stable latency* is the time from the moment at which
-//! an element was known to the start of the last read that lacks it.
+//! So only the last read decides, whichever node serves it. An element's *stable latency* is the time from
+//! when it became known to the invocation of the last read that lacks it.
 
 use std::collections::BTreeMap;
 
@@ -18,7 +18,7 @@ use super::typed::{PlainAttempt, finding, named};
 use crate::MILLISECOND;
 use crate::record::PlainHistory;
 
-/// What became of the elements of a set.
+/// Statistics about the elements of a set.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize)]
 #[non_exhaustive]
 pub struct SetFigures {
@@ -44,7 +44,7 @@ impl SetFigures {
 struct Element<'a> {
     value: u64,
     add: &'a PlainAttempt,
-    /// When it became known, and by which op.
+    /// The time at which the element became known, and the op that made it known.
     known: Option<(Moment, &'a PlainAttempt)>,
     last_present: Option<&'a PlainAttempt>,
     last_absent: Option<&'a PlainAttempt>,
@@ -90,7 +90,7 @@ pub(super) fn check(history: &PlainHistory) -> (Verdict, SetFigures) {
     (verdict, figures)
 }
 
-/// Follows each element through all reads.
+/// Finds, for each element, when it became known and the last reads with and without it.
 fn follow(history: &PlainHistory) -> Vec<Element<'_>> {
     let mut elements: Vec<Element<'_>> = Vec::new();
     let mut positions = BTreeMap::new();

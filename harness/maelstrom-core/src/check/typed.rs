@@ -1,4 +1,4 @@
-//! Hands a history to the checkers of the harness, which have their own types of ops.
+//! Converts a history to the typed ops that the harness's checkers expect, and runs those checkers.
 
 use std::borrow::Cow;
 
@@ -12,7 +12,7 @@ use crate::record::{Finding, PlainHistory};
 
 pub(super) type PlainAttempt = Attempt<Plain, Answered>;
 
-/// What a checker is to see of an op: the op as it is, a weaker one, or nothing.
+/// A filter that keeps, weakens or drops each op before the checker sees it.
 pub(super) type View<'a> = &'a dyn for<'h> Fn(&'h PlainAttempt) -> Option<Cow<'h, PlainAttempt>>;
 
 /// The view that changes nothing.
@@ -24,18 +24,18 @@ pub(super) fn whole(attempt: &PlainAttempt) -> Option<Cow<'_, PlainAttempt>> {
 /// One check of a history.
 #[derive(Clone, Copy)]
 pub(super) struct Job<'a> {
-    /// The name of a finding.
+    /// The rule name under which a violation is reported.
     pub(super) rule: &'static str,
     pub(super) history: &'a PlainHistory,
     pub(super) view: View<'a>,
     pub(super) budget: &'a Budget,
 }
 
-/// Its result.
+/// The result of a [`Job`].
 pub(super) struct Checked {
     pub(super) verdict: Verdict,
     pub(super) assessment: Assessment,
-    /// The first answer that does not fit its op. The checker has seen such ops without an outcome.
+    /// The first response that doesn't match its request. The checker sees such ops as `info`.
     pub(super) mismatch: Option<Finding>,
 }
 
@@ -111,7 +111,7 @@ fn typed<O: Operation>(attempt: &PlainAttempt, mismatch: &mut Option<Finding>) -
     Some(Attempt { process, node, key: attempt.key.clone(), op, invoked, completed, outcome })
 }
 
-/// The finding that an answer does not fit its op.
+/// Creates a finding for a response that doesn't match its request.
 pub(super) fn mismatched(attempt: &PlainAttempt, answered: &Answered) -> Finding {
     let (asked, answered) = (quoted(&attempt.op.0.value.to_string()), quoted(&answered.value.to_string()));
     let sentence =
@@ -119,13 +119,13 @@ pub(super) fn mismatched(attempt: &PlainAttempt, answered: &Answered) -> Finding
     finding("mismatch", sentence, &[attempt])
 }
 
-/// A finding that these ops show.
+/// Creates a finding with these ops as its witness.
 pub(super) fn finding(rule: &'static str, sentence: String, ops: &[&PlainAttempt]) -> Finding {
     let by = By { engine: "the rules of the workload".into(), since: "no search is needed".into() };
     Finding::of_witness(rule, Box::new(Witness::of_rule(by, sentence, ops)))
 }
 
-/// `process 3's read at n1 (index 17)`.
+/// Describes an op, for example `process 3's read at n1 (index 17)`.
 pub(super) fn named(attempt: &PlainAttempt) -> String {
     let Asked { f, .. } = &attempt.op.0;
     let node = attempt.node.map(|node| format!(" at {node}")).unwrap_or_default();
