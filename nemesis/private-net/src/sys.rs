@@ -1,4 +1,4 @@
-//! The system calls for which `nix` and `socket2` have no safe form.
+//! Wrappers for system calls that have no safe API in `nix` or `socket2`.
 #![expect(unsafe_code, reason = "this file holds all of the crate's")]
 
 use std::ffi::CStr;
@@ -14,10 +14,10 @@ use nix::sys::socket::{ControlMessageOwned, MsgFlags, recvmsg};
 use nix::unistd::ForkResult;
 use socket2::{Domain, Socket, Type};
 
-/// How many bytes may wait for the switch at each port. The kernel lowers it to `net.core.rmem_max`.
+/// The receive buffer size of each switch port, in bytes. The kernel caps it at `net.core.rmem_max`.
 const BUFFER: usize = 8 << 20;
 
-/// Refuses a process with several threads.
+/// Fails unless this process is single-threaded.
 pub(crate) fn needs_one_thread() -> io::Result<()> {
     match fs::read_dir("/proc/self/task")?.count() {
         1 => Ok(()),
@@ -40,7 +40,7 @@ pub(crate) fn remove_variable(name: &str) -> io::Result<()> {
     Ok(())
 }
 
-/// Ends this process by a signal, if that is what the signal does by default.
+/// Raises `signal` with its default action, which for most signals terminates this process.
 pub(crate) fn end_by(signal: i32) {
     // SAFETY: neither call takes a pointer, and the default action runs no code of this process.
     unsafe {
@@ -59,7 +59,8 @@ pub(crate) fn wait() -> io::Result<(i32, i32)> {
 
 /// A socket that receives the frames which arrive at an interface, and sends frames out of it. It never blocks.
 pub(crate) fn packet_socket(interface: u16) -> io::Result<Socket> {
-    // Without a protocol it receives nothing until it is bound, so no frame of another interface.
+    // With no protocol, the socket receives nothing until it is bound, so it can't pick up frames from other
+    // interfaces.
     let socket = Socket::new(Domain::PACKET, Type::RAW.nonblocking(), None)?;
     socket.set_recv_buffer_size(BUFFER)?;
     let fd = socket.as_raw_fd();
@@ -103,8 +104,8 @@ pub(crate) fn overflows(socket: &OwnedFd) -> io::Result<u32> {
     Ok(counts.tp_drops)
 }
 
-/// Makes an interface send frames as they are on a cable. Otherwise the kernel leaves it to the hardware to compute
-/// checksums and to cut 64 KiB into segments, and a virtual interface does neither.
+/// Disables checksum and segmentation offload. Otherwise the kernel expects the hardware to compute checksums
+/// and to split 64 KiB packets into segments, and a virtual interface does neither.
 pub(crate) fn disable_offloads(interface: &CStr) -> io::Result<()> {
     const ETHTOOL_STXCSUM: u32 = 0x17;
     let socket = Socket::new(Domain::IPV4, Type::DGRAM, None)?;

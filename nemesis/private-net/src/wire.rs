@@ -1,8 +1,9 @@
-//! The faults of one direction between two hosts: whether a frame arrives, when, and how often.
+//! Faults on a one-way link between two hosts: frame loss, delay and duplication.
 //!
-//! TCP doubles its wait after each loss, so a connection that was cut for 30 s would stay silent for another 20.
-//! Therefore a wire keeps the latest lost segment of each connection, and the heal delivers it. The receiver's
-//! answer ends the wait. A real network may do the same: it is one packet that was late.
+//! TCP doubles its retransmission timeout after each loss, so a connection that was cut for 30 s would stay
+//! silent for another 20 s. To avoid this, a wire keeps the latest lost segment of each connection and
+//! delivers it on heal. The receiver's response ends the backoff. A real network can do the same by
+//! delivering one packet late.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem;
@@ -14,30 +15,30 @@ use rand_chacha::ChaCha8Rng;
 
 use crate::frame::{ACK, FIN, Ports, SYN, Segment, is_udp};
 
-/// The most connections that a wire keeps anything for. Others recover by their own timers.
+/// The maximum number of connections that a wire tracks. Others recover through normal retransmission.
 const MOST_CONNECTIONS: usize = 4096;
-/// How long a frame may wait for its turn at a limited rate. Later ones are lost, as at a router.
+/// The maximum queueing delay on a rate-limited link. Excess frames are dropped, as in a router.
 const LONGEST_BACKLOG: Duration = Duration::from_millis(500);
 /// How much later a reordered frame and a duplicate arrive, as in the simulator.
 const REORDERED: [Duration; 2] = [Duration::from_millis(5), Duration::from_millis(25)];
 const DUPLICATE: [Duration; 2] = [Duration::ZERO, Duration::from_millis(100)];
 
-/// What the conditions of a link did.
+/// Counts of the effects of a link's conditions.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Disturbed {
-    /// To packets.
+    /// The effects on packets.
     pub packets: PacketCounts,
-    /// To TCP connections.
+    /// The effects on TCP connections.
     pub connections: ConnectionCounts,
 }
 
-/// What happens to a frame.
+/// The outcome of sending a frame.
 pub(crate) enum Fate {
-    /// It does not arrive.
+    /// The frame is dropped.
     Lost,
-    /// It does not arrive, and its connection is reset.
+    /// The frame is dropped, and its connection is reset.
     Refused,
-    /// It arrives at this time, perhaps in slices of this size, and perhaps again.
+    /// The frame arrives at `at`, optionally split into pieces of `slice` bytes and duplicated at `again`.
     Arrives { at: Duration, slice: Option<usize>, again: Option<Duration> },
 }
 
@@ -47,7 +48,7 @@ pub(crate) struct Wire {
     pub(crate) length: Duration,
     cut: Option<Cut>,
     disturbance: Option<Disturbance>,
-    /// The latest lost segments of each connection: one that its sender repeats, and one that it does not.
+    /// The latest lost segments of each connection: one that TCP would retransmit, and one that it wouldn't.
     lost: BTreeMap<(Ports, bool), Vec<u8>>,
     rng: ChaCha8Rng,
     /// When the sender last sent data or tried to connect.
@@ -66,9 +67,9 @@ struct Disturbance {
     conditions: LinkConditions,
     counts: Disturbed,
     connections: BTreeMap<Ports, Connection>,
-    /// When all frames so far have left, at a limited rate.
+    /// The time at which a rate-limited link finishes sending its queued frames.
     free: Duration,
-    /// When the latest frame arrives that keeps its turn.
+    /// The latest arrival time so far, ignoring reordering.
     latest: Duration,
 }
 
@@ -129,7 +130,7 @@ impl Wire {
         self.disturbance = None;
     }
 
-    /// What its conditions have done so far, if it has any.
+    /// Returns the effect counters, if the wire has link conditions.
     pub(crate) fn counts(&mut self) -> Option<&mut Disturbed> {
         self.disturbance.as_mut().map(|disturbance| &mut disturbance.counts)
     }
@@ -139,7 +140,7 @@ impl Wire {
         mem::take(&mut self.lost).into_values().collect()
     }
 
-    /// How the wire is cut, if it is; then the frame does not pass.
+    /// Drops the frame if the wire is cut, and returns the kind of cut.
     pub(crate) fn stop(&mut self, frame: &[u8]) -> Option<Sever> {
         let (cut, segment) = (self.cut.as_mut()?, Segment::of(frame));
         if cut.connections.len() < MOST_CONNECTIONS {
@@ -153,7 +154,7 @@ impl Wire {
         Some(how)
     }
 
-    /// What the conditions do to a frame that is sent now.
+    /// Applies the link conditions to a frame that is sent at `now`.
     pub(crate) fn fate(&mut self, now: Duration, frame: &[u8]) -> Fate {
         let usual = now + self.length;
         let fate =
@@ -174,7 +175,8 @@ impl Wire {
 }
 
 impl Disturbance {
-    /// The fate of a frame that would arrive at the `usual` time, unless its connection is spared.
+    /// Decides the fate of a frame that would normally arrive at `usual`. Returns `None` if its connection is
+    /// unaffected.
     fn fate(&mut self, usual: Duration, frame: &[u8], rng: &mut ChaCha8Rng) -> Option<Fate> {
         let LinkConditions { delay, jitter, loss, duplicate, reorder, slice, close, .. } = self.conditions;
         let segment = Segment::of(frame);
@@ -211,7 +213,7 @@ impl Disturbance {
         Some(Fate::Arrives { at, slice, again })
     }
 
-    /// When a frame has passed the limit of the rate, unless too many wait.
+    /// Returns the time at which a frame clears the rate limiter, or `None` if the limiter drops it.
     fn turn(&mut self, now: Duration, bytes: usize) -> Option<Duration> {
         let Some(kilobytes) = self.conditions.rate else { return Some(now) };
         let takes = Duration::from_millis(bytes as u64).checked_div(kilobytes)?;

@@ -1,6 +1,6 @@
-//! A client for servers that run elsewhere: this crate's, or the original.
+//! A client for an external server, either this crate's or upstream Toxiproxy.
 //!
-//! It speaks plain HTTP, never repeats a request, and gives up after [`TIMEOUT`].
+//! It uses plain HTTP, never retries a request, and gives up after [`TIMEOUT`].
 
 use std::collections::BTreeMap;
 use std::error::Error as StdError;
@@ -23,36 +23,36 @@ use tokio_util::task::AbortOnDropHandle;
 
 use crate::types::{Proxy, Toxic};
 
-/// How long a request may take. A server gives up after 25 seconds and says so.
+/// The request timeout. It exceeds the 25 seconds after which a server reports its own timeout.
 pub const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The largest reply that is read, in bytes.
 const LARGEST_REPLY: usize = 16 * 1024 * 1024;
 
-/// The most that is quoted of a reply that is not JSON, in characters.
+/// The maximum number of characters that an error quotes from a non-JSON response.
 const LONGEST_QUOTE: usize = 200;
 
-/// Servers refuse the user agents of browsers, and some libraries send such a one by default.
+/// Servers reject browser user agents, which some HTTP libraries send by default.
 const AGENT: &str = concat!("harness/", env!("CARGO_PKG_VERSION"));
 
 /// Why a request failed.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum Error {
-    /// The address is not one of a server that speaks plain HTTP.
+    /// The address is not a valid plain HTTP server address.
     #[error("`{url}` is not the address of a Toxiproxy server, such as http://127.0.0.1:8474")]
     Address {
         /// The address.
         url: String,
     },
-    /// The server cannot be reached, or the connection failed. It may have carried out the request.
+    /// The server is unreachable, or the connection failed. The request may still have been executed.
     #[error("no Toxiproxy server responds at {url}: {cause}")]
     NoAnswer {
         /// The server.
         url: String,
-        /// What went wrong.
+        /// The underlying error.
         cause: String,
     },
-    /// The server refused the request.
+    /// The server rejected the request.
     #[error("the Toxiproxy server at {url} rejected {request}: {message} (status {status})")]
     Refused {
         /// The server.
@@ -64,28 +64,28 @@ pub enum Error {
         /// The server's message.
         message: String,
     },
-    /// What answers is no Toxiproxy server, or one with another API.
+    /// The response is not from a Toxiproxy server, or the server's API is incompatible.
     #[error("{url} sent an invalid response to {request}: {cause}")]
     InvalidResponse {
         /// The server.
         url: String,
         /// The method and the path.
         request: String,
-        /// What is wrong with it.
+        /// The reason that the response is invalid.
         cause: String,
     },
 }
 
-/// The changes of a proxy. What is `None` stays as it is.
+/// Changes to a proxy. Fields that are `None` stay unchanged.
 #[derive(Clone, Default, Debug, Serialize)]
 pub struct ProxyUpdate {
-    /// Whether it is open. Closing it breaks all connections.
+    /// Whether the proxy is enabled. Disabling it closes all its connections.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub enabled: Option<bool>,
-    /// Where it accepts connections.
+    /// The address to listen on.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub listen: Option<String>,
-    /// Where they lead.
+    /// The address to forward connections to.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub upstream: Option<String>,
 }
@@ -138,7 +138,7 @@ impl Client {
         self.get(&["proxies", name]).await
     }
 
-    /// Adds a proxy. Its toxics are left out. The result has the actual address, if it asked for port 0.
+    /// Creates a proxy, ignoring its toxics. If it listens on port 0, the result contains the assigned port.
     pub async fn create(&self, proxy: &Proxy) -> Result<Proxy, Error> {
         let Proxy { name, listen, upstream, enabled, .. } = proxy;
         let body = json!({ "name": name, "listen": listen, "upstream": upstream, "enabled": enabled });
@@ -165,7 +165,7 @@ impl Client {
         self.post(&["proxies", proxy, "toxics"], toxic).await
     }
 
-    /// Changes the settings and the toxicity of the toxic of this name.
+    /// Updates the attributes and toxicity of the toxic with the same name.
     pub async fn update_toxic(&self, proxy: &str, toxic: &Toxic) -> Result<Toxic, Error> {
         self.post(&["proxies", proxy, "toxics", &toxic.name], toxic).await
     }
@@ -184,7 +184,7 @@ impl Client {
         self.send(Method::GET, path, None::<&()>).await?.read()
     }
 
-    /// Also for updates: servers before 2.6 do not know `PATCH`.
+    /// Sends a `POST` request. Updates use it too, because servers before 2.6 don't support `PATCH`.
     async fn post<T: DeserializeOwned>(&self, path: &[&str], body: &impl Serialize) -> Result<T, Error> {
         self.send(Method::POST, path, Some(body)).await?.read()
     }
@@ -221,7 +221,8 @@ impl Client {
             .body(Full::<Bytes>::from(body))
             .map_err(|error| no_answer(error.to_string()))?;
         let exchange = async {
-            // Each request has its own connection: a kept one can be closed by the server just when it is used again.
+            // Use a new connection for each request, because the server could close an idle one just as we
+            // reuse it.
             let stream =
                 TcpStream::connect(&self.address).await.map_err(|error| no_answer(error.to_string()))?;
             let (mut requests, connection) =
@@ -239,7 +240,7 @@ impl Client {
     }
 }
 
-/// The body of a reply, and what it answers.
+/// A response body, with the server and request to name in errors.
 struct Reply {
     url: String,
     request: String,
@@ -255,7 +256,7 @@ impl Reply {
         })
     }
 
-    /// The original sends errors as JSON in plain text, and some only as text.
+    /// Converts an error response. Upstream Toxiproxy sends most errors as JSON, but some as plain text.
     fn refused(self, status: StatusCode) -> Error {
         #[derive(Deserialize)]
         struct Refused {
@@ -276,7 +277,7 @@ impl Reply {
     }
 }
 
-/// The path that leads through these names, whatever they contain.
+/// Builds a URL path, percent-encoding each segment.
 fn joined(names: &[&str]) -> String {
     let mut path = String::new();
     for name in names {

@@ -1,4 +1,4 @@
-//! Toxics in the terms of the API, and in those of the proxy that carries them out.
+//! Converts between the API's toxics and the toxics that the TCP proxy applies.
 
 use std::time::Duration;
 
@@ -6,10 +6,11 @@ use nemesis_net::proxy::toxic::{self, Direction, Effect};
 
 use crate::types::{Attributes, Stream, Toxic};
 
-/// Holds all data until it is removed: a delay of a day. In the original, a bandwidth of 0 is not sure to hold anything.
+/// A toxic that holds all data until it is removed, using a one-day delay. In upstream Toxiproxy, a bandwidth
+/// of 0 doesn't reliably hold data.
 pub const UNTIL_REMOVED: Attributes = Attributes::Latency { latency: 24 * 60 * 60 * 1_000, jitter: 0 };
 
-/// What the proxy does to connections because of this toxic, if anything.
+/// Converts an API toxic to a proxy toxic. Returns `None` for `noop`.
 pub(crate) fn applied(toxic: &Toxic) -> Option<toxic::Toxic> {
     let direction = match toxic.stream {
         Stream::Upstream => Direction::Upstream,
@@ -18,7 +19,7 @@ pub(crate) fn applied(toxic: &Toxic) -> Option<toxic::Toxic> {
     Some(toxic::Toxic { direction, toxicity: toxic.toxicity, effect: effect(toxic.attributes)? })
 }
 
-/// This toxic of a proxy as the API describes it; none if the API has no such toxic.
+/// Converts a proxy toxic to an API toxic. Returns `None` if the API has no equivalent.
 pub fn described(toxic: &toxic::Toxic) -> Option<Toxic> {
     let number = |number: u128| i64::try_from(number).unwrap_or(i64::MAX);
     let millis = |duration: Duration| number(duration.as_nanos().div_ceil(1_000_000));

@@ -1,6 +1,6 @@
-//! Why the server refuses a request, with Toxiproxy's texts and status codes.
+//! API errors, with Toxiproxy's messages and status codes.
 
-/// A refused request. Its text is the `error` of the reply.
+/// The reason for rejecting a request. Its message is the `error` field of the response.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum Refusal {
     /// The body is not JSON, or a field has the wrong type.

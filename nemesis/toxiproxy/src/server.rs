@@ -18,8 +18,8 @@ use crate::refusal::Refusal;
 use crate::types::Proxy;
 use proxies::Proxies;
 
-/// A server of the API, with its proxies. Dropping it closes all of their ports soon, and [`stop`](Server::stop)
-/// before it returns.
+/// An API server and its proxies. Dropping it closes their ports asynchronously. Use [`stop`](Server::stop)
+/// to wait until they are closed.
 #[derive(Debug)]
 pub struct Server {
     address: SocketAddr,
@@ -33,7 +33,7 @@ impl Server {
         Server::bind_seeded(address, 0).await
     }
 
-    /// The same, with a seed for everything random about toxics: which connections are affected, and how much.
+    /// Like `bind`, with a seed that determines which connections the toxics affect, and by how much.
     pub async fn bind_seeded(address: impl ToSocketAddrs, seed: u64) -> io::Result<Server> {
         let listener = TcpListener::bind(address).await?;
         let address = listener.local_addr()?;
@@ -42,17 +42,17 @@ impl Server {
         Ok(Server { address, proxies, task: AbortOnDropHandle::new(tokio::spawn(serving)) })
     }
 
-    /// Where the API is served.
+    /// The address of the API.
     pub fn address(&self) -> SocketAddr {
         self.address
     }
 
-    /// The same as a URL, for clients.
+    /// The base URL of the API.
     pub fn url(&self) -> String {
         format!("http://{}", self.address)
     }
 
-    /// Opens the proxies of a JSON array, as `POST /populate` does. At the first that fails, the rest is left out.
+    /// Creates proxies from a JSON array, like `POST /populate`. Stops at the first failure.
     pub async fn populate(&self, json: &[u8]) -> Result<Vec<Proxy>, Refusal> {
         let (proxies, failed) = self.proxies.populate(requests::read(json)).await;
         failed.map_or(Ok(proxies), Err)

@@ -5,19 +5,19 @@ use serde_json::{Map, Value};
 
 use crate::refusal::Refusal;
 
-/// A proxy: connections to one address are passed on to another.
+/// A proxy, which forwards connections from one address to another.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub struct Proxy {
     /// Its name, which is unique and cannot change.
     pub name: String,
-    /// Where it accepts connections, as `127.0.0.1:6380`. Port 0 means a free one.
+    /// The address to listen on, such as `127.0.0.1:6380`. Port 0 selects a free port.
     pub listen: String,
-    /// Where they lead, as `127.0.0.1:6379`.
+    /// The address to forward connections to, such as `127.0.0.1:6379`.
     pub upstream: String,
     /// Whether it is open. A closed proxy accepts no connections, and keeps its toxics.
     #[serde(default = "yes")]
     pub enabled: bool,
-    /// Its toxics: those of the upstream direction first, and in each direction the oldest first.
+    /// The toxics, upstream before downstream, and oldest first within each direction.
     #[serde(default)]
     pub toxics: Vec<Toxic>,
 }
@@ -59,7 +59,7 @@ impl Stream {
     }
 }
 
-/// A disturbance of the connections of a proxy, in one direction.
+/// A fault that affects one direction of a proxy's connections.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 #[serde(try_from = "ToxicFields", into = "ToxicFields")]
 pub struct Toxic {
@@ -69,7 +69,7 @@ pub struct Toxic {
     pub stream: Stream,
     /// The share of the connections that are affected, from 0 to 1.
     pub toxicity: f32,
-    /// What it does.
+    /// The toxic's type and settings.
     pub attributes: Attributes,
 }
 
@@ -82,42 +82,42 @@ impl Toxic {
     }
 }
 
-/// What a toxic does, with its settings. A setting that is missing in a request is 0.
+/// A toxic's type and settings. Settings default to 0.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Attributes {
-    /// Nothing.
+    /// Has no effect.
     Noop {},
-    /// Bytes arrive later.
+    /// Delays data.
     Latency {
         /// The delay, in milliseconds.
         #[serde(default)]
         latency: i64,
-        /// The greatest deviation from it, in milliseconds.
+        /// The maximum deviation from `latency`, in milliseconds.
         #[serde(default)]
         jitter: i64,
     },
-    /// Few bytes pass in a second.
+    /// Limits throughput.
     Bandwidth {
-        /// How many, in units of 1000 bytes.
+        /// The limit, in units of 1000 bytes per second.
         #[serde(default)]
         rate: i64,
     },
-    /// The end of the stream arrives later.
+    /// Delays the end of the stream.
     SlowClose {
         /// The delay, in milliseconds.
         #[serde(default)]
         delay: i64,
     },
-    /// All bytes are lost, and the connection is closed when none came for some time.
+    /// Drops all data, and closes the connection after an idle timeout.
     Timeout {
-        /// This time, in milliseconds. With 0, the connection is closed when the toxic is removed.
+        /// The timeout, in milliseconds. If 0, the connection is closed when the toxic is removed.
         #[serde(default)]
         timeout: i64,
     },
     /// The connection is reset some time after its first bytes.
     ResetPeer {
-        /// This time, in milliseconds.
+        /// The delay before the reset, in milliseconds.
         #[serde(default)]
         timeout: i64,
     },
@@ -126,7 +126,7 @@ pub enum Attributes {
         /// The average size of a piece, in bytes.
         #[serde(default)]
         average_size: i64,
-        /// The greatest deviation from it, in bytes.
+        /// The maximum deviation from `average_size`, in bytes.
         #[serde(default)]
         size_variation: i64,
         /// The pause after each piece, in microseconds.
@@ -135,13 +135,13 @@ pub enum Attributes {
     },
     /// The connection is closed after some bytes.
     LimitData {
-        /// How many.
+        /// The number of bytes to forward before closing.
         #[serde(default)]
         bytes: i64,
     },
 }
 
-/// The types of toxics, as [`Attributes`] are called in JSON.
+/// The JSON names of the [`Attributes`] variants.
 const TYPES: [&str; 8] =
     ["noop", "latency", "bandwidth", "slow_close", "timeout", "reset_peer", "slicer", "limit_data"];
 
@@ -207,7 +207,7 @@ impl TryFrom<ToxicFields> for Toxic {
 }
 
 impl Toxic {
-    /// This toxic with the settings and the toxicity of a request. The rest of it cannot change.
+    /// Returns a copy with the request's attributes and toxicity. The other fields are immutable.
     pub(crate) fn updated(&self, fields: ToxicFields) -> Result<Toxic, Refusal> {
         let (kind, mut settings) = self.attributes.to_json();
         settings.extend(fields.attributes.unwrap_or_default());

@@ -1,7 +1,8 @@
-//! Several hosts in one virtual time: a program, and all that it starts on other hosts.
+//! Several hosts that share a virtual clock: one program, and the processes that it starts on other hosts.
 //!
-//! A run repeats only if programs find the same process ids, files and ports each time. So a cluster has namespaces of
-//! its own, in which the tracer is process 1. When that ends for any reason, the kernel kills all others.
+//! A run is reproducible only if programs see the same process IDs, files and ports each time. A cluster
+//! therefore has its own namespaces, in which the tracer is PID 1. If the tracer exits for any reason, the
+//! kernel kills all other processes.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -16,10 +17,10 @@ use nix::unistd::{getegid, geteuid};
 
 /// A program that is executed with this variable runs on the host with that address, and so do its descendants.
 pub const HOST_VARIABLE: &str = "VIRTUAL_TIME_HOST";
-/// An empty file system in memory. Only its files have virtual times, and they are gone when the cluster has ended.
+/// An initially empty tmpfs that lasts as long as the cluster. Only files in it have virtual timestamps.
 pub const FILES: &str = "/dev/shm";
 
-/// Some servers refuse to run as root.
+/// The user and group ID that root is mapped to, because some servers won't run as root.
 const UNPRIVILEGED: u32 = 65_534;
 const HOSTS: &str = "/etc/hosts";
 
@@ -27,16 +28,16 @@ const HOSTS: &str = "/etc/hosts";
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Cluster {
-    /// The name of each. The first program runs on the host with the highest address.
+    /// The host names. The first program runs on the host with the highest address.
     pub names: BTreeMap<Ipv4Addr, String>,
-    /// What a link between two of the other hosts takes, beyond a tenth of a millisecond.
+    /// The link latency between the other hosts, in addition to a base of 0.1 ms.
     pub delay: Duration,
-    /// What `fsync` takes.
+    /// The duration of an `fsync`.
     pub sync_time: Duration,
 }
 
 impl Cluster {
-    /// These hosts, with fast links and disks.
+    /// Creates a cluster of these hosts, with fast links and disks.
     pub fn new(names: impl IntoIterator<Item = (Ipv4Addr, String)>) -> Cluster {
         Cluster {
             names: names.into_iter().collect(),
@@ -59,7 +60,7 @@ impl Cluster {
         let groups = map(getegid().as_raw());
         let of_files = CloneFlags::CLONE_NEWNS | CloneFlags::CLONE_NEWIPC;
         unshare(CloneFlags::CLONE_NEWUSER | CloneFlags::CLONE_NEWPID | CloneFlags::CLONE_NEWNET | of_files)?;
-        // Without the second file, the kernel refuses the third.
+        // The kernel rejects a write to `gid_map` unless `setgroups` is denied first.
         for (file, content) in [("uid_map", &*users), ("setgroups", "deny"), ("gid_map", &groups)] {
             fs::write(Path::new("/proc/self").join(file), content)?;
         }

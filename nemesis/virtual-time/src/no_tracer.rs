@@ -1,4 +1,4 @@
-//! Takes the place of the tracer on other architectures, where no process can be started.
+//! A placeholder tracer for unsupported architectures. Starting a process always fails.
 
 use std::io;
 use std::net::Ipv4Addr;

@@ -11,20 +11,21 @@ use nix::sched::{CpuSet, sched_getaffinity, sched_getcpu, sched_setaffinity};
 use nix::unistd::Pid;
 
 const THIS_THREAD: Pid = Pid::from_raw(0);
-/// With more tracers for each core, the kernel is left to place them.
+/// The maximum number of tracers pinned to one core. Any further tracers run unpinned.
 const MAX_CLAIMS: usize = 16;
 
 /// Binds this thread, and the programs that it starts, to one core until it is dropped.
 #[derive(Debug)]
 pub struct OneCore {
-    /// Only its name matters, which the tracers of other processes see, too, and which ends with this process.
+    /// An abstract socket whose name tells other tracers that the core is in use. The kernel releases the
+    /// name when this process exits.
     _claim: UnixListener,
     allowed: CpuSet,
     same_thread: PhantomData<*const ()>,
 }
 
 impl OneCore {
-    /// Takes a core with few claims. None if the machine refuses, which only costs speed.
+    /// Pins this thread to a core with few claims. Returns `None` on failure, which only affects speed.
     pub fn claim() -> Option<OneCore> {
         let allowed = sched_getaffinity(THIS_THREAD).ok()?;
         let current = sched_getcpu().ok()?;

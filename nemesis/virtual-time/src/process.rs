@@ -1,4 +1,4 @@
-//! A program in virtual time, as its caller sees it.
+//! The public API for running a program in virtual time.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsString;
@@ -15,7 +15,7 @@ use crate::network::Network;
 use crate::scheduler::Time;
 use crate::tracer::Tracer;
 
-/// What to start.
+/// A program to start, with its arguments and working directory.
 #[derive(Clone, Debug)]
 pub struct Program {
     pub(crate) path: PathBuf,
@@ -37,7 +37,7 @@ impl Program {
     }
 }
 
-/// An output of a program.
+/// An output stream of a program.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub enum Stream {
@@ -51,9 +51,9 @@ pub enum Stream {
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub struct Output {
-    /// Where they were written.
+    /// The stream that was written to.
     pub stream: Stream,
-    /// They need not be whole lines.
+    /// The data, which may contain partial lines.
     pub bytes: Vec<u8>,
 }
 
@@ -63,9 +63,9 @@ pub struct Output {
 pub enum End {
     /// It exited, or a signal ended it.
     Exited(ExitStatus),
-    /// It was killed because it computed for several seconds of CPU time without a system call that waits.
+    /// It was killed for using several seconds of CPU time without a blocking system call.
     Computing,
-    /// It was killed because it waited in this system call, in a way that has no virtual form.
+    /// It was killed for blocking in this system call, in a way that the tracer can't emulate.
     Blocked(&'static str),
     /// It was killed because it made too many system calls for the virtual time that passed.
     Busy,
@@ -82,7 +82,7 @@ impl fmt::Display for End {
     }
 }
 
-/// What the tracer has seen of a program.
+/// The tracer's observations of a program.
 #[derive(Default)]
 pub(crate) struct Record {
     pub(crate) output: Vec<Output>,
@@ -136,14 +136,15 @@ impl Process {
         self.tracer.shift_clock(host, offset)
     }
 
-    /// Moves the clock to the next multiple of `period`, and begins the random choices anew. What follows then does not
-    /// depend on how many calls the program has made so far.
+    /// Advances the clock to the next multiple of `period` and reseeds the random number generators. The rest
+    /// of the run is then independent of how many calls the program has made so far.
     pub fn reseed(&mut self, seed: u64, period: Duration) {
         let now = self.tracer.now().next_multiple_of(nanoseconds(period));
         self.tracer.reseed(seed, now);
     }
 
-    /// Why a failure in a cluster may not be its programs' fault, such as that one listens for UDP.
+    /// A limitation of virtual time that may explain a failure in a cluster, such as a program listening on
+    /// UDP.
     pub fn obstacle(&self) -> Option<&str> {
         self.tracer.record().obstacle.as_deref()
     }
@@ -168,17 +169,18 @@ impl Process {
         self.tracer.write(bytes);
     }
 
-    /// How many bytes of input wait outside the program's pipe.
+    /// The number of queued input bytes that aren't in the program's pipe yet.
     pub fn backlog(&self) -> usize {
         self.tracer.backlog()
     }
 
-    /// Ends the standard input after what has been written.
+    /// Closes standard input once the queued bytes have been delivered.
     pub fn close_input(&mut self) {
         self.tracer.close_input();
     }
 
-    /// What the program's clock shows. Its calls take time, so this is a little later than its last [`run`](Self::run).
+    /// The program's current time. System calls take time, so this is slightly later than the time passed to
+    /// the last [`run`](Self::run).
     pub fn now(&self) -> Duration {
         Duration::from_nanos(self.tracer.now())
     }
@@ -188,12 +190,12 @@ impl Process {
         self.tracer.run(nanoseconds(now))
     }
 
-    /// When the program has to run next. None if it only waits for input, or has ended.
+    /// The next time that the program must run, or `None` if it is only waiting for input or has exited.
     pub fn next_wakeup(&self) -> Option<Duration> {
         self.tracer.next_wakeup().map(Duration::from_nanos)
     }
 
-    /// What the program has written since the last call, in the order of its writes.
+    /// Returns the program's output since the last call, in write order.
     pub fn take_output(&mut self) -> Vec<Output> {
         mem::take(&mut self.tracer.record_mut().output)
     }
@@ -203,7 +205,7 @@ impl Process {
         self.tracer.record().end
     }
 
-    /// What may have let real time or chance in, by name, and how often.
+    /// Counts of possible sources of nondeterminism, by name.
     pub fn leaks(&self) -> &BTreeMap<&'static str, u64> {
         &self.tracer.record().leaks
     }
@@ -218,7 +220,7 @@ fn nanoseconds(time: Duration) -> Time {
     Time::try_from(time.as_nanos()).unwrap_or(Time::MAX)
 }
 
-/// Tries whether programs can run in virtual time on this machine. The error is one sentence.
+/// Checks that programs can run in virtual time on this machine. The error message is one sentence.
 pub fn check_machine() -> io::Result<()> {
     let mut shell = Process::start(&Program::new("/bin/sh", ["-c", "echo"]), 0, Duration::ZERO)?;
     while let Some(time) = shell.next_wakeup() {

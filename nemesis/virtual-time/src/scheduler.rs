@@ -3,14 +3,15 @@
 //! A thread runs until it waits, or until it has made a random number of calls. Each call costs about a microsecond.
 //! Beyond that, time passes only when the caller [advances](Scheduler::advance_to) it.
 //!
-//! A thread that spins, on a clock or on an empty input, would need a million calls for each second. So it is put to
-//! sleep, for twice as long each time, until it gets input or waits by itself. A real kernel may do the same to any
-//! thread, so this adds no behaviour that a correct program could rule out.
+//! A thread that spins on a clock or an empty input would make a million calls per virtual second. The
+//! scheduler therefore forces it to sleep (a *nap*), with exponential backoff, until it gets input or blocks.
+//! A real kernel can deschedule any thread too, so a correct program must tolerate this.
 //!
-//! Naps do not slow threads that keep each other busy, or that compute. So all work adds to a load, which virtual time
-//! takes off again. That bounds the real time that a second of virtual time can cost.
+//! Naps don't slow down threads that keep waking each other, or that are CPU-bound. So all work adds to a
+//! load counter, which drains as virtual time passes. Limiting the load bounds the real cost of a virtual
+//! second.
 //!
-//! Threads are kept in the order of their creation. Their ids come from the kernel, and decide nothing.
+//! Threads are stored in creation order. Their IDs come from the kernel and never affect scheduling.
 
 use std::ops::Range;
 
@@ -22,7 +23,7 @@ pub(crate) type Time = u64;
 /// The kernel's id of a thread.
 pub(crate) type ThreadId = i32;
 
-/// The time that starting takes. It varies, so that programs which seed a generator from the clock differ.
+/// The startup time. It varies so that programs that seed a generator from the clock get different seeds.
 const START_COST: Range<Time> = 0..500_000;
 const CALL_COST: Range<Time> = 500..1_500;
 /// How late a timeout fires. Linux allows itself 50 µs.
@@ -30,18 +31,19 @@ const TIMER_SLACK: Range<Time> = 1_000..50_000;
 /// The number of calls after which another thread may run.
 const TURN_LENGTH: Range<u32> = 1..100;
 
-/// A thread spins once its calls weigh this much since it last waited or got input.
+/// A thread counts as spinning once its calls reach this total weight without a wait or any input.
 const SPIN_WEIGHT: u32 = 2_000;
-/// The weight of a look at an empty input. Other calls weigh 1. Event loops look a few times before they wait.
+/// The weight of a poll that finds nothing. Other calls weigh 1. Event loops normally poll a few times before
+/// blocking.
 const EMPTY_POLL_WEIGHT: u32 = 250;
-/// The weight that a nap takes off. It is little, because a thread that has spun is likely to go on.
+/// The weight that a nap removes. It is small because the thread will probably keep spinning.
 const NAP_WEIGHT: u32 = 100;
 const SHORTEST_NAP: Time = 20_000;
 const LONGEST_NAP: Time = 4_000_000;
 
-/// The virtual time that takes off the load of one call. A program can keep up 250,000 calls a second.
+/// The load of one call, as the virtual time needed to drain it. This allows 250,000 calls per second.
 const CALL_LOAD: Time = 4_000;
-/// The same for a second of real time in which a thread made no traced call.
+/// The load of one second of real time in which a thread made no traced call.
 const INTERRUPTION_LOAD: Time = 500_000_000;
 const MAX_LOAD: Time = 2_000_000_000;
 
@@ -100,7 +102,7 @@ pub(crate) struct Scheduler {
     /// The threads that wait on a futex, the longest waiting first.
     futex_queue: Vec<(Futex, ThreadId)>,
     calls_left: u32,
-    /// When the load will have been taken off.
+    /// The time at which the load will have drained.
     loaded_until: Time,
     call_load: Time,
 }
@@ -123,12 +125,13 @@ impl Scheduler {
         }
     }
 
-    /// Lets threads make calls without a pause, as a server does under load. The time that each call takes still ends a run.
+    /// Stops counting calls as load, since a busy server makes them continuously. Each call still advances
+    /// the clock, so the run still ends.
     pub(crate) fn allow_any_load(&mut self) {
         self.call_load = 0;
     }
 
-    /// Begins the random choices anew.
+    /// Reseeds the random number generator and resets the spin weights.
     pub(crate) fn reseed(&mut self, seed: u64) {
         self.random = ChaCha8Rng::seed_from_u64(seed);
         for thread in &mut self.threads {
@@ -136,7 +139,7 @@ impl Scheduler {
         }
     }
 
-    /// Keeps a thread from running, or lets it run again. Its wait can end meanwhile.
+    /// Suspends or resumes a thread. Its wait can end while it is suspended.
     pub(crate) fn suspend(&mut self, id: ThreadId, is_suspended: bool) {
         let position = self.position(id);
         self.unindex(position);
@@ -148,7 +151,7 @@ impl Scheduler {
         self.now
     }
 
-    /// Lets time pass. It never goes back.
+    /// Advances the clock to `time`. The clock never goes backwards.
     pub(crate) fn advance_to(&mut self, time: Time) {
         self.now = self.now.max(time);
     }
@@ -169,7 +172,7 @@ impl Scheduler {
     pub(crate) fn remove(&mut self, id: ThreadId) {
         self.threads.retain(|thread| thread.id != id);
         self.futex_queue.retain(|(_, waiter)| *waiter != id);
-        // The later threads have moved.
+        // Rebuild the indexes, because the positions of later threads have shifted.
         self.runnable.clear();
         self.deadlines.clear();
         for position in 0..self.threads.len() {
@@ -234,21 +237,21 @@ impl Scheduler {
         true
     }
 
-    /// Notes that a thread looked for input and found none. Returns whether it spins.
+    /// Records a poll that found no input. Returns true if the thread is spinning.
     pub(crate) fn polled_in_vain(&mut self, id: ThreadId) -> bool {
         let thread = self.thread(id);
         thread.weight += EMPTY_POLL_WEIGHT;
         thread.weight >= SPIN_WEIGHT
     }
 
-    /// Notes that a thread has a reason to be busy.
+    /// Resets spin detection for a thread that is doing useful work.
     pub(crate) fn got_input(&mut self, id: ThreadId) {
         let thread = self.thread(id);
         thread.weight = 0;
         thread.next_nap = SHORTEST_NAP;
     }
 
-    /// Puts a thread to sleep that spins or yields, for at least this long unless it is woken.
+    /// Puts a spinning or yielding thread to sleep for `at_least` or longer, unless it is woken.
     pub(crate) fn nap(&mut self, id: ThreadId, at_least: Time) {
         let now = self.now;
         let thread = self.thread(id);

@@ -1,4 +1,4 @@
-//! The system calls for which `nix` has no safe form.
+//! Wrappers for system calls that have no safe API in `nix`.
 #![expect(unsafe_code, reason = "this file holds all of the crate's")]
 
 use std::io;
@@ -21,12 +21,13 @@ pub(crate) fn trace_child(command: &mut Command, mut filter: Vec<libc::sock_filt
     let parent = Pid::this();
     let length = u16::try_from(filter.len()).expect("the filter is short");
     let prepare = move || {
-        // Until the tracer has set `PTRACE_O_EXITKILL`, this is what ends the child with its parent.
+        // Kill the child if its parent dies before setting `PTRACE_O_EXITKILL`.
         prctl::set_pdeathsig(Signal::SIGKILL)?;
         if Pid::parent() != parent {
             return Err(io::Error::from(Errno::ESRCH));
         }
-        // Addresses seed hash tables. A container may forbid this call, which the tracer finds out later.
+        // Disable ASLR, because addresses seed hash tables. A container may forbid this, which the tracer
+        // detects later.
         // SAFETY: the call takes no pointer.
         unsafe { libc::personality(libc::ADDR_NO_RANDOMIZE.unsigned_abs().into()) };
         // A descriptor that the user's shell or `make` has left open would shift the numbers of the program's own.
@@ -48,7 +49,7 @@ pub(crate) fn trace_child(command: &mut Command, mut filter: Vec<libc::sock_filt
     unsafe { command.pre_exec(prepare) };
 }
 
-/// Returns in a new child process. This process waits for it, and exits with the same code.
+/// Forks, and returns only in the child. The parent waits for the child and exits with the same code.
 pub(crate) fn continue_in_child() -> io::Result<()> {
     // SAFETY: the caller has just created a user namespace, which the kernel allows only to a process with one thread.
     let ForkResult::Parent { child } = (unsafe { fork() })? else { return Ok(()) };
@@ -152,12 +153,12 @@ pub(crate) fn raise_file_limit(wanted: libc::rlim_t) -> Result<(), Errno> {
     Errno::result(unsafe { libc::setrlimit(libc::RLIMIT_NOFILE, &raw const limit) }).map(drop)
 }
 
-/// A handle of a process, for [`copy_descriptor`].
+/// Opens a pidfd for [`copy_descriptor`].
 pub(crate) fn open_process(process: i32) -> Result<OwnedFd, Errno> {
     new_descriptor(libc::SYS_pidfd_open, process, 0)
 }
 
-/// A descriptor of ours for a file that another process has open.
+/// Duplicates another process's file descriptor into this process.
 pub(crate) fn copy_descriptor(process: &OwnedFd, descriptor: i32) -> Result<OwnedFd, Errno> {
     new_descriptor(libc::SYS_pidfd_getfd, process.as_raw_fd(), descriptor)
 }
@@ -170,7 +171,7 @@ fn new_descriptor(call: c_long, first: i32, second: i32) -> Result<OwnedFd, Errn
     Ok(unsafe { OwnedFd::from_raw_fd(descriptor) })
 }
 
-/// Sets a `timerfd` to expire at once, or disarms it. Both forget earlier expirations.
+/// Makes a `timerfd` expire immediately, or disarms it. Either way, earlier expirations are cleared.
 pub(crate) fn set_timer_file(file: &OwnedFd, expire: bool) -> Result<(), Errno> {
     let after = |tv_nsec| libc::timespec { tv_sec: 0, tv_nsec };
     let setting = libc::itimerspec { it_interval: after(0), it_value: after(expire.into()) };

@@ -11,8 +11,8 @@ use crate::refusal::Refusal;
 /// How long the system may take to free a port that was closed.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The address to listen at. Without a host, this means all IPv4 addresses; without a port too, a free one on
-/// loopback.
+/// Resolves a listen address. An empty host means all IPv4 addresses, and an empty string means a free
+/// loopback port.
 pub(super) async fn resolve(listen: &str) -> Result<SocketAddr, Refusal> {
     let refused = |cause: &str| Refusal::Listen(format!("{listen}: {cause}"));
     let Some((host, port)) = listen.rsplit_once(':') else {

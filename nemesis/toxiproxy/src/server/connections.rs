@@ -14,7 +14,7 @@ use tokio::task::JoinSet;
 use tokio::time::timeout;
 use tower::ServiceExt as _;
 
-/// The most connections at a time. Further ones wait.
+/// The maximum number of concurrent connections. Additional clients wait.
 const MOST_CONNECTIONS: usize = 256;
 
 /// How long a connection may be idle, or take to send the head of a request.
@@ -26,10 +26,10 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(25);
 /// The largest head of a request, in bytes.
 const LARGEST_HEAD: usize = 16 * 1024;
 
-/// The pause after a failed accept: the system has no free file descriptors, and retrying at once would not help.
+/// The delay after a failed accept. If file descriptors have run out, an immediate retry won't help.
 const ACCEPT_RETRY: Duration = Duration::from_millis(20);
 
-/// Answers requests until it is dropped.
+/// Serves requests until the future is dropped.
 pub(super) async fn serve(listener: TcpListener, routes: Router) {
     let mut connections = JoinSet::new();
     loop {
@@ -48,7 +48,7 @@ pub(super) async fn serve(listener: TcpListener, routes: Router) {
     }
 }
 
-/// Answers the requests of one connection.
+/// Serves the requests on one connection.
 async fn answer(client: TcpStream, routes: Router) {
     let service = service_fn(move |request| {
         let reply = routes.clone().oneshot(request);

@@ -10,7 +10,7 @@ use super::requests::ProxyFields;
 use crate::refusal::Refusal;
 use crate::types::{Proxy, Toxic, ToxicFields};
 
-/// The most proxies of a server. Each has a file descriptor, and some for its connections.
+/// The maximum number of proxies. Each needs file descriptors for its listener and its connections.
 const MOST_PROXIES: usize = 1000;
 
 /// The longest name or address, in bytes.
@@ -27,17 +27,17 @@ pub(super) struct Proxies {
 type All<'a> = MutexGuard<'a, BTreeMap<String, LiveProxy>>;
 
 impl Proxies {
-    /// None. Everything random about them will follow from the seed.
+    /// Creates an empty set. `seed` determines all random behavior of its proxies.
     pub(super) fn new(seed: u64) -> Proxies {
         Proxies { seed, all: Mutex::default() }
     }
 
-    /// All proxies.
+    /// Locks and returns all proxies.
     pub(super) async fn lock(&self) -> All<'_> {
         self.all.lock().await
     }
 
-    /// Does something with the proxy of this name.
+    /// Calls `action` on the named proxy.
     pub(super) async fn with<T>(
         &self,
         name: &str,
@@ -63,8 +63,8 @@ impl Proxies {
         Ok(created)
     }
 
-    /// Adds or replaces several proxies. Those that would not change are left alone, with their toxics unless the
-    /// request has others. Returns all up to the first that fails, and why it did.
+    /// Adds or replaces several proxies. An unchanged proxy keeps running, and keeps its toxics unless the
+    /// request specifies others. Stops at the first failure, and returns the proxies so far with the error.
     pub(super) async fn populate(
         &self,
         list: Result<Vec<ProxyFields>, Refusal>,
@@ -89,7 +89,7 @@ impl Proxies {
         (done, None)
     }
 
-    /// Changes the addresses of a proxy, and whether it is open. What the request does not name stays.
+    /// Updates a proxy's addresses and enabled state. Omitted fields stay unchanged.
     pub(super) async fn update(
         &self,
         name: &str,
@@ -141,7 +141,7 @@ impl Proxies {
     }
 }
 
-/// A closed proxy, and whether it should be opened. `place` says which of several it is.
+/// Returns a new closed proxy, and whether to open it. `place` identifies it in error messages.
 fn new_proxy(seed: u64, fields: ProxyFields, place: &str) -> Result<(LiveProxy, bool), Refusal> {
     let required = |field: Option<String>, name: &str| match field {
         Some(text) if !text.is_empty() => short(text),

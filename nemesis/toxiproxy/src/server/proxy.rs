@@ -7,17 +7,17 @@ use crate::effects::applied;
 use crate::refusal::Refusal;
 use crate::types::{Proxy, Toxic, ToxicFields};
 
-/// The most toxics of a proxy. Each costs memory on every connection.
+/// The maximum number of toxics per proxy. Each uses memory on every connection.
 const MOST_TOXICS: usize = 32;
 
 /// A proxy, open or closed. Dropping it closes it.
 #[derive(Debug)]
 pub(super) struct LiveProxy {
     name: String,
-    /// As in the request until the proxy is opened for the first time, then the actual address.
+    /// The requested listen address, replaced by the bound address when the proxy is opened.
     listen: String,
     upstream: String,
-    /// Each has a number, by which its state is kept when it is updated.
+    /// Each toxic has an ID, so that its state survives updates.
     toxics: Vec<(u64, Toxic)>,
     latest_toxic: u64,
     gate: LinkGate,
@@ -25,14 +25,14 @@ pub(super) struct LiveProxy {
 }
 
 impl LiveProxy {
-    /// A closed one. Everything random about it follows from the seed and its name.
+    /// Creates a closed proxy. `seed` and `name` determine its random behavior.
     pub(super) fn new(seed: u64, name: String, listen: String, upstream: String) -> LiveProxy {
         let (toxics, gate) = (Vec::new(), LinkGate::open());
         gate.seed(hash(seed, &name));
         LiveProxy { name, listen, upstream, toxics, latest_toxic: 0, gate, listener: None }
     }
 
-    /// As the API shows it.
+    /// Returns the proxy's API representation.
     pub(super) fn describe(&self) -> Proxy {
         Proxy {
             name: self.name.clone(),
@@ -48,12 +48,12 @@ impl LiveProxy {
         self.gate.traffic()
     }
 
-    /// Whether it would have to be opened anew for these addresses.
+    /// True if switching to these addresses requires reopening the proxy.
     pub(super) async fn differs(&self, listen: &str, upstream: &str) -> Result<bool, Refusal> {
         Ok(self.listen != resolve(listen).await?.to_string() || self.upstream != upstream)
     }
 
-    /// Opens it if it is closed.
+    /// Starts listening, unless the proxy is already open.
     pub(super) async fn open(&mut self) -> Result<(), Refusal> {
         if self.listener.is_some() {
             return Ok(());
@@ -69,7 +69,7 @@ impl LiveProxy {
         Ok(())
     }
 
-    /// Closes it with all of its connections. The port is free when this returns.
+    /// Closes the listener and all connections, and waits for the port to become free.
     pub(super) async fn close(&mut self) {
         if let Some(listener) = self.listener.take() {
             let address = listener.entrance();
@@ -79,7 +79,7 @@ impl LiveProxy {
         }
     }
 
-    /// Changes its addresses, which breaks its connections, and whether it is open.
+    /// Updates the addresses and the enabled state. Changing an address closes all connections.
     pub(super) async fn update(
         &mut self,
         listen: String,
@@ -110,7 +110,7 @@ impl LiveProxy {
         Ok(self.toxics[self.place(name)?].1.clone())
     }
 
-    /// Adds a toxic, behind the others of its direction.
+    /// Adds a toxic after the existing toxics in the same direction.
     pub(super) fn add_toxic(&mut self, toxic: Toxic) -> Result<Toxic, Refusal> {
         if self.place(&toxic.name).is_ok() {
             return Err(Refusal::ToxicExists);

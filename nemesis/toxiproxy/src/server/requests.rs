@@ -1,7 +1,7 @@
 //! Reads the bodies of requests as leniently as Toxiproxy, which is written in Go.
 //!
-//! Names of fields match in any case, `null` is the same as a missing field, unknown fields are ignored, and so is
-//! everything after the first value.
+//! Field names are case-insensitive, and `null` counts as a missing field. Unknown fields and anything after
+//! the first JSON value are ignored.
 
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
@@ -9,14 +9,14 @@ use serde_json::{Deserializer, Value};
 
 use crate::refusal::Refusal;
 
-/// A proxy in a request. What is required depends on the request.
+/// The proxy fields of a request. The endpoint determines which are required.
 #[derive(Clone, Default, Debug, Deserialize)]
 pub(super) struct ProxyFields {
     pub(super) name: Option<String>,
     pub(super) listen: Option<String>,
     pub(super) upstream: Option<String>,
     pub(super) enabled: Option<bool>,
-    /// Read only where they are used: an update ignores them, whatever they are.
+    /// Parsed lazily, because an update ignores toxics even if they are invalid.
     pub(super) toxics: Option<Value>,
 }
 

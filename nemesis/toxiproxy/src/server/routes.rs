@@ -22,10 +22,10 @@ use super::requests::read;
 use crate::refusal::Refusal;
 use crate::types::{Proxy, Toxic};
 
-/// The version of Toxiproxy whose API this is. Some clients decide by it what they send.
+/// The Toxiproxy version that this API matches. Some clients adapt their requests to it.
 const VERSION: &str = "2.12.0";
 
-/// The largest body of a request, in bytes: a list of as many proxies as a server has fits in.
+/// The maximum request body size in bytes, enough to list the maximum number of proxies.
 const LARGEST_BODY: usize = 512 * 1024;
 
 /// The content type that Toxiproxy gives to errors, though they are JSON.
@@ -66,7 +66,7 @@ impl Problem {
     }
 }
 
-/// The reply to `/populate`: what was done, and the error that ended it, if any.
+/// The response to `/populate`: the proxies that succeeded, and the first error, if any.
 #[derive(Serialize)]
 struct Populated {
     #[serde(flatten)]
@@ -84,7 +84,7 @@ impl IntoResponse for Refusal {
     }
 }
 
-/// A web page that a browser shows must not control proxies on the same machine.
+/// Rejects requests from browsers, so that a web page can't control proxies on the user's machine.
 async fn refuse_browsers(headers: HeaderMap, request: Request, next: Next) -> Response {
     let is_browser = headers.get(USER_AGENT).is_some_and(|agent| agent.as_bytes().starts_with(b"Mozilla/"));
     if is_browser || headers.contains_key(ORIGIN) {
@@ -172,7 +172,7 @@ async fn version() -> impl IntoResponse {
     (json, format!("{{\"version\": \"{VERSION}\"}}\n"))
 }
 
-/// The bytes that each proxy has passed on, in the text format of Prometheus.
+/// Reports each proxy's byte counts in the Prometheus text format.
 async fn metrics(State(proxies): All) -> impl IntoResponse {
     let all = proxies.lock().await;
     let mut text = String::new();

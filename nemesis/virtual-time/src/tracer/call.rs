@@ -18,13 +18,13 @@ const MAX_PATH: usize = 4096;
 /// Paths are read in aligned pieces of this size.
 const PATH_PIECE: u64 = 256;
 
-/// What becomes of a call.
+/// The tracer's decision about a system call.
 pub(super) enum Reply {
-    /// The kernel carries it out.
+    /// The kernel executes the call.
     Kernel,
     /// It returns this value, and the kernel never sees it.
     Value(u64),
-    /// The thread stays stopped. The scheduler already knows until when.
+    /// The thread stays stopped. Its wait is already registered with the scheduler.
     Wait(Wait),
 }
 
@@ -100,7 +100,7 @@ impl Call {
         Ok(words.map(u64::from_ne_bytes))
     }
 
-    /// Writes nothing to the address 0, by which programs decline a result.
+    /// Writes words to the thread's memory. Skips a null address, which programs pass to omit a result.
     pub(super) fn write_words<const N: usize>(&self, address: u64, words: &[u64; N]) -> Result<(), Errno> {
         if address == 0 {
             return Ok(());

@@ -1,4 +1,4 @@
-//! The table of traced system calls, and the answers that fit no other file.
+//! The table of traced system calls, and miscellaneous handlers.
 #![expect(clippy::unused_self, reason = "all handlers have one signature")]
 
 use std::mem::offset_of;
@@ -15,7 +15,7 @@ use super::ids::ID_CALLS;
 
 pub(super) type Handler = fn(&mut Tracer, &Call) -> Answer;
 
-/// The calls that have a virtual form, the most frequent first.
+/// The emulated calls, most frequent first.
 pub(super) const ANSWERED: &[(c_long, Handler)] = &[
     (libc::SYS_clock_gettime, Tracer::clock_gettime),
     (libc::SYS_futex, Tracer::futex),
@@ -72,7 +72,7 @@ pub(super) const ANSWERED: &[(c_long, Handler)] = &[
     (libc::SYS_socket, Tracer::socket),
 ];
 
-/// The calls that let real time or chance in. The kernel carries them out, and they are counted.
+/// Calls that can introduce nondeterminism. The tracer counts them and lets the kernel execute them.
 pub(super) const LEAKS: &[(c_long, &str)] = &[
     (libc::SYS_adjtimex, "adjtimex"),
     (libc::SYS_clock_adjtime, "clock_adjtime"),
@@ -110,9 +110,9 @@ pub(super) fn blocking_name(number: c_long) -> &'static str {
     }
 }
 
-/// The cores that every program sees, as a mask. With fewer, a pool of threads might have no worker to spare.
+/// The CPU mask that every program sees. With fewer cores, a thread pool might run out of workers.
 const CORES: u64 = 0b1111;
-/// The most random bytes that one call gets.
+/// The maximum number of random bytes per call.
 const MAX_RANDOM: usize = 1 << 20;
 
 impl Tracer {
@@ -133,7 +133,7 @@ impl Tracer {
         Ok(Reply::Kernel)
     }
 
-    /// Fills memory of the program from the seed, and returns the number of bytes.
+    /// Fills a buffer in the program with seeded random bytes, and returns their count.
     pub(super) fn write_random(&mut self, call: &Call, address: u64, length: u64) -> Result<u64, Errno> {
         let mut bytes = vec![0; size(length).min(MAX_RANDOM)];
         let host = self.member(call.process).host;

@@ -17,11 +17,11 @@ pub(super) const MILLISECOND: Time = 1_000_000;
 pub(super) const MICROSECOND: Time = 1_000;
 pub(super) const NANOSECOND: Time = 1;
 
-/// What the wall clock shows at the time 0: 2030-01-01, 00:00 UTC.
+/// The wall clock's value at time 0: 2030-01-01, 00:00 UTC.
 const WALL_ORIGIN: Time = 1_893_456_000 * SECOND;
-/// What the other clocks show. Programs subtract from them, so it is not 0.
+/// The other clocks' value at time 0. It is nonzero because programs subtract from it.
 const MONOTONIC_ORIGIN: Time = 100_000 * SECOND;
-/// A shorter sleep is a way to spin, as in Go's monitor thread.
+/// Shorter sleeps count as spinning, as in Go's monitor thread.
 const SHORTEST_SLEEP: Time = 100 * MICROSECOND;
 /// Go's monitor thread sleeps for between these two times, depending on the load. In a cluster it always gets the longer
 /// one, because it would otherwise cause a large share of all stops.
@@ -35,7 +35,7 @@ pub(super) const TICK: Time = 10 * MILLISECOND;
 const RDTSC: [u8; 2] = [0x0f, 0x31];
 const RDTSCP: [u8; 3] = [0x0f, 0x01, 0xf9];
 
-/// What a clock shows at the time 0.
+/// Returns a clock's value at time 0.
 pub(super) fn origin(clock: i32) -> Time {
     if is_wall_clock(clock) { WALL_ORIGIN } else { MONOTONIC_ORIGIN }
 }
@@ -52,7 +52,7 @@ pub(super) fn is_cpu_clock(clock: i32) -> bool {
     matches!(clock, libc::CLOCK_PROCESS_CPUTIME_ID | libc::CLOCK_THREAD_CPUTIME_ID | ..0)
 }
 
-/// Reads a `timespec` or a `timeval`. None for the address 0.
+/// Reads a `timespec` or a `timeval`. Returns `None` for a null address.
 pub(super) fn read_time(call: &Call, address: u64, unit: Time) -> Result<Option<Time>, Errno> {
     if address == 0 {
         return Ok(None);
@@ -84,7 +84,7 @@ impl Tracer {
         self.member_mut(call.process).cpu_time += self.scheduler.now() - before;
     }
 
-    /// The time that is this far ahead.
+    /// Returns the current time plus `delay`.
     pub(super) fn after(&self, delay: Time) -> Time {
         self.scheduler.now().saturating_add(delay)
     }
@@ -159,8 +159,8 @@ impl Tracer {
         Ok(Reply::Wait(Wait::Sleep { deadline, remainder }))
     }
 
-    /// Carries out the instruction at which a thread got SIGSEGV, if it reads the cycle counter: the process is set to
-    /// trap at those. Returns whether it did.
+    /// Emulates `rdtsc` and `rdtscp`, which are configured to raise SIGSEGV. Returns false if the thread
+    /// stopped at a different instruction.
     pub(super) fn emulate_cycle_counter(&mut self, thread: ThreadId) -> Result<bool, Errno> {
         let stopped = Call::of(self.thread(thread).process, thread)?;
         let mut registers = stopped.registers();

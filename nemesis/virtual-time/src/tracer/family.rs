@@ -1,4 +1,4 @@
-//! The processes and threads of a program: how they begin and end.
+//! Tracks the creation and exit of a program's processes and threads.
 #![expect(clippy::unnecessary_wraps, reason = "all handlers have one signature")]
 
 use std::net::Ipv4Addr;
@@ -36,7 +36,7 @@ pub(super) struct Member {
     pub(super) cpu_time: Time,
     pub(super) lacks: Vec<Lack>,
     pub(super) handle: OwnedFd,
-    /// The thread that started it by `vfork`. That one cannot run before this process executes a program or ends.
+    /// The thread that created this process with `vfork`. It is suspended until this process execs or exits.
     suspended_parent: Option<ThreadId>,
 }
 
@@ -46,16 +46,16 @@ pub(super) struct Thread {
     pub(super) stopped_in: Option<(Call, Wait)>,
     /// Whether it was woken for a signal.
     pub(super) is_signalled: bool,
-    /// Whether it ends alone, and not with its process.
+    /// True if only this thread is exiting, rather than its whole process.
     pub(super) is_exiting: bool,
-    /// The call that the kernel is carrying out, if something is left to do at its end.
+    /// The call that the kernel is executing, if the tracer must act when it returns.
     pub(super) followed: Option<(Call, Return)>,
-    /// How many of its calls have cost it no time.
+    /// The number of calls for which the thread wasn't charged virtual time.
     pub(super) free_calls: u32,
     /// True from `exec` until [`Tracer::trap_cpuid`].
     pub(super) needs_cpuid_trap: bool,
     pub(super) cpuid_queries: u64,
-    /// The address of the futex on which other threads wait for its end.
+    /// The address of the futex that other threads use to join this thread.
     join_address: u64,
 }
 
@@ -132,7 +132,7 @@ impl Tracer {
         }))
     }
 
-    /// Takes on the thread or process that a thread has just created. Returns whether the creator goes on.
+    /// Registers a newly created thread or process. Returns true if its creator keeps running.
     pub(super) fn on_clone(&mut self, creator: ThreadId) -> Result<bool, Errno> {
         let call = Call::of(self.thread(creator).process, creator)?;
         let child = int(ptrace::getevent(Pid::from_raw(creator))?.cast_unsigned());
@@ -143,7 +143,7 @@ impl Tracer {
             _ => 0,
         };
 
-        // The child stops by itself before its first instruction.
+        // The child stops automatically before its first instruction.
         while !self.early_threads.contains(&child) {
             match sys::wait(self.group)? {
                 (thread, status) if libc::WIFSTOPPED(status) => self.early_threads.push(thread),
@@ -181,7 +181,7 @@ impl Tracer {
     }
 
     pub(super) fn exit_thread(&mut self, call: &Call) -> Answer {
-        // The kernel reports the end of a first thread only after all others.
+        // The kernel reports the main thread's exit only after all other threads have exited.
         let threads = self.threads.iter().filter(|thread| thread.process == call.process).count();
         if call.thread == call.process && threads > 1 {
             self.scheduler.wait(call.thread, None);
@@ -245,8 +245,8 @@ impl Tracer {
         }
     }
 
-    /// In a cluster, this process inherits the ended children of one that has ended. They would otherwise be reaped while
-    /// another thread runs, which may be looking at them.
+    /// Reaps the zombie children of an exited process, which the tracer inherits in a cluster. Otherwise they
+    /// would be reaped while another thread is running and possibly inspecting them.
     fn reap_orphans(&mut self, parent: ThreadId) {
         if self.hosts.is_some() {
             for (_, orphan) in self.zombies.extract_if(.., |(other, _)| *other == parent) {
@@ -256,7 +256,7 @@ impl Tracer {
         }
     }
 
-    /// Waits for the end of a process of which this thread has been killed.
+    /// Waits for the process of a killed thread to exit.
     pub(super) fn await_end_of_process(&mut self, thread: ThreadId) -> Result<(), Errno> {
         let Some(thread) = self.threads.iter().find(|other| other.id == thread) else { return Ok(()) };
         let process = thread.process;
@@ -280,7 +280,7 @@ impl Tracer {
 
     /// Kills every process of the program, and waits until all are gone.
     pub(super) fn kill_all(&mut self) {
-        // The id of an empty group may be given to another.
+        // The ID of an empty process group may have been reused.
         if self.threads.is_empty() {
             return;
         }
@@ -310,7 +310,7 @@ impl Tracer {
         Ok(Reply::Wait(Wait::Child))
     }
 
-    /// Keeps only the ended processes for which no parent has waited yet.
+    /// Removes the zombies that have been reaped.
     pub(super) fn forget_reaped(&mut self) {
         self.zombies.retain(|(_, child)| Path::new(&format!("/proc/{child}")).exists());
     }

@@ -25,7 +25,7 @@ const LARGE_PIPE: i32 = 1 << 20;
 /// Each buffer costs the tracer two system calls, so the kernel handles a longer list faster.
 const MAX_SHORT_BUFFERS: u64 = 4;
 
-/// What identifies an open file.
+/// A file's device and inode numbers.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) struct FileId(libc::dev_t, libc::ino_t);
 
@@ -65,7 +65,7 @@ impl Tracer {
         Ok((file, status))
     }
 
-    /// Answers every call that takes something from one file, and may wait for it.
+    /// Handles the calls that read, receive or accept from one descriptor and may block.
     pub(super) fn read(&mut self, call: &Call) -> Answer {
         let [descriptor, buffer, third, fourth, ..] = call.arguments();
         let (file, status) = self.inspected.take().map_or_else(|| self.inspect(call, descriptor), Ok)?;
@@ -101,7 +101,8 @@ impl Tracer {
             return self.capture(call, *stream);
         }
         match status.st_mode & libc::S_IFMT {
-            // A pipe that is ready takes one page for certain. A longer write could block with the reader stopped.
+            // A writable pipe only guarantees room for one page. A longer write could block while the reader
+            // is stopped.
             libc::S_IFIFO if call.number() != libc::SYS_write || size(length) > libc::PIPE_BUF => {
                 let _ = fcntl(&file, FcntlArg::F_SETPIPE_SZ(LARGE_PIPE));
             }
@@ -150,10 +151,10 @@ impl Tracer {
         self.wait_for_files(call, FileWait::new(question, vec![Watched::new(file, events)]), timeout)
     }
 
-    /// Takes the bytes of a write to an output from the program's memory. So the write never blocks, and the order
-    /// between the two outputs is known.
+    /// Captures a write to stdout or stderr directly from the program's memory. This never blocks, and
+    /// preserves the order between the two streams.
     fn capture(&mut self, call: &Call, stream: Stream) -> Answer {
-        // Its callers fall back to `write` on this error.
+        // Callers of `sendfile` fall back to `write` on this error.
         if call.number() == libc::SYS_sendfile {
             return Err(Errno::EINVAL);
         }
@@ -207,7 +208,7 @@ pub(super) fn bytes_of_short_write(call: &Call) -> Option<Vec<u8>> {
 }
 
 fn read_buffers(call: &Call, buffers: &[[u64; 2]]) -> Result<Vec<u8>, Errno> {
-    // A blocking write is never partial, and programs rely on that. Only an absurd one is cut.
+    // Programs rely on blocking writes being complete, so truncate only extremely large ones.
     let mut bytes = Vec::new();
     for &[address, length] in buffers {
         let start = bytes.len();

@@ -1,4 +1,5 @@
-//! The seccomp filter. It stops a thread at the calls that the tracer answers, and lets all others pass at full speed.
+//! The seccomp filter. It stops a thread at the calls that the tracer handles, and lets others run at full
+//! speed.
 
 use nix::libc::{self, c_long, sock_filter};
 

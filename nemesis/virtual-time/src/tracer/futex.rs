@@ -37,7 +37,7 @@ impl Tracer {
                 let limit = usize::try_from(int(value)).unwrap_or(1);
                 Ok(Reply::Value(self.scheduler.wake_futex(futex, limit) as u64))
             }
-            // These wake some waiters and move others. A waiter must expect to wake for no reason, so all are woken.
+            // These operations wake or requeue some waiters. Spurious wakeups are allowed, so wake them all.
             libc::FUTEX_WAKE_BITSET | libc::FUTEX_REQUEUE | libc::FUTEX_CMP_REQUEUE => {
                 Ok(Reply::Value(self.scheduler.wake_futex(futex, usize::MAX) as u64))
             }

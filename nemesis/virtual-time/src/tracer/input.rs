@@ -1,4 +1,4 @@
-//! The standard input of a program: a pipe, and a queue of what does not fit into it yet.
+//! A program's standard input: a pipe, and a queue for bytes that don't fit in it yet.
 
 use std::collections::VecDeque;
 use std::io::{self, PipeWriter, Write as _};
@@ -34,7 +34,7 @@ impl Input {
         self.queue.len()
     }
 
-    /// Whether something has happened since the pipe was last filled.
+    /// True if the input was extended or closed since the pipe was last filled.
     pub(super) fn has_changed(&self) -> bool {
         self.has_changed
     }

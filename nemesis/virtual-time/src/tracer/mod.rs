@@ -1,11 +1,12 @@
-//! Follows the threads of a program, and lets one of them run at a time.
+//! Traces a program's threads, and runs one at a time.
 //!
-//! All threads but one are stopped, most of them at the entry of a system call. The running thread goes on until its
-//! next traced call, which is [answered](calls), passed to the kernel, or turned into a [`Wait`]. A call is passed to
-//! the kernel only when it cannot block there.
+//! All other threads are stopped, usually on entry to a system call. The running thread continues until its
+//! next traced call, which is [emulated](calls), passed to the kernel, or turned into a [`Wait`]. A call is
+//! passed to the kernel only when it cannot block there.
 //!
-//! The program has a process group of its own, which it cannot leave. So the tracer waits for that group, and never
-//! sees other children of this process. In a cluster, this process has no other children, and groups are real.
+//! The program has its own process group, which it cannot leave. The tracer waits on that group, so it never
+//! sees this process's other children. In a cluster there are no other children, so programs may create real
+//! process groups.
 
 mod call;
 mod calls;
@@ -69,15 +70,16 @@ const MAX_LEAD: Time = 1_000_000;
 const CLUSTER_INTERRUPTION: Time = 100_000_000;
 /// A program that has written this many bytes stops until the caller has taken them.
 const MAX_OUTPUT: usize = 1 << 20;
-/// So many of the [`ID_CALLS`] cost a thread no time. Stored cases were timed without them, and only a thread that spins
-/// makes more.
+/// The number of [`ID_CALLS`] per thread that take no virtual time. Stored cases were timed without these
+/// calls, and only a spinning thread exceeds the limit.
 const FREE_ID_QUERIES: u32 = 100;
-/// So many looks at files outside of a cluster cost a thread no time. Otherwise, another `PATH` would make another run,
-/// and so would a longer number in a file of `/proc`.
+/// The number of file accesses outside a cluster that cost a thread no virtual time. Otherwise a different
+/// `PATH`, or a longer number in a `/proc` file, would change the run.
 const FREE_LOOKS: u32 = 200_000;
 /// The signal that reports the end of a system call.
 const END_OF_CALL: i32 = libc::SIGTRAP | 0x80;
-/// The errors with which calls are answered. Any other is the tracer's own, such as a lack of descriptors.
+/// The errors that are returned to the program. Any other error is a tracer failure, such as running out of
+/// descriptors.
 const PROGRAM_ERRORS: &[Errno] = &[
     Errno::EADDRINUSE,
     Errno::EADDRNOTAVAIL,
@@ -127,7 +129,7 @@ pub(crate) struct Tracer {
     /// True if the running thread could notice that its [clock](vdso) is a few microseconds behind.
     is_clock_stale: bool,
     input: Input,
-    /// The pipes that stand for the outputs. Writes to them are answered by the tracer, so they stay empty.
+    /// Placeholder pipes for stdout and stderr. They stay empty because the tracer intercepts the writes.
     outputs: [(Stream, FileId, io::PipeReader); 2],
     output_size: usize,
     watchdog: Watchdog,
@@ -196,7 +198,7 @@ impl Tracer {
             hosts.disks.advance_to(Duration::from_nanos(wall_time));
         }
 
-        // Files are looked at only when no thread can run, since that is a system call of ours.
+        // Polling costs the tracer a system call, so poll again only when no thread can run.
         let mut look_at_files = true;
         while self.record.end.is_none() {
             self.may_be_ready |= self.fire_timers();
@@ -222,7 +224,7 @@ impl Tracer {
 
     /// Passes on input and network traffic, and wakes the threads whose files have become ready.
     fn look_at_files(&mut self) -> io::Result<()> {
-        // Often only time has passed since the last look. No file can then have changed, unless something arrives.
+        // If only time has passed since the last poll, no file can have changed unless data is arriving.
         let has_changes = std::mem::take(&mut self.may_be_ready) || self.input.has_changed();
         let has_traffic = self.hosts.as_ref().is_some_and(|hosts| hosts.network.has_traffic());
         if has_changes || has_traffic {
@@ -250,7 +252,7 @@ impl Tracer {
             let was_signalled_early = matches!(wait, Wait::Turn) && self.thread(id).is_signalled;
             let reply = self.end_wait(&call, wait, wakeup);
             if !self.carry_out(call, reply)? {
-                // A signal that came before the call was looked at ends the wait that has just begun.
+                // A signal that arrived before the call was handled interrupts the new wait.
                 if was_signalled_early {
                     self.interrupt_wait(process, Some(id));
                 }
@@ -322,7 +324,7 @@ impl Tracer {
         }
     }
 
-    /// Handles a thread at the entry of a traced call. Returns whether it goes on.
+    /// Handles entry to a traced call. Returns true if the thread keeps running.
     fn on_call(&mut self, id: ThreadId) -> Result<bool, Errno> {
         self.record.calls += 1;
         let call = Call::of(self.thread(id).process, id)?;
@@ -349,7 +351,8 @@ impl Tracer {
         self.carry_out(call, reply)
     }
 
-    /// Returns whether the thread goes on. An error of the program in `reply` is the result of its call.
+    /// Applies `reply`, and returns true if the thread keeps running. An error in `PROGRAM_ERRORS` becomes
+    /// the call's result.
     fn carry_out(&mut self, call: Call, reply: Result<Reply, Errno>) -> Result<bool, Errno> {
         // A copy that is still open would keep the program from closing its file.
         self.inspected = None;
@@ -367,7 +370,8 @@ impl Tracer {
         Ok(true)
     }
 
-    /// Handles a thread that the watchdog has stopped. Another thread may hold what it spins or waits for.
+    /// Handles a thread that the watchdog has stopped. It may be waiting for a resource that another thread
+    /// holds.
     fn on_interruption(&mut self, id: ThreadId) -> Result<(), Errno> {
         let call = ptrace::getregs(Pid::from_raw(id))?.orig_rax.cast_signed();
         let (leak, end) = if call < 0 {

@@ -1,7 +1,7 @@
 //! Waiting for files: `poll`, `select`, `epoll_wait`, and reads and writes that would block.
 //!
-//! The tracer polls its copies of the files, without a timeout. Every other thread that could make them ready is
-//! stopped then, so the answer does not depend on real time.
+//! The tracer polls its copies of the descriptors without blocking. All threads that could make them ready
+//! are stopped, so the result doesn't depend on real time.
 
 use std::os::fd::{AsRawFd as _, OwnedFd};
 
@@ -19,9 +19,9 @@ use crate::network::SocketId;
 use crate::scheduler::{ThreadId, Time, Wakeup};
 use crate::sys;
 
-/// The most files in one call. The tracer needs a descriptor for each.
+/// The maximum number of files per call. The tracer needs a descriptor for each.
 const MAX_FILES: usize = 1024;
-/// For each of the three sets of `select`: what it asks for, and what `poll` reports unasked that does not count for it.
+/// For each of the three `select` sets: the events to poll for, and the unrequested events to ignore.
 const SELECT_EVENTS: [(PollFlags, PollFlags); 3] = [
     (PollFlags::POLLIN, PollFlags::empty()),
     (PollFlags::POLLOUT, PollFlags::POLLHUP),
@@ -51,7 +51,7 @@ impl Watched {
 /// The kind of call, with what is needed to write its result.
 pub(super) enum Question {
     Transfer,
-    /// The same in a cluster, for the socket with this inode.
+    /// A read or write in a cluster, on the socket with this inode.
     Socket(SocketId),
     /// A read of this `signalfd`.
     Signal(FileId),
@@ -100,7 +100,7 @@ fn poll(entries: &mut [libc::pollfd]) -> Result<(), Errno> {
     Ok(())
 }
 
-/// The mask of signals that a call sets for the time of its wait.
+/// Returns the signal mask that a call installs while it waits.
 fn signal_mask(call: &Call) -> Result<Option<u64>, Errno> {
     let [_, _, _, fourth, fifth, sixth] = call.arguments();
     let address = match call.number() {
@@ -119,7 +119,7 @@ fn any_ready(events: &[PollFlags]) -> bool {
     events.iter().any(|events| !events.is_empty())
 }
 
-/// A timeout in milliseconds. A negative one never ends.
+/// Converts a timeout in milliseconds. A negative value means no timeout.
 fn milliseconds(argument: u64) -> Option<Time> {
     Time::try_from(int(argument)).ok().map(|count| count * MILLISECOND)
 }
@@ -128,7 +128,7 @@ fn select_unit(call: &Call) -> Time {
     if call.number() == libc::SYS_select { MICROSECOND } else { NANOSECOND }
 }
 
-/// The bytes of each set of a `select`.
+/// The size of each `select` set, in bytes.
 fn set_size(call: &Call) -> usize {
     usize::try_from(int(call.arguments()[0])).unwrap_or(0).min(MAX_FILES).div_ceil(64) * 8
 }
@@ -223,14 +223,14 @@ impl Tracer {
             return self.report(call, wait, &events);
         }
         if timeout != Some(0) {
-            // A signal that the call unblocks ends it at once.
+            // A pending signal that the call unblocks interrupts it immediately.
             wait.blocked = signal_mask(call)?;
             if wait.blocked.is_some() && has_signal(call.thread, wait.blocked) {
                 return Ok(Reply::Kernel);
             }
             self.scheduler.wait(call.thread, wait.deadline);
         } else if self.scheduler.polled_in_vain(call.thread) {
-            // Input still ends this nap at once.
+            // Input still wakes the thread immediately.
             self.scheduler.nap(call.thread, 0);
         } else {
             return self.report(call, wait, &events);

@@ -1,7 +1,7 @@
 //! Signals within the program.
 //!
-//! The kernel keeps a signal for a stopped thread, and delivers it when the thread is resumed. That moment depends only
-//! on the scheduler. What is left to the tracer is to end a wait that the signal would have interrupted.
+//! A signal for a stopped thread stays pending until the thread is resumed, so delivery depends only on the
+//! scheduler. The tracer only has to end any wait that the signal would have interrupted.
 
 use std::fs;
 
@@ -76,13 +76,13 @@ impl Tracer {
         }
         let named = if target == 0 { self.group } else { self.ids.to_real(target.saturating_abs()) };
         if !self.threads.iter().any(|thread| thread.process == named) {
-            // A process that has ended takes signals until its parent has waited for it.
+            // Signaling a zombie succeeds until its parent reaps it.
             self.forget_reaped();
             let is_zombie = self.zombies.iter().any(|(_, child)| *child == named);
             return if is_zombie { SUCCESS } else { Ok(Reply::Kernel) };
         }
 
-        // No process can really start a group, so its descendants stand for the group that it would lead.
+        // Processes can't create real groups here, so treat a process and its descendants as its group.
         let processes = if target > 0 { vec![named] } else { self.with_descendants(named) };
         for process in processes {
             if self.is_traced(process) {
@@ -92,7 +92,7 @@ impl Tracer {
         SUCCESS
     }
 
-    /// Signals a real process group. 0 is that of the caller.
+    /// Signals a real process group. Group 0 means the caller's group.
     fn kill_group(&mut self, call: &Call, group: ThreadId, signal: i32) -> Answer {
         let group_of = |process| getpgid(Some(Pid::from_raw(process))).map(Pid::as_raw);
         let group = if group == 0 { group_of(call.process)? } else { group };
@@ -109,8 +109,8 @@ impl Tracer {
             self.members.iter().filter(|member| group_of(member.id) == Ok(group) || is_daemon(member));
         let processes: Vec<ThreadId> = members.map(|member| member.id).collect();
         if processes.is_empty() {
-            // The kernel knows whether the group has an ended process, which a probe does not count. But to the kernel,
-            // -1 means every process.
+            // Let the kernel check for zombies in the group, except for a probe, which ignores them. Never
+            // pass on group 1, because -1 means every process.
             return if group == 1 || signal == PROBE { Err(Errno::ESRCH) } else { Ok(Reply::Kernel) };
         }
         for process in processes {
@@ -170,7 +170,7 @@ impl Tracer {
         thread: Option<ThreadId>,
         signal: i32,
     ) -> Result<(), Errno> {
-        // A process that the kernel has stopped would wait for it in real time.
+        // Emulate stopping in the scheduler, because a real stop would block in real time.
         if matches!(signal, libc::SIGSTOP | libc::SIGCONT) {
             for thread in self.threads.iter().filter(|thread| thread.process == process) {
                 self.scheduler.suspend(thread.id, signal == libc::SIGSTOP);
@@ -182,7 +182,7 @@ impl Tracer {
         let thread = thread.or_else(|| self.receiver(process, signal));
         sys::signal(process, thread, signal)?;
         if signal == libc::SIGKILL {
-            // This signal alone acts on a stopped process, and does so in real time.
+            // Only SIGKILL affects a stopped tracee, and it does so in real time.
             return self.await_end_of_process(process);
         }
         self.interrupt_wait(process, thread);
@@ -199,8 +199,8 @@ impl Tracer {
         sys::set_sender(thread, self.ids.to_virtual(process))
     }
 
-    /// The thread that gets a signal for its process: as in Linux, the main thread unless that blocks it. Left to the
-    /// kernel, the signal would go to whichever thread is resumed first.
+    /// Chooses the thread that receives a process-directed signal. As in Linux, this is the main thread
+    /// unless it blocks the signal. The kernel would pick whichever thread is resumed first.
     pub(super) fn receiver(&self, process: ThreadId, signal: i32) -> Option<ThreadId> {
         if !(1..=64).contains(&signal) {
             return None;
@@ -217,7 +217,8 @@ impl Tracer {
         receiver.map(|thread| thread.id)
     }
 
-    /// Wakes the first thread of a process that waits and can take a pending signal, or only this one.
+    /// Wakes the first waiting thread that can receive a pending signal. `only` limits the choice to one
+    /// thread.
     pub(super) fn interrupt_wait(&mut self, process: ThreadId, only: Option<ThreadId>) {
         self.update_signal_files(process);
         for thread in &mut self.threads {
