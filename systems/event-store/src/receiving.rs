@@ -1,7 +1,8 @@
-//! Receives the messages of a call, and passes each on once it is complete.
+//! Buffers the incoming messages of a gRPC call until they are complete.
 //!
-//! The gRPC library reserves memory for a whole message as soon as it knows its length, and the client need not send the rest.
-//! So it only gets complete messages. Meanwhile, what there is of them counts as [incomplete](crate::incomplete).
+//! The gRPC library allocates memory for a whole message as soon as it reads the length, even if the client
+//! never sends the rest. We therefore forward only complete messages, and account for the buffered bytes as
+//! [incomplete](crate::incomplete).
 
 use std::mem::take;
 
@@ -12,15 +13,15 @@ use futures_util::{StreamExt as _, TryStreamExt as _};
 
 use crate::incomplete::Share;
 
-/// A message begins with a byte for its compression, and four for its length.
+/// The size of a message header: a one-byte compression flag and a four-byte length.
 const HEADER: usize = 5;
-/// What a part of a message takes in memory besides its bytes.
+/// The memory overhead of each buffered chunk, in bytes.
 const PART: usize = 64;
 
-/// Where a call is in its messages.
+/// Tracks the message boundaries in a request body.
 #[derive(Default)]
 struct Progress {
-    /// What there is of the next header.
+    /// The bytes of the next header that have arrived so far.
     header: Vec<u8>,
     /// How many bytes the current message has, and how many of them are missing.
     length: usize,
@@ -28,7 +29,7 @@ struct Progress {
 }
 
 impl Progress {
-    /// Goes on behind these bytes. Returns how many of them belong to complete messages.
+    /// Consumes `bytes`, and returns how many of them belong to complete messages.
     fn advance(&mut self, bytes: &[u8]) -> usize {
         let (mut at, mut complete) = (0, 0);
         while at < bytes.len() {
@@ -53,27 +54,27 @@ impl Progress {
     }
 }
 
-/// A call whose messages arrive.
+/// The receiving side of a call.
 struct Call {
     parts: Fuse<BodyDataStream>,
     progress: Progress,
-    /// What there is of the current message.
+    /// The buffered chunks of the current message.
     held: Vec<Bytes>,
-    /// The memory of these parts, in bytes.
+    /// The memory used by `held`, in bytes.
     size: usize,
     share: Share,
-    /// The service refuses longer messages.
+    /// The maximum message length. The service rejects longer messages.
     longest: usize,
 }
 
 impl Call {
-    /// The next complete messages, in the parts in which they arrived. None at the end.
+    /// Returns the next complete messages in their original chunks, or `None` at the end of the body.
     async fn next(&mut self) -> Option<Result<Vec<Bytes>, axum::Error>> {
         loop {
             let mut part = match self.share.wait(self.parts.next()).await {
                 Ok(Some(Ok(part))) => part,
                 Ok(Some(Err(why))) => return Some(Err(why)),
-                // The service reports a message that ends too early.
+                // Forward a truncated message, so that the service reports the error.
                 Ok(None) => return Some(take(&mut self.held)).filter(|held| !held.is_empty()).map(Ok),
                 Err(given_up) => return Some(Err(axum::Error::new(given_up))),
             };
@@ -97,7 +98,7 @@ impl Call {
     }
 }
 
-/// The same messages, each as soon as it is complete.
+/// Wraps a request body so that it yields each message only once the message is complete.
 pub(crate) fn whole_messages(body: Body, share: Share, longest: usize) -> Body {
     let (progress, held, size) = Default::default();
     let call = Call { parts: body.into_data_stream().fuse(), progress, held, size, share, longest };

@@ -1,9 +1,10 @@
-//! Sends clients away from a node that is cut off from the others.
+//! Redirects clients from a partitioned node to the leader.
 //!
-//! A node that knows no leader fails most requests as *unavailable*, and clients look for another node. Some of them only
-//! go where an error of `KurrentDB` sends them. Nodes may reach each other at the addresses for clients even if the
-//! connections between them are cut, for example if these have a network of their own. So a node without a leader asks
-//! the other members there, and its errors name the leader if one of them leads.
+//! A node without a leader fails most requests as *unavailable*, so that clients try another node. Some
+//! clients, however, switch only when a `KurrentDB` error names the node to use. The other members' client
+//! addresses may still be reachable during a partition, for example if peer traffic has its own network. A
+//! node without a leader therefore queries those addresses, and names the leader in its errors if it finds
+//! one.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -27,9 +28,9 @@ use wire::event_store::client::gossip::EndPoint;
 use crate::errors::not_leader;
 use crate::gossip::end_point;
 
-/// How long another member may take to answer.
+/// The timeout for querying the other members.
 const PATIENCE: Duration = Duration::from_millis(500);
-/// How long an answer is used for further requests.
+/// How long the result of a search is cached.
 const FRESH: Duration = Duration::from_millis(500);
 
 /// The last search for a leader.
@@ -38,7 +39,7 @@ struct Search {
     leader: Option<EndPoint>,
 }
 
-/// Finds the leader that this node does not know. Clones share what they have found.
+/// Finds the leader when this node doesn't know it. Clones share the cached result.
 #[derive(Clone)]
 pub(crate) struct Redirect {
     handle: Handle<AuthStore>,
@@ -52,8 +53,8 @@ impl Redirect {
         Redirect { handle, ids, tls, last: Arc::default() }
     }
 
-    /// The error for a client whose request had no effect. If this node knows no leader, but another member leads, the
-    /// error names that member.
+    /// Turns an *unavailable* error into a redirect if this node has no leader but another member claims to
+    /// be the leader. Other errors are returned unchanged.
     pub(crate) async fn apply(&self, status: Status) -> Status {
         if status.code() != Code::Unavailable || self.handle.status().replica.leader.is_some() {
             return status;
@@ -70,7 +71,7 @@ impl Redirect {
         leader.map_or(status, |leader| not_leader(&leader))
     }
 
-    /// Asks all other members at once.
+    /// Queries all other members concurrently.
     async fn find(&self) -> Option<EndPoint> {
         let (members, own) = (self.handle.known_members(), self.handle.status().replica.id);
         let ask = |node: NodeId| {
@@ -85,7 +86,7 @@ impl Redirect {
         timeout(PATIENCE, select_ok(asked).map_ok(|(leader, _)| leader)).await.ok()?.ok()
     }
 
-    /// The address of this member, if it says that it leads.
+    /// Returns the member's address if it reports itself as the leader.
     async fn leads(&self, node: NodeId, url: String) -> Option<EndPoint> {
         let endpoint = Endpoint::from(node::urls::uri(&url).ok()?);
         let channel = tls::channel(endpoint, self.tls.as_ref()).await.ok()?;

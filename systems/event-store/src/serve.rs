@@ -60,7 +60,7 @@ use crate::writing::Writer;
 /// How long open requests may take after the node is asked to stop.
 const GRACE: Duration = Duration::from_secs(1);
 
-/// What a browser shows for the address of this node.
+/// The text served at `/`, for users who open the node's address in a browser.
 const ABOUT: &str = "\
 This is event-store, a database for events. It has no web pages.
 
@@ -93,7 +93,7 @@ impl Failure {
     }
 }
 
-/// Sets what the event store needs of its node.
+/// Applies the event store's settings to the node configuration.
 fn tune(config: &mut node::Config, plan: &Plan) {
     config.replica.snapshots.entries = plan.snapshot_count;
     config.replica.bugs = plan.bugs.0;
@@ -109,7 +109,8 @@ fn empty_store(plan: &Plan) -> AuthStore {
     Store::with(limits).with_bugs(plan.bugs).into()
 }
 
-/// Logs who can reach this node without a certificate, and an address that clients cannot use.
+/// Warns about ports that are open to unauthenticated clients, unencrypted passwords, and an unusable
+/// advertised address.
 fn warn_of_addresses(plan: &Plan, has_auth: bool) {
     let is_exposed = !plan.clients.ip().to_canonical().is_loopback();
     match &plan.tls {
@@ -182,7 +183,7 @@ fn with_gate(router: Router, auth: Arc<Auth>, incomplete: Incomplete, largest: u
     }))
 }
 
-/// The pages of the port for clients.
+/// Adds the plain HTTP routes of the client port.
 fn with_pages(router: Router, extension: Arc<Extension>) -> Router {
     let router = extension.groups.add_routes(router);
     let router = extension.projections.add_routes(router);
@@ -260,7 +261,7 @@ pub(crate) async fn serve(plan: &Plan, codes: Codes) -> Result<End, Failure> {
     node::notify_ready();
     warn_of_addresses(plan, has_auth || plan.admin_setup.is_some());
 
-    // A larger message ends its call, and not only the append that it has.
+    // A message above this limit fails the whole call, not just the append that it contains.
     let largest = plan.max_append_size.saturating_mul(2).max(16 << 20);
     let sizes = (plan.max_append_size, file_size);
     let writer =

@@ -1,4 +1,4 @@
-//! The service `Streams`: decodes its requests and encodes its responses.
+//! Decodes the requests and encodes the responses of the `Streams` gRPC service.
 
 use std::pin::Pin;
 
@@ -25,7 +25,7 @@ use crate::reading::{Reader, requires_leader};
 use crate::redirect::Redirect;
 use crate::writing::{Writer, place};
 
-/// The service `Streams` of one node.
+/// The `Streams` service of one node.
 #[derive(Clone)]
 pub(crate) struct Service {
     pub(crate) writer: Writer,

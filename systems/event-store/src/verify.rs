@@ -14,8 +14,8 @@ use wal::{FolderDisk, Identity};
 use crate::files::Shelf;
 use crate::projections::StateFiles;
 
-/// Reads the store in the data folder of a node that is not running. Includes the last entries of its log, which the
-/// cluster may not have committed. As a start does, it removes what an interrupted write has left.
+/// Loads the store from a stopped node's data directory, including log entries that may not be committed.
+/// Like a normal startup, this removes the remains of an interrupted write.
 pub(crate) fn salvage(folder: &Path) -> Result<Store, Fault> {
     let unchecked = |why: &dyn std::fmt::Display| Fault {
         position: 0,
@@ -33,7 +33,7 @@ pub(crate) fn salvage(folder: &Path) -> Result<Store, Fault> {
     Ok(salvaged.map_err(|why| Fault { is_passing: false, ..unchecked(&why) })?.machine.into())
 }
 
-/// Checks the data folder of a node that is not running.
+/// Checks the data directory of a stopped node.
 pub(crate) fn check_folder(
     folder: &Path,
     codes: &Codes,
@@ -42,7 +42,7 @@ pub(crate) fn check_folder(
     let store = salvage(folder)?;
     let shelf = Shelf::new(folder);
     let files = StateFiles::new(folder);
-    // This process needs no memory for anything else, but two copies of a state at the same time.
+    // The check has the process's memory to itself, but holds two copies of a state at a time.
     let registry = Registry::new(codes.clone()).with_most_memory(node::memory() / 3);
     projections::verify::check_with(
         store.view(),

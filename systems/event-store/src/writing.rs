@@ -1,7 +1,6 @@
 //! Appends events and deletes streams.
 //!
-//! The future of each append is copied several times before it runs. So the rare steps are boxed, which
-//! keeps their state out of it.
+//! An append's future is copied several times before it runs. Rare steps are boxed to keep that future small.
 
 use std::slice;
 use std::sync::Arc;
@@ -45,7 +44,7 @@ pub(crate) struct Writer {
     pub(crate) most: usize,
     files: FileSize,
     room: Arc<Semaphore>,
-    /// The appends that have no room yet.
+    /// Tracks the appends that have not reserved memory yet.
     pub(crate) incomplete: Incomplete,
     shelf: Shelf,
     figures: Figures,
@@ -56,7 +55,7 @@ pub(crate) struct Writer {
     access: LocalAccess,
 }
 
-/// The operation that looks for the events of a refused append, which may have been applied before.
+/// A job that looks for the events of a rejected append, in case an earlier attempt was applied.
 #[derive(Clone)]
 struct Look {
     view: View,
@@ -221,7 +220,8 @@ impl Writer {
         let limits = self.new_limits().await?;
         let mut reply = None;
         for entry in append.entries(self.bugs) {
-            // Only `entry-per-stream` makes several entries. After the first, a failure is not certain.
+            // Only `entry-per-stream` produces several entries. After the first entry, a failure leaves the
+            // outcome unknown.
             let is_begun = reply.is_some();
             let in_doubt = |why| match why {
                 Error::Cluster { why, is_unknown } => {
@@ -238,7 +238,7 @@ impl Writer {
         reply.ok_or_else(|| Error::Request("the request has no events".to_owned()))
     }
 
-    /// Appends events of the store itself. The limit for clients does not apply.
+    /// Appends events that the server generates. The size limit for clients does not apply.
     pub(crate) async fn append_own(
         &self,
         stream: Bytes,
@@ -282,7 +282,7 @@ impl Writer {
         }
     }
 
-    /// The append for the log. Only `Bug::ExpectationBeforeLog` changes it.
+    /// Returns the append to propose, which is unchanged unless `Bug::ExpectationBeforeLog` is enabled.
     async fn checked(&self, append: &Append) -> Result<Result<Append, Refusal>, Error> {
         let append = append.clone();
         if !self.bugs.has(Bug::ExpectationBeforeLog) {
@@ -294,7 +294,8 @@ impl Writer {
         }
     }
 
-    /// A refused append may be a retry. If the first attempt was applied, this returns the place of its events.
+    /// Checks whether a rejected append is a retry. If an earlier attempt was applied, returns that attempt's
+    /// result.
     async fn again(&self, append: &Append, refusal: Refusal, expected: Expected) -> Result<Place, Error> {
         if let Refusal::Unexpected { ref stream, since, last: Some(_) } = refusal
             && *stream == append.writes[0].stream
@@ -311,7 +312,7 @@ impl Writer {
         Err(Error::Refused(refusal, expected))
     }
 
-    /// Deletes a stream, and returns the position from which on it is deleted.
+    /// Deletes a stream, and returns the position at which the deletion takes effect.
     pub(crate) async fn delete(
         &self,
         caller: &Caller,
@@ -372,7 +373,8 @@ fn odd(reply: &Reply) -> Error {
     Error::Cluster { why: format!("unexpected reply of the state machine: {reply:?}"), is_unknown: true }
 }
 
-/// If a stream has metadata, the check that it still is the same as in this view. A deletion of the stream changes it, too.
+/// Returns a check that the stream's metadata has not changed since `view`, or `None` if it has no metadata.
+/// Deleting the stream also changes its metadata.
 fn unchanged_metadata(view: &View, stream: &[u8]) -> Option<(Bytes, Expected)> {
     let metadata = [b"$$", stream].concat();
     match view.state(&metadata) {

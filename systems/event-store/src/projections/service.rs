@@ -1,4 +1,4 @@
-//! The services `Projections` and `Queries`.
+//! The `Projections` and `Queries` gRPC services.
 
 use std::io;
 use std::time::Duration;
@@ -39,12 +39,12 @@ const PATIENCE: Duration = Duration::from_secs(5);
 const ATTEMPT: Duration = Duration::from_millis(500);
 /// How long to wait before asking for a leader again.
 const ELECTION: Duration = Duration::from_millis(20);
-/// How often a change is tried again after other changes came first.
+/// The maximum number of attempts at a registry change that conflicts with concurrent changes.
 const TRIES: usize = 16;
-/// An answer ends with the record that reaches this size, in bytes. Larger ones take longer, since they exceed the processor's
-/// cache.
+/// A range response ends once it reaches this size, in bytes. Larger responses are slower, because they don't
+/// fit in the CPU cache.
 const ANSWER: usize = 256 << 10;
-/// If a state lacks fewer events than this, it is about as large as the one that has them all.
+/// A state that lags by at most this many events is assumed to be about as large as the up-to-date state.
 const CLOSE: u64 = 10_000;
 /// The largest record that can be returned, in bytes.
 const LARGEST: usize = 32 << 20;
@@ -56,7 +56,7 @@ pub(crate) struct Service {
     pub(crate) projections: Projections,
     pub(crate) files: StateFiles,
     pub(crate) listings: Listings,
-    /// No projections, but the limits and the code of this node.
+    /// An empty registry that carries this node's limits and projection code.
     pub(crate) registry: Registry,
     pub(crate) writer: Writer,
     pub(crate) reader: Reader,
@@ -106,7 +106,7 @@ impl projections_server::Projections for Service {
                     return Err(Status::aborted(format!("another command replaced `{name}` concurrently")));
                 }
                 if entry.current.definition.text() == text {
-                    // A new version that was begun is given up.
+                    // Discard any new version that is being built.
                     let named = |next: &Version| Named { name: name.clone(), version: next.number };
                     return Ok(entry.next.as_ref().map(|next| Change::Deleted(named(next))));
                 }
@@ -185,7 +185,7 @@ impl projections_server::Projections for Service {
     type VerifyStream = ReceiverStream<Result<VerifyProgress, Status>>;
 
     async fn verify(&self, _: Request<VerifyRequest>) -> Result<Response<Self::VerifyStream>, Status> {
-        // The live states come first: the events of the view include all of theirs.
+        // Fetch the live states first, so that the view contains every event that they have applied.
         let live = self.projections.latest(self.figures.position(), 0).await.folds;
         let live = live.into_iter().filter_map(|(id, shown)| Some((id, shown.whole?))).collect();
         let view = self.reader.view(false).await?;
@@ -196,7 +196,7 @@ impl projections_server::Projections for Service {
             let progress = sender.clone();
             let checked = shelf.run(move |archive, _| {
                 verify::check_with(view, archive, &files, (registry, &live), |position| {
-                    // A client that is slow misses some progress, and delays nothing.
+                    // Drop progress updates if the client is slow, so that it can't delay the check.
                     let _ = progress.try_send(Ok(VerifyProgress { position, ..VerifyProgress::default() }));
                     !progress.is_closed()
                 })
@@ -220,7 +220,7 @@ impl projections_server::Projections for Service {
         let needed = if digests { 0 } else { u64::MAX };
         let Known { registry, folds, .. } = self.projections.latest(self.figures.position(), needed).await;
         let progress = move |((name, version), shown): (Id, Shown)| {
-            // With its records, the state may be an older one.
+            // A digest needs the state that includes the records, which may be older.
             let Shown { whole, records, waiting, .. } = shown;
             let fold = whole.filter(|_| digests).unwrap_or(shown.fold);
             let entry = registry.entries().get(&name);
@@ -254,17 +254,17 @@ fn parsed(text: &str) -> Result<Definition, Status> {
 
 /// A new version of a projection, as this node knows it.
 enum Next {
-    /// The thread has not seen it yet.
+    /// The projection thread has not seen the version yet.
     Unknown,
-    /// The number of the version, and the position that it includes.
+    /// The version number, and the position that the build has reached.
     Built(u64, u64),
-    /// It answers queries.
+    /// The version already serves queries.
     Current,
 }
 
 impl Service {
-    /// Appends the change that `decide` finds necessary. Returns whether there was one, and the position from which on the
-    /// registry is as wanted. `decide` is asked again if another change came first.
+    /// Appends the change that `decide` returns, if any, and calls `decide` again after a conflict. Returns
+    /// whether a change was appended, and a position at which the registry is in the requested state.
     async fn change_registry(
         &self,
         caller: &Caller,
@@ -310,7 +310,7 @@ impl Service {
         Ok(view)
     }
 
-    /// The state of this node. While there is no leader, this waits for a while.
+    /// Returns a view of this node's state. Retries until a timeout while there is no leader.
     pub(super) async fn view(&self, is_fresh: bool) -> Result<View, Status> {
         let (deadline, mut allowed) = (Instant::now() + PATIENCE, ATTEMPT);
         loop {
@@ -403,13 +403,14 @@ impl Queries for Service {
 fn locate(at: At, view: &View, archive: &Archive<impl Files>, now: Wall) -> Result<u64, Error> {
     let moment = match at {
         At::Position(position) => Moment::Position(position),
-        // Clients see the times of events in units of 100 ns. An event belongs to the time that they see.
+        // Clients see timestamps in units of 100 ns, so include every event within the requested unit.
         At::Time(time) => Moment::Time(Wall((time / 100).saturating_mul(100).saturating_add(99))),
     };
     moment.position(view, archive, now)?.map_err(|why| Error::Request(why.to_string()))
 }
 
-/// JSON that may not exceed [`LARGEST`]. Several copies of an answer are in memory at once, and could use it up.
+/// A JSON buffer limited to [`LARGEST`] bytes. A response is copied several times, so an unbounded response
+/// could exhaust memory.
 struct Bounded(Vec<u8>);
 
 impl io::Write for Bounded {
@@ -436,8 +437,8 @@ fn json(record: &Record) -> Result<String, Error> {
 }
 
 impl Service {
-    /// The state that a query is about. It may have only the records in this scope. If `is_fresh`, it includes everything
-    /// that was acknowledged before. The permit stands for the memory of a state of the past.
+    /// Returns the state that a query reads, which may omit records outside `scope`. With `is_fresh`, the
+    /// query sees all previously acknowledged writes. The permit reserves memory for a historical state.
     async fn state(
         &self,
         caller: &Caller,
@@ -447,7 +448,7 @@ impl Service {
     ) -> Result<(Fold, Found, Option<OwnedSemaphorePermit>), Status> {
         let Wanted { projection, after, as_of } = wanted.unwrap_or_default();
         let view = self.view(is_fresh).await?;
-        // A projection's state has no stream, so the ACL of this name stands for it.
+        // A projection's state is not a stream, so use the ACL of a stream named after the projection.
         let name = Source::Stream(format!("{STREAM}-{projection}").into());
         view.authorize_read(caller, &name).map_err(Error::from)?;
         let last = view.position();
@@ -472,7 +473,8 @@ impl Service {
         {
             return Ok((fold, Found { position, folded: 0 }, None));
         }
-        // A single record needs little memory. The state may have been about as large as it is now, if that is known.
+        // A single record needs no memory reservation. Otherwise use the current state's size, if known, as
+        // an estimate for the historical state.
         let needs_room = !matches!(scope.clone().for_definition(latest.definition()), Scope::Key(_));
         let is_complete = latest.failure().is_none() && latest.position() + CLOSE >= last;
         let size = is_complete.then(|| latest.memory());
@@ -489,7 +491,8 @@ impl Service {
             let position = locate(at, &view, archive, now)?;
             let goes_on = || !cancelled.is_cancelled();
             let at = state_at(&entry.current, position, &scope, &files, (&view, archive), goes_on)?;
-            // It is in memory until here, even if the client has gone.
+            // Hold the permit until here, because the computation uses memory even if the client has
+            // disconnected.
             Ok::<_, Error>((at, room))
         };
         let ((fold, folded), room) = self.reader.shelf().run(compute).await??;
@@ -500,8 +503,8 @@ impl Service {
         Ok((fold, Found { position, folded }, room))
     }
 
-    /// Waits until a projection has a state that includes the position `needed`, if given, or is paused or has failed. Which
-    /// projections exist is only certain once the registry includes position `wanted`.
+    /// Waits until a projection reaches position `needed` (if given), is paused, or has failed. First waits
+    /// for the registry to reach position `wanted`, because the set of projections may be stale until then.
     pub(super) async fn known(
         &self,
         name: &str,

@@ -1,4 +1,4 @@
-//! The folder with the state files of all projections.
+//! The directory that holds the state files of all projections.
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};
@@ -16,7 +16,7 @@ const STAGED: &str = "staged";
 /// The file, next to a version's state files, with the position of the last rebuild request that this node has finished.
 const REBUILT: &str = "rebuilt";
 
-/// The state files in a data folder.
+/// The state files in a data directory.
 #[derive(Clone, Debug)]
 pub(crate) struct StateFiles(PathBuf);
 
@@ -26,7 +26,7 @@ struct Synced {
     unsynced: usize,
 }
 
-/// After how many bytes a file is synced.
+/// The number of bytes written between syncs.
 const SYNC: usize = 8 << 20;
 
 impl io::Write for Synced {
@@ -45,7 +45,7 @@ impl io::Write for Synced {
     }
 }
 
-/// A file that is read in parts.
+/// A file opened for random-access reads.
 pub(crate) struct Parts(File);
 
 impl ReadAt for Parts {
@@ -56,7 +56,7 @@ impl ReadAt for Parts {
 }
 
 impl StateFiles {
-    /// The state files of the node with this data folder.
+    /// Returns the state files in a node's data directory.
     pub(crate) fn new(data: &Path) -> StateFiles {
         StateFiles(data.join("projections"))
     }
@@ -82,7 +82,7 @@ impl StateFiles {
             File::open(&folder)?.sync_all()
         };
         write().inspect_err(|_| {
-            // A draft that is left behind is overwritten later.
+            // If the removal fails, a later write overwrites the temporary file.
             let _ = fs::remove_file(&draft);
         })
     }
@@ -134,7 +134,8 @@ impl Storage for StateFiles {
     }
 
     fn retain(&self, is_gone: &dyn Fn(&str, u64) -> bool) {
-        // Without a folder, there are no files. What cannot be removed now is removed after the next change.
+        // A missing directory means that there are no files. A failed removal is retried after the next
+        // change.
         for name in fs::read_dir(&self.0).into_iter().flatten().flatten() {
             for version in fs::read_dir(name.path()).into_iter().flatten().flatten() {
                 let texts = (name.file_name().into_string(), version.file_name().into_string());

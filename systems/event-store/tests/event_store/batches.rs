@@ -1,4 +1,4 @@
-//! The call `BatchAppend`, which carries many appends at once.
+//! Tests of `BatchAppend`, which carries many appends in one call.
 
 use std::collections::BTreeMap;
 
@@ -23,7 +23,7 @@ fn part(number: u64, events: Vec<ProposedMessage>, is_final: bool) -> BatchAppen
     BatchAppendReq { correlation_id, options: Some(options), proposed_messages: events, is_final }
 }
 
-/// The code of each answer, by the number of its append, and the error with which the call ended.
+/// Sends the parts. Returns each append's status code by number, and the error that ended the call, if any.
 async fn codes(
     client: &mut StreamsClient<Channel>,
     parts: Vec<BatchAppendReq>,
@@ -52,7 +52,7 @@ async fn append_that_is_too_large_fails_alone() {
     let server = Running::start_with(&["--max-append-size", "2000"]);
     let mut client = server.client().await;
     let large = |id| vec![event(id, &"x".repeat(1500))];
-    // Number 7 comes in pieces, with others between them.
+    // Append 7 arrives in parts, interleaved with other appends.
     let mut parts = vec![part(7, large(1), false)];
     for number in 10..60 {
         parts.push(part(7, large(number), false));
@@ -73,20 +73,21 @@ async fn appends_before_an_error_of_the_call_are_answered() {
     let server = Running::start_with(&["--max-append-size", "2000"]);
     let mut client = server.client().await;
     let complete = (10..60).map(|number| part(number, vec![event(number, "1")], true));
-    // The server does not collect any number of appends that are never completed.
+    // The server limits how much it buffers for incomplete appends.
     let incomplete = (100..1000).map(|number| part(number, Vec::new(), false));
     let (codes, end) = codes(&mut client, complete.chain(incomplete).collect()).await;
     assert_eq!(end.unwrap().code(), Code::InvalidArgument);
     assert!(codes.len() == 50 && codes.values().all(|code| *code == Code::Ok), "{codes:?}");
 }
 
-/// Appends wait for memory that all of them share, so these would stop those of other clients.
+/// All appends share one memory budget, so appends that stalled on unread responses would block other
+/// clients.
 #[tokio::test]
-async fn appends_are_carried_out_without_a_reader() {
+async fn appends_execute_while_responses_are_unread() {
     const APPENDS: u64 = 50;
     let server = Running::start();
     server.client().await;
-    // The first answer fills the window.
+    // The first response fills the flow-control window.
     let endpoint = server.endpoint();
     let channel = endpoint.initial_stream_window_size(1).connect().await.unwrap();
     let large = "x".repeat(500_000);

@@ -1,4 +1,4 @@
-//! Wrong clocks, and the times of events.
+//! Tests of event timestamps under clock skew.
 
 use std::process::Command;
 
@@ -9,7 +9,7 @@ use super::*;
 /// A day, in nanoseconds.
 const DAY: i64 = 86_400_000_000_000;
 
-/// A node whose clock a test can set, and the files for that.
+/// Starts a node whose clock the test controls through the returned files.
 fn start(ahead: i64) -> (Running, ClockFiles, TempDir) {
     let faults = tempfile::tempdir().unwrap();
     let clock = ClockFiles::open(faults.path()).unwrap();
@@ -18,7 +18,7 @@ fn start(ahead: i64) -> (Running, ClockFiles, TempDir) {
     (server, clock, faults)
 }
 
-/// What `read --as-of` answers for the present: the number of events, and its messages.
+/// Runs `read --as-of` with the current time. Returns the number of events, and stderr.
 fn read_as_of_now(server: &Running) -> (usize, String) {
     let now = Command::new("date").args(["-u", "+%FT%T.%NZ"]).output().unwrap();
     let now = String::from_utf8(now.stdout).unwrap();

@@ -25,7 +25,7 @@ async fn events_can_be_appended_and_read_on_the_command_line() {
         events.map(event).collect()
     };
     let [first, second] = [r#"1 0 "placed" 7"#, r#"2 1 "paid" {"by":"card"}"#];
-    // What is no JSON is a text.
+    // Data that isn't valid JSON is printed as a string.
     let third = r#"3 2 "paid" "{\"by\":""#;
     let last = r#"4 0 "counted" -5"#;
     assert_eq!(read("read orders"), [first, second, third]);
@@ -46,7 +46,7 @@ async fn events_can_be_appended_and_read_on_the_command_line() {
 }
 
 #[tokio::test]
-async fn data_that_is_no_text_is_read_in_base64() {
+async fn binary_data_is_printed_as_base64() {
     let server = Running::start();
     let mut client = server.client().await;
     let latin = ProposedMessage { data: b"caf\xE9".as_slice().into(), ..event(1, "") };
@@ -65,7 +65,7 @@ async fn data_that_is_no_text_is_read_in_base64() {
     assert_eq!(found.collect::<Vec<_>>(), expected);
 }
 
-/// They could clear the screen, or print a line that looks like an answer.
+/// Unescaped control characters could clear the screen or forge a line of output.
 #[tokio::test]
 async fn control_characters_in_names_are_escaped() {
     let server = Running::start();

@@ -1,4 +1,4 @@
-//! Details in which clients of `KurrentDB` expect its behaviour.
+//! Tests of `KurrentDB` behaviour that its clients rely on.
 
 use wire::event_store::client::streams::read_resp;
 
@@ -87,7 +87,7 @@ async fn filtered_subscription_gets_a_checkpoint_every_32_events() {
 }
 
 #[tokio::test]
-async fn header_for_stale_reads_has_any_case() {
+async fn stale_read_header_is_case_insensitive() {
     // The two other nodes never start, so this one has no leader.
     let peers = free_ports(3);
     let server = Running::start_with(&["--name", "n1", "--initial-cluster", &initial_cluster(&peers)]);

@@ -12,7 +12,7 @@ type = "Tested"
 emit.type = "mail-due"
 emit.data.to = "data.customer"
 "#;
-/// How many events there are, and how many in one append.
+/// The total number of events, and the number per append.
 const EVENTS: u64 = 10_000;
 const AT_ONCE: u64 = 50;
 
@@ -59,7 +59,8 @@ impl Cluster {
     }
 }
 
-/// What a subcommand prints that is safe to repeat. It can fail during an election, but must not find damage.
+/// Retries an idempotent subcommand until it succeeds, and returns its stdout. It may fail during an
+/// election, but must not report corruption.
 pub(super) fn insist(node: &Running, arguments: &str, input: &str) -> String {
     let output = poll(|| node.run(arguments, input), |output| output.status.code() != Some(1));
     assert!(output.status.success(), "{arguments}: {output:?}");
@@ -95,7 +96,7 @@ async fn events_emitted_once_while_leaders_are_killed() {
     for first in (0..EVENTS).step_by(usize::try_from(AT_ONCE).unwrap()) {
         let customers = first..first + AT_ONCE;
         let events = || customers.clone().map(|number| event(number, &format!(r#"{{"customer":{number}}}"#)));
-        // The events keep their ids, so those of an attempt without an answer are not appended twice.
+        // Retries reuse the event IDs, so a lost response doesn't cause duplicates.
         let mut turn = 0;
         loop {
             let mut client = cluster.nodes[turn % 3].client().await;

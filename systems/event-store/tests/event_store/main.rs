@@ -1,4 +1,4 @@
-//! The program as a process: its client API, restarts, metrics, memory, and bad input.
+//! End-to-end tests of the server process: client API, restarts, metrics, memory use and bad input.
 #![expect(clippy::unwrap_used, reason = "a test may stop where it stands")]
 
 mod alone;
@@ -65,7 +65,7 @@ fn name(stream: &str) -> StreamIdentifier {
     StreamIdentifier { stream_name: stream.to_owned().into() }
 }
 
-/// Appends events in any state of the stream, and returns the result.
+/// Appends events without an expected revision, and returns the result.
 async fn append(
     client: &mut StreamsClient<Channel>,
     stream: &str,
@@ -162,7 +162,7 @@ async fn bad_requests_are_refused_and_change_nothing() {
     assert_eq!(read(&mut client, all(AllFrom::Start, 10)).await.unwrap().len(), 1);
 }
 
-/// An empty answer would look like an index without events.
+/// An empty response would look like an index without events.
 #[tokio::test]
 async fn index_is_read_as_a_filter_on_all_events() {
     let server = Running::start();
@@ -236,7 +236,7 @@ async fn missing_features_are_not_silent() {
     server.until_logged("$acl is stored, but not enforced");
 }
 
-/// As browsers send it for a page of another origin, without asking the server first.
+/// A browser can send a cross-origin request without a CORS preflight.
 #[tokio::test]
 async fn request_of_a_web_page_changes_nothing() {
     let server = Running::start();
@@ -337,7 +337,7 @@ async fn slow_readers_cost_little_memory_and_do_not_delay_others() {
     let before = server.resident_kib();
     let mut stuck = Vec::new();
     for _ in 0..50 {
-        // Each has its own connection, whose window is full after a part of the first event.
+        // Each reader has its own connection, whose flow-control window fills during the first event.
         let mut other = server.client().await;
         stuck.push((other.read(all(AllFrom::Start, u64::MAX)).await.unwrap(), other));
     }

@@ -1,4 +1,4 @@
-//! The example `orders`, with a server in the process of the test.
+//! Tests the `orders` example against an in-process server.
 
 use std::process::Command;
 
@@ -12,7 +12,7 @@ use crate::own_process::in_own_process;
 #[path = "../../examples/orders/main.rs"]
 mod example;
 
-/// The server takes over the log, the panics and the signals of its process.
+/// Runs in its own process, because the server installs a global logger, panic hook and signal handlers.
 #[test]
 fn commands_are_decided_by_the_events_so_far() {
     in_own_process(|| Runtime::new().unwrap().block_on(place_pay_and_ship()));

@@ -26,7 +26,7 @@ fn amount(number: u64) -> ProposedMessage {
 }
 
 impl Running {
-    /// Runs a subcommand against this node, with a text as its standard input.
+    /// Runs a subcommand against this node, with `input` on stdin.
     pub(super) fn run(&self, arguments: &str, input: &str) -> Output {
         let mut child = Command::new(env!("CARGO_BIN_EXE_event-store"))
             .args(arguments.split(' '))
@@ -40,7 +40,7 @@ impl Running {
         child.wait_with_output().unwrap()
     }
 
-    /// The same, but a query is repeated while its projection is behind: the node waits only a few seconds for that.
+    /// Like `run`, but retries while the projection lags, because the node waits only a few seconds for it.
     /// On a busy machine, the client's own timeout can expire first.
     fn run_when_caught_up(&self, arguments: &str, input: &str) -> Output {
         let is_behind = |output: &Output| {
@@ -50,7 +50,7 @@ impl Running {
         poll(|| self.run(arguments, input), |output| !is_behind(output))
     }
 
-    /// Waits until a query is refused because its projection is stuck at some position, and the error has this text.
+    /// Repeats a query of a stuck projection until the error contains `text`.
     fn stays_behind(&self, arguments: &str, text: &str) {
         let refusal = || {
             let output = self.run(arguments, "");
@@ -67,14 +67,14 @@ impl Running {
         poll(|| self.answer("projection list"), has_words);
     }
 
-    /// What a successful subcommand prints.
+    /// Runs a subcommand that must succeed, and returns its stdout.
     pub(super) fn answer(&self, arguments: &str) -> String {
         let output = self.run_when_caught_up(arguments, "");
         assert!(output.status.success(), "{arguments}: {output:?}");
         String::from_utf8(output.stdout).unwrap().trim_end().to_owned()
     }
 
-    /// The error of a subcommand that fails.
+    /// Runs a subcommand that must fail, and returns its stderr.
     pub(super) fn refusal(&self, arguments: &str, input: &str) -> String {
         let output = self.run_when_caught_up(arguments, input);
         assert_eq!(
@@ -183,7 +183,7 @@ async fn projection_can_be_paused_replaced_and_deleted() {
             .contains("unknown projection `x`")
     );
 
-    // A new version is built while the old one is paused, also one that was there before.
+    // A paused projection can be replaced, even with a definition that it had before.
     assert_eq!(server.answer("projection pause totals"), "totals: paused");
     for (definition, said) in
         [(TOTALS, "replaced"), (&changed, "replaced"), (&changed, "this is already the current version")]
@@ -302,7 +302,7 @@ async fn unreadable_events_stop_only_the_projections_that_need_them() {
     damaged[300] ^= 1;
     std::fs::write(&file, damaged).unwrap();
     server.create("name = 'late'\n[[rule]]\ncount = 'events'");
-    // These are many pages.
+    // Append enough events to fill many pages.
     for first in (1_000..9_000).step_by(1_000) {
         append(&mut client, "a", (first..first + 1_000).map(amount).collect()).await.unwrap();
     }
@@ -316,7 +316,7 @@ async fn stuck_disk_delays_only_projections() {
     let server = Running::start();
     let mut client = server.client().await;
     server.create(TOTALS);
-    // Opening this file for writing takes until it is opened for reading, as on a disk that does not answer.
+    // Opening a FIFO for writing blocks until there is a reader, which simulates a hung disk.
     let folder = server.folder.path().join("data/projections/totals/1");
     std::fs::create_dir_all(&folder).unwrap();
     let draft = folder.join(format!("{:020}.part", 1 << 17));
@@ -327,7 +327,7 @@ async fn stuck_disk_delays_only_projections() {
     server.stays_behind("query totals --key a07", ", not 132001");
     append(&mut client, "a", vec![amount(7)]).await.unwrap();
     assert_eq!(server.answer("read a --from 132000").lines().count(), 1);
-    // The disk answers again, but with an error.
+    // Unblock the write, which then fails.
     drop(std::fs::File::open(&draft).unwrap());
     assert!(server.answer("query totals --key a07").contains(r#""events":2641"#));
 }

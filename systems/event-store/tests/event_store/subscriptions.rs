@@ -1,10 +1,10 @@
-//! Subscriptions that wait are woken in time.
+//! Tests that idle subscriptions wake up promptly.
 
 use wire::event_store::client::streams::read_req::filter_options;
 
 use super::*;
 
-/// A subscription to the events of streams that begin like this.
+/// Builds a subscription to the streams whose names start with `prefix`.
 fn follow(prefix: &str, window: u32) -> ReadReq {
     let expression = filter_options::Expression { prefix: vec![prefix.to_owned()], regex: String::new() };
     let mut request = all(AllFrom::Start, 0);
@@ -18,7 +18,7 @@ fn follow(prefix: &str, window: u32) -> ReadReq {
     request
 }
 
-/// Less than the time after which a subscription looks for events of its own accord.
+/// A timeout shorter than the interval at which an idle subscription polls for events.
 const SOON: Duration = Duration::from_secs(20);
 
 #[tokio::test]

@@ -1,4 +1,4 @@
-//! Flips a bit in each byte of a data folder, one at a time. The node must never return wrong data.
+//! Flips a bit in each byte of a data directory, one at a time. The node must never return wrong data.
 
 use events::View;
 use events::cursor::Source;
@@ -7,7 +7,7 @@ use wal::MemoryDisk;
 
 use super::{DrivenNode, STREAMS, open, read};
 
-/// A data folder with a snapshot that refers to two event files, and later entries in the log.
+/// Builds a data directory with a snapshot that refers to two event files, followed by more log entries.
 fn folder() -> (MemoryDisk, View) {
     let disk = MemoryDisk::new();
     let mut driven = DrivenNode::new(&disk, usize::MAX);
@@ -49,7 +49,7 @@ fn flipped_bit_never_shortens_or_changes_a_stream() {
                     refused += 1;
                 }
                 Err(why) => assert!(why.to_string().contains(&name), "byte {byte} of {name}: {why}"),
-                // Damage has no effect in data that is stored twice, or that is not needed.
+                // Corruption is harmless in redundant or unused data.
                 Ok((node, _)) => {
                     assert_eq!(node.raft().log().last(), last, "byte {byte} of {name}");
                     assert_eq!(node.machine().view(), state, "byte {byte} of {name}");

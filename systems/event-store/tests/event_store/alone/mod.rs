@@ -1,4 +1,4 @@
-//! A single node on a disk in memory: its event files after damage and power failures, and what it reads on start.
+//! Tests of a single node on an in-memory disk: corruption, power failures, and the files read at startup.
 
 mod damage;
 mod power;
@@ -46,7 +46,7 @@ fn open(disk: &MemoryDisk) -> Result<(Node, Effects<events::Reply>), OpenError> 
     Ok((Replica::open(config(), store(), disk.clone(), Now::default(), &mut effects)?, effects))
 }
 
-/// A node that the test drives, until its disk has completed a number of calls.
+/// A node driven by the test. Its disk stops after `left` more operations.
 struct DrivenNode {
     node: Node,
     disk: MemoryDisk,
@@ -81,7 +81,7 @@ impl DrivenNode {
         self.answers.extend(effects.reply);
     }
 
-    /// Appends one event for each number. The streams take turns.
+    /// Appends one event per number, choosing the streams round-robin.
     fn append(&mut self, numbers: std::ops::Range<u8>) {
         for number in numbers {
             let event = NewEvent { id: EventId([number; 16]), kind: "x".into(), ..NewEvent::default() };
@@ -107,7 +107,7 @@ impl Files for OnDisk<'_> {
     }
 }
 
-/// The events of a read up to the first one that cannot be read, and whether there was such an event.
+/// Reads until the end or the first error. Returns the events, and whether there was an error.
 fn read(disk: &MemoryDisk, view: &View, source: &Source, is_back: bool) -> (Vec<Stored>, bool) {
     let begin = if is_back { Begin::End } else { Begin::Start };
     let mut cursor = Cursor::read(view, source.clone(), begin, is_back, u64::MAX, None).unwrap();

@@ -1,4 +1,4 @@
-//! A start reads no event files, so its cost does not grow with their number.
+//! Startup reads no event files, so its cost does not grow with their number.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
