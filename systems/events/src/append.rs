@@ -19,7 +19,7 @@ pub const LONGEST_NAME: usize = 4096;
 pub struct Append {
     /// One write for each stream.
     pub writes: Vec<Write>,
-    /// The states in which other streams must be.
+    /// The expected states of other streams.
     pub checks: Vec<(Bytes, Expected)>,
 }
 
@@ -28,7 +28,7 @@ pub struct Append {
 pub struct Write {
     /// The name of the stream.
     pub stream: Bytes,
-    /// The state in which the stream must be.
+    /// The expected state of the stream.
     pub expected: Expected,
     /// The events, in order. Without events, the write only checks the state of the stream.
     pub events: Vec<NewEvent>,
@@ -46,7 +46,7 @@ pub enum Invalid {
     /// A stream is named twice.
     #[error("stream {} is named twice", .0.escape_ascii())]
     Twice(Bytes),
-    /// Two events have the same id. Earlier versions refused that.
+    /// Two events have the same ID. Only earlier versions rejected this.
     #[error("two events have the id {0}")]
     SameId(EventId),
     /// An event for a metadata stream does not contain valid metadata.
@@ -92,8 +92,8 @@ pub(crate) fn check_event(stream: &[u8], event: &NewEvent) -> Result<(), Invalid
 }
 
 impl Append {
-    /// Checks everything that does not depend on the state of the store. Only an append that passes may enter the log.
-    /// It may have up to `most` bytes.
+    /// Runs all checks that don't depend on the store's state, including the size limit of `most` bytes. An
+    /// append must pass before it enters the log.
     ///
     /// # Errors
     /// The append is invalid.
@@ -117,8 +117,9 @@ impl Append {
         if size > most { Err(Invalid::Size { size, most }) } else { Ok(()) }
     }
 
-    /// What [`Bug::ExpectationBeforeLog`](crate::Bug::ExpectationBeforeLog) writes to the log: an append without
-    /// expectations, since one node has checked them in its view. When the append is applied, they may no longer hold.
+    /// Implements [`Bug::ExpectationBeforeLog`](crate::Bug::ExpectationBeforeLog): checks the expectations
+    /// against one node's view, and removes them from the append. They may no longer hold when the append is
+    /// applied.
     ///
     /// # Errors
     /// A stream is not in the expected state in this view.

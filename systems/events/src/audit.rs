@@ -9,25 +9,25 @@ use crate::event::Event;
 use crate::file::{Archive, Damaged, Files};
 use crate::view::View;
 
-/// How much of a file is read at once.
+/// The number of bytes per file read.
 const PIECE: u64 = 1 << 20;
-/// Where the header of an event file has the hash of the file before.
+/// The location of the previous file's hash in an event file's header.
 const HASH_BEFORE: std::ops::Range<usize> = 26..58;
 
-/// What is wrong with a store.
+/// A problem found by an audit.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("position {position}: {why}")]
 pub struct Fault {
     /// The first position that is affected.
     pub position: u64,
-    /// The fault.
+    /// A description of the problem.
     pub why: String,
-    /// Whether something could only not be read now. Then nothing is known to be damaged.
+    /// True if this is a transient read error, which doesn't imply corruption.
     pub is_passing: bool,
 }
 
 impl Fault {
-    /// Events from this position on cannot be read.
+    /// Creates the fault for a read error at `position`.
     pub fn unread(position: u64, why: &Damaged) -> Fault {
         Fault { position, why: why.to_string(), is_passing: why.is_passing }
     }
@@ -58,11 +58,11 @@ impl Audit {
         Fault { position, why: why.into(), is_passing: false }
     }
 
-    /// Checks that an event file is the one that every node wrote, and follows on the one before. Returns its size, or
-    /// none if there is no file of that number. The first one is number 1.
+    /// Checks an event file against its replicated hash, and checks that its header has the previous file's
+    /// hash. Returns its size, or `None` if the state lists no such file. Files are numbered from 1.
     ///
     /// # Errors
-    /// The file is missing, damaged, or another one.
+    /// The file is missing or corrupt, or a hash doesn't match.
     pub fn check_file(&self, files: &impl Files, number: u64) -> Result<Option<u64>, Fault> {
         let stored = |number: u64| self.view.files.get(usize::try_from(number.checked_sub(1)?).ok()?);
         let Some(file) = stored(number) else { return Ok(None) };
@@ -92,10 +92,10 @@ impl Audit {
         Ok(Some(length))
     }
 
-    /// The next events, which follow on those before. Empty at the end.
+    /// Reads and checks the next page of events. Returns an empty page at the end.
     ///
     /// # Errors
-    /// An event cannot be read, or does not follow.
+    /// An event cannot be read, or its position, revision or timestamp is out of sequence.
     pub fn next(&mut self, archive: &Archive<impl Files>) -> Result<Vec<Event>, Fault> {
         let events = self.view.events_after(archive, self.position);
         let events = events.map_err(|why| Fault::unread(self.position + 1, &why))?;
@@ -130,10 +130,10 @@ impl Audit {
         Ok(())
     }
 
-    /// Compares the table of streams with all events, after the last one. Returns the number of streams.
+    /// Compares the stream table with the events, once all have been read. Returns the number of streams.
     ///
     /// # Errors
-    /// The last event of a stream is another one.
+    /// The table and the events disagree about a stream's last event.
     pub fn finish(&self) -> Result<usize, Fault> {
         for (name, row) in self.view.streams.iter() {
             let found = self.streams.get(name).copied();

@@ -101,7 +101,7 @@ fn added_bit(bug: AddedBug) -> u64 {
 #[cfg(feature = "bugs")]
 const AGE: u64 = 10_000_000_000;
 
-/// The state that bugs need. It is local to a process: it is not replicated, and in no snapshot.
+/// The state that bugs need. It is local to a process, and is neither replicated nor included in snapshots.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Local {
     /// The log time at which the current interval of `AGE` began.

@@ -5,16 +5,16 @@ use bytes::{Buf as _, BufMut, Bytes, TryGetError};
 /// Why bytes cannot be decoded.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, thiserror::Error)]
 pub enum Malformed {
-    /// The bytes end too early.
+    /// The input is truncated.
     #[error("ends too early")]
     Short,
     /// The format has a version that this build does not read.
     #[error("has version {0}, which this build does not read")]
     Version(u8),
-    /// A field has a value without a meaning.
+    /// A field has an unknown value.
     #[error("has an unknown {0}")]
     Unknown(&'static str),
-    /// There are more bytes than the format has.
+    /// The input has trailing bytes.
     #[error("has {0} bytes too many")]
     Trailing(usize),
 }
@@ -56,7 +56,7 @@ pub(crate) fn take(from: &mut Bytes, length: usize) -> Result<Bytes, Malformed> 
     if from.len() < length { Err(Malformed::Short) } else { Ok(from.split_to(length)) }
 }
 
-/// Reads a list, each item with `get`. The length may be wrong, so no memory is reserved for it.
+/// Reads a list, decoding each item with `get`. The length may be corrupt, so nothing is preallocated.
 pub(crate) fn get_list<T>(
     from: &mut Bytes,
     get: impl Fn(&mut Bytes) -> Result<T, Malformed>,

@@ -1,8 +1,9 @@
 //! Commands, and their encoding in the log: a version, a kind, and the fields of that kind.
 //!
-//! Version 3 has the [limits](Limits) of a tail after the version: two u64, the bytes and the events. They apply from
-//! this command on, so nodes with different settings write the same event files. Version 2 is only read. It is the
-//! same, except that events from before their stream was deleted count as new when they are appended again.
+//! In version 3, the version byte is followed by the tail's [limits](Limits): a byte count and an event
+//! count, each a u64. They take effect with this command, so nodes with different settings write identical
+//! event files. Version 2 is read but no longer written. It differs only in deduplication: an event that is
+//! appended again after its stream was deleted counts as new.
 //!
 //! Appends to several streams and changes of groups have [level](raft::StateMachine::level) 1. The command that enables
 //! [links to deletions](crate::links::deletions) has level 2.
@@ -24,10 +25,10 @@ use crate::group;
 use crate::multi_append::MultiAppend;
 use crate::tail::Limits;
 
-/// Without limits.
+/// The command version without limits.
 const PLAIN: u8 = 1;
 const OLD_WITH_LIMITS: u8 = 2;
-/// With limits.
+/// The command version with limits.
 const WITH_LIMITS: u8 = 3;
 /// A caller, followed by a command of another version.
 pub(crate) const WITH_CALLER: u8 = 4;
@@ -76,13 +77,13 @@ impl AnyCommand {
     }
 }
 
-/// A decoded command, and what follows from its version.
+/// A decoded command, with its version-dependent fields.
 pub(crate) struct Logged {
     pub(crate) command: AnyCommand,
     pub(crate) caller: Caller,
     /// The limits that apply from this command on, if it has any.
     pub(crate) limits: Option<Limits>,
-    /// Whether events from before their stream was deleted count as new when they are appended again.
+    /// True if an event that is appended again after its stream was deleted counts as new.
     pub(crate) renews_deleted: bool,
 }
 
@@ -102,7 +103,7 @@ pub(crate) const ENABLE_DELETION_LINKS: u8 = 4;
 pub(crate) const ACCESS: u8 = 5;
 pub(crate) const ENABLE_DELETE_GUARD: u8 = 6;
 
-/// Encodes what comes before the kind of a command that has about this size.
+/// Encodes the header that precedes a command's kind, and reserves about `size` bytes for the rest.
 pub(crate) fn begin(limits: Option<Limits>, size: usize) -> Vec<u8> {
     let mut out = Vec::with_capacity(32 + size);
     match limits {
@@ -207,13 +208,13 @@ impl Command {
         match Command::read(command.clone()) {
             Ok(logged) => Ok(logged.level()),
             Err(Malformed::Short) if command.first() == Some(&WITH_CALLER) => Ok(access::LEVEL),
-            // No version can execute a truncated command, so all nodes that know its kind refuse it alike.
+            // No version can execute a truncated command, so every node that knows its kind rejects it.
             Err(Malformed::Short) => Ok(0),
             Err(why) => Err(why),
         }
     }
 
-    /// Decodes a command of any level, and what follows from its version.
+    /// Decodes a command of any level, with its version-dependent fields.
     pub(crate) fn read(mut from: Bytes) -> Result<Logged, Malformed> {
         let from = &mut from;
         let caller = Caller::detach(from)?;

@@ -23,11 +23,11 @@ use crate::view::View;
 pub(crate) const PAGE: usize = 64 << 10;
 /// A page also ends after about this many events were examined, even if a filter has matched few of them.
 const LOOK: u64 = 4096;
-/// How many positions are looked up at once, and how many events are read at once.
+/// The batch sizes for looking up positions and for reading events.
 const FIND: u64 = 4096;
 const READ: usize = 256;
 
-/// What to read.
+/// The events to read.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Source {
     /// All events, in the order of their positions.
@@ -79,7 +79,7 @@ pub struct Cursor {
     bugs: Bugs,
 }
 
-/// What a client wants to read.
+/// A client's read request.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Request {
@@ -87,11 +87,11 @@ pub struct Request {
     pub source: Source,
     /// Where reading begins.
     pub begin: Begin,
-    /// Whether it goes backwards.
+    /// True to read backwards.
     pub is_back: bool,
     /// How many events to read. None to [follow](Cursor::follow) new events.
     pub most: Option<u64>,
-    /// Selects among all events.
+    /// A filter for reads of all events.
     pub filter: Option<Filter>,
     /// Whether the targets of links are read, too.
     pub resolves_links: bool,
@@ -135,12 +135,13 @@ fn shown(view: &View, stream: &[u8], last_at_open: Option<u64>) -> Option<(u64, 
     let first = view.first_visible(stream, last);
     // The tombstone is visible even if the stream had been deleted before.
     let first = if is_over { first.min(last) } else { first };
-    // Of a metadata stream, only the last event is visible.
+    // Only the last event of a metadata stream is visible.
     Some((if described(stream).is_some() { first.max(last) } else { first }, last))
 }
 
 impl Cursor {
-    /// Begins to [read](Cursor::read) or to [follow](Cursor::follow). Only such a cursor knows links.
+    /// Opens a cursor to [read](Cursor::read) or [follow](Cursor::follow) a source. Unlike those
+    /// constructors, this supports links.
     ///
     /// # Errors
     /// The source consists of computed links, and events that are not indexed yet cannot be read.
@@ -193,7 +194,7 @@ impl Cursor {
         Ok(Cursor::within(bounds, view, source, (begin, is_back), most, filter))
     }
 
-    /// Reads a source that has these positions or revisions.
+    /// Creates a cursor for a source whose positions or revisions range from `first` to `last`.
     fn within(
         (first, last): (u64, u64),
         view: &View,
@@ -260,12 +261,12 @@ impl Cursor {
         }
     }
 
-    /// What the cursor reads.
+    /// Returns the source that the cursor reads.
     pub fn source(&self) -> &Source {
         &self.source
     }
 
-    /// The source and the filter of the new events that give this cursor more to read.
+    /// Returns the source and filter that select the new events for which this cursor should wake up.
     pub fn wakes_for(&self) -> (Source, Option<Filter>) {
         match &self.resolver.computed {
             Some((_, selection)) => (Source::All, Some(Filter::indexed(selection.clone()))),
@@ -345,7 +346,7 @@ impl Cursor {
                 self.ahead = self.find(view, archive)?.into();
             }
             if self.ahead.is_empty() {
-                // An index skips the events after its last one without reading them.
+                // The index has no more matches, so skip the remaining events without reading them.
                 if self.source == Source::All && self.follows() && self.uses_index() {
                     self.next = self.next.max(view.position() + 1);
                 }

@@ -13,7 +13,8 @@ use crate::codec::{Malformed, at_end, get_long, get_short, put_long, put_short, 
 pub struct EventId(pub [u8; 16]);
 
 impl fmt::Display for EventId {
-    /// Formats the id as a UUID. There is no formatting call for each byte, since every event that is read has an id.
+    /// Formats the ID as a UUID. This runs for every event that is read, so it avoids a formatting call per
+    /// byte.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         const DIGITS: [char; 16] =
             ['0', '1', '2', '3', '4', '5', '6', '7', '8', '9', 'a', 'b', 'c', 'd', 'e', 'f'];
@@ -77,7 +78,7 @@ pub struct Event {
     pub stream: Bytes,
     /// Whether this is the last event of its append.
     pub is_last: bool,
-    /// What the client has sent.
+    /// The event as the client sent it.
     pub sent: NewEvent,
 }
 

@@ -40,7 +40,7 @@ pub struct BadFilter {
 /// The largest size of a compiled expression, in bytes.
 const LARGEST: usize = 1 << 20;
 
-/// The offset at which a group closes. Its opening parenthesis stands before `text`.
+/// Returns the offset of a group's closing parenthesis. `text` starts just after the opening parenthesis.
 fn end_of_group(text: &str) -> Option<usize> {
     let (mut depth, mut is_escaped, mut is_class) = (1, false, false);
     for (at, letter) in text.char_indices() {
@@ -99,7 +99,8 @@ impl Filter {
         Ok(Filter { field, rule })
     }
 
-    /// Selects the events of the index with this name, which is one of so many prefixes of a filter.
+    /// Selects the events of the named index. `prefixes` is the number of prefixes in the client's filter,
+    /// where the index must be the only one.
     pub(crate) fn index(name: &str, prefixes: usize) -> Result<Filter, BadFilter> {
         let bad = |why: &str| BadFilter { expression: name.to_owned(), why: why.to_owned() };
         if prefixes > 1 {

@@ -1,4 +1,4 @@
-//! A cache for what is derived from each event file.
+//! An LRU cache for data derived from event files.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -10,7 +10,7 @@ use super::Damaged;
 pub(crate) struct Cache<T> {
     /// The largest total size of all items, in bytes.
     most: usize,
-    /// The number of each file with the item's size and the item; the least recently used file comes first.
+    /// Entries of file number, size and item, with the least recently used first.
     known: Mutex<VecDeque<(u64, usize, Arc<T>)>>,
 }
 
@@ -19,7 +19,7 @@ impl<T> Cache<T> {
         Cache { most, known: Mutex::default() }
     }
 
-    /// The item of this file. If it is not in the cache, `read` returns it with its size.
+    /// Returns a file's item. On a cache miss, calls `read` to load the item and its size.
     pub(crate) fn get(
         &self,
         number: u64,
@@ -36,7 +36,8 @@ impl<T> Cache<T> {
             known.push_back(found);
             return Ok(item);
         }
-        // The lock is not held, since reading takes a while. Two threads may read the same item at once.
+        // Release the lock, because reading is slow. Two threads may therefore load the same item
+        // concurrently.
         drop(known);
         let (item, size) = read()?;
         let item = Arc::new(item);

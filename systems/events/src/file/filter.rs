@@ -4,7 +4,8 @@ use bytes::{Buf as _, Bytes};
 
 use crate::recent::hash;
 
-/// The bits in the filter for each name, and how many of them each name sets. About 1 % of other names pass.
+/// The filter's size in bits per name, and the number of bits that each name sets. The false positive rate is
+/// about 1%.
 const BITS: usize = 10;
 const SET: u64 = 7;
 
@@ -35,7 +36,7 @@ impl Filter {
         !self.0.is_empty() && self.places(name).into_iter().all(|(word, bit)| self.0[word] & bit != 0)
     }
 
-    /// The bits that stand for a name: each as the index of a word, and a mask for it.
+    /// Returns the bits for a name, as pairs of word index and mask.
     fn places(&self, name: &[u8]) -> Vec<(usize, u64)> {
         // The hash is weak in its upper bits, so they are mixed.
         let mut sum = hash(name);

@@ -9,7 +9,7 @@ use super::{Damaged, END, FOOTER, Files};
 use crate::codec::{Malformed, get_short, take};
 use crate::event::Event;
 
-/// The part of a file that is kept in memory: its marks.
+/// The sparse index of a file (its marks), which is kept in memory.
 #[derive(Debug)]
 pub(super) struct Index {
     number: u64,
@@ -69,7 +69,7 @@ impl Index {
             let mut streams = Vec::new();
             for _ in 0..rest.try_get_u32_le()? {
                 let (offset, name) = (rest.try_get_u64_le()?, get_short(rest)?);
-                // A copy: a slice would keep everything that was read in memory.
+                // Copy the name, because a slice would keep the whole read buffer alive.
                 streams.push((offset, Bytes::copy_from_slice(&name)));
             }
             Ok((records, streams))
@@ -88,8 +88,8 @@ impl Index {
         16 * self.records.len() + self.streams.iter().map(|(_, name)| 64 + name.len()).sum::<usize>()
     }
 
-    /// Reads the events at the first of these positions, which must be in ascending or descending order. At least one
-    /// event is read, and more if they are in the next blocks, up to about `enough` bytes.
+    /// Reads the events for a prefix of the positions in `at`, which must be ascending or descending. Reads
+    /// at least one event, and continues through consecutive blocks up to about `enough` bytes.
     pub(super) fn events(
         &self,
         files: &impl Files,
@@ -109,8 +109,8 @@ impl Index {
         }
     }
 
-    /// The end of a range of blocks from `first` on, each of which has one of these positions. The range has about
-    /// `enough` bytes at most.
+    /// Returns the exclusive end of the run of blocks, starting at `first`, that each contain a position in
+    /// `at`. The run is limited to about `enough` bytes.
     fn together(&self, first: usize, at: &[u64], enough: usize) -> usize {
         let begin = self.records[first].0;
         let mut behind = first + 1;
@@ -124,7 +124,7 @@ impl Index {
         behind
     }
 
-    /// Reads the events at the first of these positions, as far as they are in these blocks.
+    /// Reads the events for the longest prefix of `at` that lies within `blocks`.
     fn read_events(
         &self,
         files: &impl Files,

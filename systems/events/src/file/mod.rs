@@ -1,4 +1,4 @@
-//! Event files: each has the events of one full tail, and never changes.
+//! Immutable event files, each holding the events of one full tail.
 //!
 //! The content depends only on the events, the number of the file and the file before, so it is the same on every node.
 //! All numbers are little-endian:
@@ -39,7 +39,7 @@ const END: [u8; 8] = *b"evt-last";
 const LEVEL: u16 = 1;
 const HEADER: usize = 8 + 2 + 8 + 8 + 32;
 const FOOTER: usize = 7 * 8 + 8;
-/// The least distance between two marks, in bytes.
+/// The minimum distance between two marks, in bytes.
 const BLOCK: u64 = 16 << 10;
 /// How much memory the caches for marks and for filters may use, in bytes.
 const MARKS: usize = 32 << 20;
@@ -58,7 +58,7 @@ pub trait Files {
         None
     }
 
-    /// Stores a file of that index, if possible. It need not survive a crash: what is missing is computed again.
+    /// Tries to store an index file. It need not survive a crash, because missing index files are rebuilt.
     fn save_index(&self, _name: &str, _content: &[u8]) {}
 }
 
@@ -70,12 +70,12 @@ pub struct Damaged {
     pub number: u64,
     /// The cause.
     pub why: String,
-    /// Whether the error is temporary. Then the file is not damaged.
+    /// True if the error is transient rather than a sign of corruption.
     pub is_passing: bool,
 }
 
 impl Damaged {
-    /// The damage is permanent.
+    /// Creates a permanent error.
     pub fn new(number: u64, why: impl Into<String>) -> Damaged {
         Damaged { number, why: why.into(), is_passing: false }
     }
@@ -128,9 +128,9 @@ impl<F: Files> Archive<F> {
         })
     }
 
-    /// Reads the events at the first of these positions, which must be in ascending or descending order, the first of
-    /// them in this file. At least one event is read, and more if they are in the next blocks, up to about `enough`
-    /// bytes.
+    /// Reads the events for a prefix of the positions in `at`, which must be ascending or descending and must
+    /// start in this file. Reads at least one event, and continues through consecutive blocks up to about
+    /// `enough` bytes.
     pub(crate) fn events(
         &self,
         number: u64,

@@ -16,7 +16,7 @@ const PIECE: usize = 64 << 10;
 /// A full tail that is being encoded as an event file.
 pub(crate) struct Writing {
     tail: Arc<Tail>,
-    /// The SHA-256 of the file before.
+    /// The SHA-256 of the previous file.
     before: [u8; 32],
     /// How many events were encoded, and how many bytes.
     done: usize,

@@ -25,14 +25,16 @@ use crate::view::View;
 
 /// After this time, a checkpoint that has not been applied is written again.
 const RESEND_AFTER: Duration = Duration::from_secs(1);
-/// How many events one log entry parks. Their names and reasons are limited, so this also limits its size.
+/// The maximum number of events that one log entry parks. Names and reasons have bounded lengths, so this
+/// also bounds the entry's size.
 const MAX_PARKED: usize = 100;
 /// With [`AddedBug::CheckpointBeforeParking`], links are collected for this long before they are written.
 const PARKING_DELAY: Duration = Duration::from_secs(2);
 
 /// Hands out the events of one version of a group. It does no I/O except reading events, and has no clock.
 ///
-/// Call [`step`](Dispatcher::step) after each other call, when the store has changed, and at the time that it names.
+/// Call [`step`](Dispatcher::step) after any other call, whenever the store changes, and at the due time that
+/// the last step returned.
 #[derive(Debug)]
 pub struct Dispatcher {
     /// The group as it was when the dispatcher began.
@@ -48,7 +50,7 @@ pub struct Dispatcher {
     unconfirmed: Option<Write>,
     /// How many events were finished at the last checkpoint that was applied.
     saved_finished: u64,
-    /// Since when the checkpoint could be moved.
+    /// The time at which the stored checkpoint fell behind.
     behind_since: Option<Mono>,
     /// True if an assigned link was skipped since the last step.
     has_skipped: bool,
@@ -64,7 +66,7 @@ struct Write {
     parked: Vec<Key>,
 }
 
-/// What a server has to do after a step.
+/// The actions that the server must take after a step.
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct Step {
@@ -80,9 +82,9 @@ pub struct Step {
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub struct Delivery {
-    /// The consumer answers with the id of its [event](Item::event).
+    /// The item to deliver. The consumer acknowledges it by the ID of its [event](Item::event).
     pub item: Item,
-    /// How often it was sent before, including to consumers that disconnected.
+    /// The number of earlier deliveries, including to consumers that disconnected.
     pub retries: u32,
 }
 
@@ -132,7 +134,8 @@ impl Dispatcher {
         self.cursor.uses_index()
     }
 
-    /// Adds a consumer that can have so many unanswered events. None if the group admits no more consumers.
+    /// Adds a consumer that can have up to `capacity` unacknowledged events. Returns `None` if the group is
+    /// full.
     pub fn connect(&mut self, capacity: usize) -> Option<ConsumerId> {
         self.window.connect(capacity)
     }
@@ -142,12 +145,13 @@ impl Dispatcher {
         self.window.disconnect(consumer, now);
     }
 
-    /// Takes a consumer's answer about some events. An id that names no unfinished event is ignored.
+    /// Handles a consumer's ack or nack. IDs that don't match an unfinished event are ignored.
     pub fn answer(&mut self, consumer: ConsumerId, events: &[EventId], action: &Action, now: Mono) {
         for event in events {
             self.window.answer(consumer, *event, action, now);
         }
-        // Free slots are filled at once, so the order of deliveries does not depend on how many answers a step follows.
+        // Refill free slots immediately, so that the delivery order doesn't depend on how many responses
+        // arrive between steps.
         self.window.assign(now);
     }
 
@@ -168,10 +172,10 @@ impl Dispatcher {
         self.forbidden_stream.as_deref()
     }
 
-    /// Takes back late events, reads a page of new ones, and assigns them.
+    /// Reclaims timed-out events, reads a page of new events, and assigns them to consumers.
     ///
     /// # Errors
-    /// The group cannot go on, because events cannot be read.
+    /// The group cannot make progress, because events cannot be read.
     pub fn step(&mut self, view: &View, archive: &Archive<impl Files>, now: Now) -> Result<Step, Damaged> {
         self.has_skipped = false;
         let Some(group) = self.current(view) else { return Ok(Step { command: None, due: None, parked: 0 }) };
@@ -321,7 +325,8 @@ impl Dispatcher {
         let (items, is_last) = self.cursor.items(view, archive, now)?;
         let is_of_all = *self.cursor.source() == Source::All;
         for item in items {
-            // If groups on `$all` got the links of parked events, parking those would never end.
+            // Groups on `$all` skip the links to parked events. Otherwise parking such a link would create
+            // another, without end.
             if is_of_all && is_of_a_group(&item.event) {
                 continue;
             }
@@ -377,7 +382,7 @@ impl Dispatcher {
         self.window.add(key, Unfinished { id: sent.id, place, position, pin });
     }
 
-    /// The least key from this one on whose event is not finished, as far as events were read.
+    /// Returns the smallest unfinished key at or after `from`, among the events read so far.
     fn first_unfinished(&self, from: Key) -> Option<Key> {
         let open = self.window.first_open(from);
         let parking = self.window.parking.range(from..).next().map(|(key, _)| *key);
@@ -385,7 +390,8 @@ impl Dispatcher {
         open.into_iter().chain(parking).min()
     }
 
-    /// Where a new dispatcher could begin: in the source, and in the stream of parked events.
+    /// Returns the points at which a new dispatcher could resume in the source and in the stream of parked
+    /// events.
     fn checkpoint(&self) -> (u64, u64) {
         let mut next = match self.first_unfinished(Key::Source(0)) {
             Some(Key::Source(place)) => place,
@@ -472,7 +478,7 @@ impl Dispatcher {
     }
 }
 
-/// The number by which a pinning strategy chooses the consumer of an item.
+/// Returns the hash that a pinning strategy uses to choose an item's consumer.
 fn pin(item: &Item, strategy: Strategy) -> u64 {
     #[derive(Deserialize)]
     struct Metadata {
