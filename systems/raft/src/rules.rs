@@ -1,10 +1,10 @@
-//! Rules of Raft: decisions that safety or progress rest on, each as a function of its own.
+//! The rules that Raft's safety and liveness depend on, each as a small pure function.
 //!
 //! The other files say when a rule is applied and what follows from it. They call the rules through
 //! [`Rules`](crate::mutants::Rules), which can replace one by a broken version, to test the tests.
 //!
-//! Not here: majorities (`quorum.rs`), which membership may follow which (`membership.rs`), and which messages
-//! wait for the disk (`interface.rs`).
+//! See `quorum.rs` for majorities, `membership.rs` for valid membership changes, and `interface.rs` for the
+//! messages that must wait for the disk.
 //!
 //! `§5.2` is a section of the Raft paper, extended version; "dissertation" is Ongaro's.
 
@@ -28,8 +28,8 @@ pub(crate) fn reply_counts(own: Term, reply: Term) -> bool {
     reply == own
 }
 
-/// Before an election, a node asks whether it would win, unless the leader wants the election (dissertation
-/// §9.6, §3.10).
+/// A node runs a pre-vote before an election, unless the leader is transferring leadership to it
+/// (dissertation §9.6, §3.10).
 pub(crate) fn needs_pre_vote(called_by_leader: bool) -> bool {
     !called_by_leader
 }
@@ -45,8 +45,8 @@ pub(crate) fn up_to_date(candidate: EntryId, voter: EntryId) -> bool {
     (candidate.term, candidate.index) >= (voter.term, voter.index)
 }
 
-/// A node that hears from a leader, or has just restarted and may have forgotten one, grants no votes, unless the
-/// leader wants the election (dissertation §4.2.3). Leases rest on this.
+/// A node grants no votes if it recently heard from a leader, or has just restarted and may have forgotten a
+/// leader (dissertation §4.2.3). Leases depend on this rule. It doesn't apply to a leadership transfer.
 pub(crate) fn ignores_candidates(
     now: Mono,
     heard_at: Option<Mono>,
@@ -86,13 +86,13 @@ pub(crate) fn follower_commit(leader_commit: Index, last_compared: Index) -> Ind
     leader_commit.min(last_compared)
 }
 
-/// The commit index that a heartbeat tells a follower: no more than the follower has acknowledged, as its later
-/// entries may differ (§5.3).
+/// The commit index to send in a heartbeat. It is capped at the index that the follower has acknowledged,
+/// because the follower's later entries may differ from the leader's (§5.3).
 pub(crate) fn heartbeat_commit(commit: Index, matched: Index) -> Index {
     commit.min(matched)
 }
 
-/// A log that ends before an index that its node acknowledged has lost entries.
+/// A node has lost entries if its log ends before an index that it acknowledged.
 pub(crate) fn has_lost_entries(acknowledged: Index, last: Index) -> bool {
     acknowledged > last
 }
@@ -104,7 +104,7 @@ pub(crate) fn knows_commit(commit: Index, first_of_term: Index) -> bool {
     commit >= first_of_term
 }
 
-/// A leader answers reads from its own state only while no other node can lead (dissertation §6.4.1).
+/// A leader serves reads without contacting a quorum only while its lease holds (dissertation §6.4.1).
 pub(crate) fn reads_alone(knows_commit: bool, lease_holds: bool) -> bool {
     knows_commit && lease_holds
 }

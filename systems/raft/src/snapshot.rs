@@ -1,16 +1,16 @@
-//! Log compaction by snapshots, as far as the protocol is concerned (§7).
+//! The protocol side of snapshots and log compaction (§7).
 //!
 //! The caller takes snapshots of the state machine whenever it likes, and reports one when it is on disk
 //! ([`Input::Snapshotted`](crate::Input::Snapshotted)). The log may then discard the entries it covers. It
 //! keeps a [`Tail`] of them, so that a follower that is only a little behind is served from the log.
 //!
-//! A follower that needs discarded entries is offered the snapshot ([`Message::Snapshot`]). It fetches the
-//! bytes in chunks, outside of the core. When they are on its disk, its log starts anew after the snapshot.
-//! Its acknowledgement waits for that write, so acknowledged entries are on disk at any time, in the log or
-//! in the snapshot.
+//! A follower that needs discarded entries is offered the snapshot ([`Message::Snapshot`]), and fetches it in
+//! chunks, outside the core. Once the snapshot is durable, the follower resets its log to start after it. The
+//! acknowledgment waits for that write, so acknowledged entries are always on disk, in the log or in the
+//! snapshot.
 //!
-//! Two things never happen. A snapshot does not replace a longer log: if the log has the last entry of the
-//! snapshot, it has all of them (§5.3). And a snapshot that ends before the commit index is ignored.
+//! A snapshot never replaces a log that contains its last entry, because that log has all earlier entries too
+//! (§5.3). A snapshot that ends before the commit index is ignored.
 
 use crate::checkpoint::Checkpoint;
 use crate::entry::Entry;
@@ -19,17 +19,17 @@ use crate::interface::{Diverged, Offer, Output};
 use crate::message::Message;
 use crate::raft::{Raft, Standing};
 
-/// How much of what a snapshot covers stays in the log, in entries or in bytes.
+/// The amount of snapshotted log to retain, in entries or in bytes.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub struct Tail {
-    /// Kept in any case.
+    /// The amount that is normally retained.
     pub usual: u64,
-    /// Kept at most, for a follower that is live and a little behind, or is fetching an older snapshot.
+    /// The maximum retained for a live follower that is lagging or is fetching an older snapshot.
     pub most: u64,
 }
 
 impl Default for Tail {
-    /// 5,000 entries in any case, and up to 50,000 for slow followers.
+    /// Normally 5,000 entries, and up to 50,000 for slow followers.
     fn default() -> Tail {
         Tail { usual: 5_000, most: 50_000 }
     }
@@ -66,7 +66,7 @@ impl Raft {
         usual.min(needed.unwrap_or(index)).max(self.tail_start(index, tail.most, bytes.most))
     }
 
-    /// The index after which the log has at most this many entries and bytes up to `index`.
+    /// Returns the index just before the longest tail that ends at `index` and fits both limits.
     fn tail_start(&self, index: Index, entries: u64, mut bytes: u64) -> Index {
         let fits = |entry: &&Entry| {
             let left = bytes.checked_sub(entry.weight() as u64);
@@ -76,11 +76,11 @@ impl Raft {
         let from = Index(index.0.saturating_sub(entries));
         let all = self.log.between(from, index);
         let fitting = all.iter().rev().take_while(fits).count();
-        // What was discarded before does not count against the limit.
+        // Entries that were already discarded don't count against the byte limit.
         if fitting == all.len() { from } else { Index(index.0 - fitting as u64) }
     }
 
-    /// Offers the latest snapshot to a follower that needs discarded entries, unless that was done.
+    /// Offers the latest snapshot to a follower that needs discarded entries, unless it was already offered.
     pub(crate) fn offer_snapshot(&mut self, to: NodeId, out: &mut Output) {
         let checkpoint = self.snapshot.clone();
         let upto = checkpoint.index();
@@ -110,7 +110,8 @@ impl Raft {
         if !matches!(self.standing, Standing::Leader(_)) && !self.covers(checkpoint) {
             self.reset_to(checkpoint.clone(), out);
         }
-        // The current leader has everything that the snapshot covers: it is committed.
+        // The snapshot covers only committed entries, so it matches the log of whichever node is the leader
+        // now.
         match self.leader() {
             Some(leader) if leader != self.config.id && self.covers(checkpoint) => {
                 self.acknowledge_snapshot(leader, checkpoint, out);
@@ -119,7 +120,7 @@ impl Raft {
         }
     }
 
-    /// The entry that is committed here at the end of the snapshot, if it is a different one.
+    /// Returns this node's committed entry at the snapshot's last index, if it conflicts with the snapshot.
     fn conflicting_entry(&self, checkpoint: &Checkpoint) -> Option<EntryId> {
         let ours = self.log.id_at(checkpoint.index())?;
         (checkpoint.index() <= self.commit && ours != checkpoint.id).then_some(ours)
@@ -130,8 +131,8 @@ impl Raft {
         !self.rules().needs_snapshot(checkpoint.index(), self.commit, &self.log, checkpoint.id)
     }
 
-    /// Acknowledges what the snapshot covers. It is committed, and on disk here once all writes so far are
-    /// done.
+    /// Commits and acknowledges the entries that the snapshot covers. They are durable on this node once all
+    /// pending writes complete.
     fn acknowledge_snapshot(&mut self, leader: NodeId, checkpoint: &Checkpoint, out: &mut Output) {
         self.commit_upto(checkpoint.index());
         self.acknowledge(leader, checkpoint.index(), out);

@@ -1,13 +1,13 @@
 //! Leadership transfer (dissertation §3.10).
 //!
-//! A leader that is to be stopped, or has a slow disk, can hand over without an election timeout. It stops
-//! accepting proposals, brings the chosen node's log up to date and sends it `TimeoutNow`. That node starts
-//! an election at once. Its vote requests say that the leader wants the election, so that nodes which hear
-//! from the leader vote all the same.
+//! A leader can hand over without waiting for an election timeout, for example before a shutdown or when its
+//! disk is slow. It stops accepting proposals, brings the target's log up to date and sends it `TimeoutNow`.
+//! The target starts an election immediately. Its vote requests are marked as a transfer, so nodes vote even
+//! if they have recently heard from the leader.
 //!
-//! A transfer always ends: when any node becomes leader, or when its timer fires. Then the leader accepts
-//! proposals again. The target may still start its election later, if `TimeoutNow` was slow. So a leader that
-//! has sent it uses no lease for the rest of its term.
+//! A transfer ends when any node becomes leader or the transfer times out, and the leader then accepts
+//! proposals again. A delayed `TimeoutNow` can still trigger an election later, so a leader that has sent it
+//! stops using its lease for the rest of the term.
 
 use crate::ids::{NodeId, RequestId};
 use crate::interface::{Answer, Output, Refusal, Timer};
@@ -47,7 +47,7 @@ impl Raft {
         }
     }
 
-    /// The voter with the longest matching log, of those heard from lately.
+    /// Returns the recently active voter with the highest match index.
     pub(crate) fn most_up_to_date_voter(&self) -> Option<NodeId> {
         let membership = &self.membership;
         let Standing::Leader(Leader { followers, .. }) = &self.standing else { return None };
@@ -70,7 +70,7 @@ impl Raft {
         }
     }
 
-    /// `from` has acknowledged entries: if it is the target and has the whole log now, sends `TimeoutNow`.
+    /// Sends `TimeoutNow` to `from` if it is the transfer's target and has acknowledged the whole log.
     pub(crate) fn send_timeout_now_if_ready(&mut self, from: NodeId, out: &mut Output) {
         let last = self.log.last().index;
         let Some(transfer) = self.transfer.as_mut().filter(|transfer| transfer.to == from) else { return };
@@ -80,7 +80,7 @@ impl Raft {
         if !ready || called {
             return;
         }
-        // From now on another leader may be elected by nodes that have just answered this one's heartbeats.
+        // The lease is no longer safe: nodes that just acknowledged a heartbeat may now elect another leader.
         leader.lease.end();
         if let Some(transfer) = &mut self.transfer {
             transfer.called = true;
@@ -88,7 +88,8 @@ impl Raft {
         self.send_now(from, Message::TimeoutNow, out);
     }
 
-    /// A leader was elected. Answers the waiting requests: with its ID, or with a refusal if it is this node.
+    /// Completes the transfer after an election. Pending requests get the new leader's ID, or are rejected if
+    /// this node won.
     pub(crate) fn finish_transfer(&mut self, leader: NodeId, out: &mut Output) {
         let Some(transfer) = self.transfer.take() else { return };
         if leader == self.config.id {

@@ -2,8 +2,8 @@
 
 use std::hash::{Hash, Hasher};
 
-/// A value that is no part of the state around it: any two are equal, and have the same hash. For counters
-/// that record how a state was reached, by which a model checker must not tell states apart.
+/// A wrapper whose values all compare equal and have the same hash. It holds counters that record how a state
+/// was reached, so that a model checker doesn't treat otherwise equal states as different.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Uncompared<T>(pub(crate) T);
 

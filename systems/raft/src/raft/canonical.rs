@@ -6,16 +6,16 @@
 //! - **IDs of writes.** They are only compared with each other, so all are lowered by the same amount, until
 //!   the oldest pending write is number 1. A candidate whose own vote is already on disk keeps number 0,
 //!   "before all pending writes".
-//! - **Times**, in a cluster whose `election_min` is zero: there, when a leader was last heard decides
-//!   nothing.
-//! - **The count of log writes**, which exists for observers and is no part of the log.
+//! - **Times**, if `election_min` is zero. In that case, no decision depends on when a node last heard from a
+//!   leader.
+//! - **The count of log writes**, which exists for observers and is not part of the log.
 
 use super::{Outstanding, Raft, Standing};
 use crate::interface::PersistId;
 
 impl Raft {
-    /// Removes these differences. Returns by how much the IDs of pending writes were lowered; the caller must
-    /// lower the IDs that it holds by the same.
+    /// Normalizes the state. Returns the amount subtracted from the IDs of pending writes. The caller must
+    /// subtract the same amount from the IDs that it holds.
     pub fn forget_counts(&mut self) -> u64 {
         let oldest = self.writes.outstanding.front().map_or(self.writes.last.0 + 1, |write| write.id.0);
         let lower = oldest - 1;

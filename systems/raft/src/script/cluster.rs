@@ -1,8 +1,8 @@
-//! A cluster in memory: cores with a simple disk each, the messages in flight, and the invariants, which are
-//! checked after every step. Nothing happens by itself.
+//! An in-memory cluster of Raft cores, with simulated disks and a simulated network. The caller drives every
+//! step, and the invariants are checked after each step.
 //!
-//! Writes reach a disk in order and whole, and are never lost. Other behaviour of real disks concerns the log
-//! on disk, not the core.
+//! Writes are atomic and ordered, and a completed write is never lost. Other disk faults are handled by the
+//! write-ahead log, so the core doesn't see them.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
@@ -16,7 +16,7 @@ use crate::{
 /// A node: its core while it runs, and its disk.
 #[derive(Default)]
 pub struct Node {
-    /// The core, while it runs.
+    /// The Raft core, or `None` if the node is down.
     pub raft: Option<Raft>,
     /// Term and vote on disk.
     pub hard: HardState,
@@ -35,7 +35,7 @@ pub struct Node {
     /// Messages that wait for a write.
     held: VecDeque<(PersistId, Envelope)>,
     last_write: PersistId,
-    /// The entries it has applied, itself or by a snapshot.
+    /// The applied entries, including entries covered by an installed snapshot.
     pub applied: Vec<Entry>,
 }
 
@@ -45,8 +45,8 @@ impl Node {
         Node { base: Checkpoint::genesis(membership), ..Node::default() }
     }
 
-    /// Reads the disk as a real node does at start: the log after the latest snapshot. If the log lacks the
-    /// last entry of the snapshot, it is older and is discarded.
+    /// Recovers the latest snapshot and the log after it, as a real node does on startup. A log that doesn't
+    /// contain the snapshot's last entry is stale, and is discarded.
     fn restored(&mut self) -> (Restored, Vec<Entry>) {
         let (base, applied) = match self.snapshots.last_key_value() {
             Some((_, (checkpoint, applied))) => (checkpoint.clone(), applied.clone()),
@@ -67,7 +67,7 @@ impl Node {
 
 /// A cluster with its network.
 pub struct Cluster {
-    /// All nodes, also those that are down.
+    /// All nodes, including nodes that are down.
     pub nodes: BTreeMap<NodeId, Node>,
     /// The messages in flight, the oldest first.
     pub mail: VecDeque<Envelope>,
@@ -79,9 +79,9 @@ pub struct Cluster {
     pub holds: bool,
     /// The time on all nodes.
     pub now: Now,
-    /// Answers to clients since they were last taken.
+    /// Responses to clients that the caller hasn't collected yet.
     pub answers: Vec<(NodeId, Answer)>,
-    /// Messages sent since they were last taken, as text, if they are recorded.
+    /// Descriptions of sent messages that the caller hasn't collected yet, or `None` if recording is off.
     pub sent: Option<Vec<String>>,
     /// Whether writes stay pending until `complete` is called.
     pub slow_disks: bool,
@@ -138,7 +138,7 @@ impl Cluster {
         self.perform(id, out);
     }
 
-    /// Stops a node. What was not on disk is lost.
+    /// Crashes a node, which loses all state that isn't on disk.
     pub fn crash(&mut self, id: NodeId) {
         let node = known(&mut self.nodes, id);
         node.raft = None;
@@ -149,13 +149,13 @@ impl Cluster {
         node.applied.clear();
     }
 
-    /// Starts a node from its disk; if it is new, with an empty one, as a member of no cluster yet.
+    /// Starts a node from its disk. A new node gets an empty disk and an empty membership.
     pub fn join(&mut self, id: NodeId) {
         self.nodes.entry(id).or_insert_with(|| Node::blank(Membership::default()));
         self.start(id);
     }
 
-    /// Takes a snapshot of what a node has applied. It is on disk at once.
+    /// Takes a snapshot of a node's applied state. The snapshot is durable immediately.
     pub fn snapshot(&mut self, id: NodeId) {
         let node = known(&mut self.nodes, id);
         let Some(raft) = &node.raft else { return };
@@ -180,8 +180,8 @@ impl Cluster {
         }
     }
 
-    /// Fetches the snapshot that a node was offered, if the node that offered it runs, can be reached and has
-    /// it.
+    /// Fetches the snapshot that a node was offered. Drops the offer if its sender is down, is unreachable or
+    /// doesn't have the snapshot.
     pub fn fetch(&mut self, id: NodeId) {
         let Some(offer) = known(&mut self.nodes, id).wanted.take() else { return };
         let from = &self.nodes[&offer.from];
@@ -224,7 +224,7 @@ impl Cluster {
             Wall(self.now.wall.0.saturating_add(u64::try_from(by.as_nanos()).unwrap_or(u64::MAX)));
     }
 
-    /// Gives an input to a node, if it runs.
+    /// Passes an input to a node, unless the node is down.
     pub fn step(&mut self, id: NodeId, input: Input) {
         let now = self.clock(id);
         let Some(raft) = &mut known(&mut self.nodes, id).raft else { return };
@@ -344,13 +344,12 @@ impl Cluster {
         self.step(id, Input::Persisted(last));
     }
 
-    /// How many writes of a node are pending, up to this one.
+    /// Counts a node's pending writes, up to and including `upto`.
     pub(super) fn writes_upto(&self, id: NodeId, upto: PersistId) -> usize {
         self.nodes[&id].writing.iter().take_while(|write| write.id <= upto).count()
     }
 
-    /// What a node's disk would have after this many more writes: term and vote, and the last entry of the
-    /// log.
+    /// Returns the hard state and the last log entry that a node's disk would have after `count` more writes.
     pub(super) fn disk_after(&self, id: NodeId, count: usize) -> (HardState, EntryId) {
         let node = &self.nodes[&id];
         let hard = node.writing.iter().take(count).filter_map(|write| write.hard).next_back();
@@ -359,8 +358,8 @@ impl Cluster {
         (hard.unwrap_or(node.hard), log.map_or(end, Suffix::last))
     }
 
-    /// Brings the oldest writes of a node to its disk without reporting them to the core. Returns the last
-    /// one.
+    /// Makes a node's `count` oldest writes durable without notifying the core. Returns the ID of the last
+    /// write.
     pub fn reach_disk(&mut self, id: NodeId, count: usize) -> Option<PersistId> {
         let node = known(&mut self.nodes, id);
         let count = count.min(node.writing.len());

@@ -28,11 +28,11 @@ pub enum Command {
     Deliver(Link),
     /// Delivers one message of a link; the oldest is number 1.
     DeliverOne(Link, usize),
-    /// Loses one message of a link.
+    /// Drops one message on a link.
     Lose(Link, usize),
     /// Delivers the last delivered message of a link again.
     Repeat(Link),
-    /// Loses all messages in flight from or to a node.
+    /// Drops all in-flight messages to or from a node.
     Drop(NodeId),
     /// Cuts all links of a node.
     Isolate(NodeId),
@@ -42,21 +42,21 @@ pub enum Command {
     Persist(NodeId, usize),
     /// Stops a node; this many of its pending writes still reach the disk.
     Crash(NodeId, usize),
-    /// Starts a node from its disk, after stopping it if it runs.
+    /// Starts a node from its disk. A running node is crashed first.
     Restart(NodeId),
     /// A client of a node proposes a command.
     Propose(NodeId, String),
     /// A client of a node reads.
     Read(NodeId),
-    /// Starts a node with an empty disk, as a member of no cluster yet.
+    /// Starts a new node with an empty disk and an empty membership.
     Join(NodeId),
     /// A client of a node changes the membership.
     Change(NodeId, Vec<Change>),
-    /// Asks a node to transfer leadership, to this node if one is named.
+    /// Asks a node to transfer leadership, optionally to a specific target.
     Transfer(NodeId, Option<NodeId>),
     /// The transfer timer of a node fires.
     Abandon(NodeId),
-    /// A node takes a snapshot of what it has applied.
+    /// A node takes a snapshot of its applied state.
     Snapshot(NodeId),
     /// A node fetches the snapshot that it was offered.
     Fetch(NodeId),
@@ -80,13 +80,13 @@ pub struct Link {
 pub struct Shape {
     /// The number of nodes.
     pub nodes: u16,
-    /// The most bytes of entries in one append; `None` for the default.
+    /// The maximum size of the entries in one append, in bytes, or `None` for the default.
     pub append: Option<usize>,
-    /// The most appends in flight to a follower; `None` for the default.
+    /// The maximum number of in-flight appends per follower, or `None` for the default.
     pub window: Option<usize>,
-    /// How many entries that a snapshot covers stay in the log; `None` for the default.
+    /// The number of snapshotted entries to keep in the log, or `None` for the default.
     pub tail: Option<u64>,
-    /// The assumed clock drift in thousandths, if leaders may answer reads by a lease.
+    /// The assumed clock drift in thousandths, or `None` to disable lease reads.
     pub lease: Option<u32>,
     /// When writes complete.
     pub disks: Disks,
@@ -97,7 +97,7 @@ pub struct Shape {
 /// When writes complete.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum Disks {
-    /// At once.
+    /// Immediately.
     #[default]
     Quick,
     /// On a `persist` command.
@@ -118,7 +118,7 @@ pub enum Malformed {
     Word {
         /// The word.
         word: String,
-        /// What is expected.
+        /// A description of the expected input.
         what: &'static str,
     },
     /// There are words after the end of the command.
@@ -126,7 +126,7 @@ pub enum Malformed {
     TooMuch(String),
 }
 
-/// The words of a line, one after the other.
+/// The remaining words of the line being parsed.
 struct Words<'a>(SplitWhitespace<'a>);
 
 impl<'a> Words<'a> {
@@ -166,7 +166,7 @@ fn link(word: &str) -> Result<Link, Malformed> {
     Ok(Link { from: node(from)?, to: node(to)? })
 }
 
-/// `+voter`, `+learner`, `promote=4`, `demote=2`, `-3`.
+/// Parses a membership change, such as `+voter`, `+learner`, `promote=4`, `demote=2` or `-3`.
 fn change(word: &str) -> Result<Change, Malformed> {
     let context = || "".into();
     match (word.split_once('='), word.strip_prefix('-')) {
@@ -280,11 +280,11 @@ impl Shape {
     }
 }
 
-/// The most nodes of a cluster in a script.
+/// The maximum number of nodes that `cluster` can start.
 const MOST_NODES: u16 = 99;
 
 impl Command {
-    /// The nodes that it names, and that must exist.
+    /// Returns the nodes that must exist for this command to run.
     pub(super) fn nodes(&self) -> impl Iterator<Item = NodeId> {
         let (one, other) = match self {
             Command::Cluster(_) | Command::Wait(_) | Command::Settle | Command::Heal | Command::Join(_) => {
@@ -385,7 +385,7 @@ impl fmt::Display for Command {
     }
 }
 
-/// A change as a script says it.
+/// Formats a membership change in script syntax.
 struct Shown<'a>(&'a Change);
 
 impl fmt::Display for Shown<'_> {

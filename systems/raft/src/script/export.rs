@@ -1,14 +1,14 @@
 //! Turns the recorded inputs of all cores in a run into a script with the same result.
 //!
-//! The simulator records what each core was given, and when. That is replayed in a [`Cluster`], input by
-//! input: a received message is looked up among those in flight; a completed write is persisted; a restart
-//! keeps as many pending writes as give the recorded disk. Inputs that cannot be replayed are left out. At
-//! the end, the same property must be violated.
+//! The simulator records each core's inputs with timestamps, and this module replays them in a [`Cluster`]. A
+//! received message is matched with an in-flight message, and a completed write is persisted. A restart keeps
+//! enough pending writes to reproduce the recorded disk state. Inputs that can't be replayed are skipped. The
+//! replay must violate the same property as the original run.
 //!
-//! Then as many inputs as possible are removed. Time is only kept if the result needs it.
+//! The inputs are then reduced. Delays are kept only if the violation depends on them.
 //!
-//! Not here: causes outside of the core and its writes, such as a disk that tears, loses or damages data, or
-//! answers that never leave the node. Then no property is violated, and there is no script.
+//! Failures caused outside the core can't be exported, because the replay violates no property. Examples are
+//! torn, lost or corrupted writes, and responses that never leave the node.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::Duration;
@@ -23,25 +23,25 @@ use crate::invariants::{Property, Violation};
 use crate::message::Envelope;
 use crate::raft::Raft;
 
-/// An event of a core.
+/// A recorded event on one node.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Move {
     /// The time, in nanoseconds.
     pub at: u64,
     /// The node.
     pub node: NodeId,
-    /// What happened.
+    /// The event.
     pub what: What,
 }
 
-/// What happened to a core.
+/// The kinds of recorded event.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum What {
-    /// It started, with this term and vote and this last entry on its disk.
+    /// The node started with this hard state and last log entry on disk.
     Started(HardState, EntryId),
-    /// It stopped.
+    /// The node stopped.
     Ended,
-    /// It got this input.
+    /// The core received this input.
     Given(Input),
 }
 
@@ -54,12 +54,12 @@ struct Replayed {
     violation: Option<Violation>,
 }
 
-/// How many events are replayed for minimizing.
+/// The maximum total number of events to replay while reducing.
 const BUDGET: usize = 2_000_000;
 
-/// Turns events into a script, and removes those that are not needed to violate `property`. Minimizing ends
-/// after two million replayed events, or when `stop` says so. `None` if the replay does not violate the
-/// property.
+/// Converts events to a script, and removes the events that aren't needed to violate `property`. Reducing
+/// ends after two million replayed events, or when `stop` returns true. Returns `None` if the replay doesn't
+/// violate the property.
 ///
 /// # Errors
 /// The cluster cannot be started in this build.
@@ -85,9 +85,10 @@ pub fn export(
 /// How the time between events is replayed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Clock {
-    /// Not at all; before an election timer fires, the shortest election timeout passes.
+    /// Recorded delays are ignored. Time advances by the minimum election timeout before each election timer
+    /// fires.
     Stopped,
-    /// In milliseconds.
+    /// Recorded delays are replayed with millisecond precision.
     Running,
 }
 
@@ -126,7 +127,7 @@ impl Replayer {
         }
         match &next.what {
             What::Started(hard, last) => self.start(node, *hard, *last),
-            // What reached its disk is known when it starts again.
+            // Handle the crash at the next start, which shows which writes survived.
             What::Ended => {}
             What::Given(input) => self.give(node, input),
         }
@@ -177,7 +178,8 @@ impl Replayer {
         }
     }
 
-    /// Messages are compared as text, without the content of entries, which differs here.
+    /// Delivers the message that matches `envelope`. Messages are compared by their display strings, which
+    /// omit entry payloads, because the replay uses different payloads.
     fn receive(&mut self, envelope: &Envelope) {
         let link = Link { from: envelope.from, to: envelope.to };
         let says = envelope.to_string();
@@ -190,8 +192,8 @@ impl Replayer {
         }
     }
 
-    /// A node starts. The first start needs no command. For a restart, as many pending writes reach the disk
-    /// as give the recorded state.
+    /// Replays a node's start. An initial member's first start needs no command. A restart keeps enough
+    /// pending writes to reproduce the recorded disk state.
     fn start(&mut self, node: NodeId, hard: HardState, last: EntryId) {
         let Some(known) = self.cluster.nodes.get(&node) else {
             self.run(Command::Join(node));
@@ -218,7 +220,8 @@ impl Replayer {
     }
 }
 
-/// Removes as many events as `holds` allows: halves first, then smaller and smaller groups, then single ones.
+/// Removes events as long as `holds` stays true. Tries halves first, then smaller groups, down to single
+/// events.
 fn minimize(
     moves: &mut Vec<Move>,
     stop: &dyn Fn() -> bool,
@@ -248,8 +251,8 @@ fn minimize(
     }
 }
 
-/// The text of the script. A paragraph begins with each command that starts something, and has the deliveries
-/// and writes that follow.
+/// Formats the script. Each paragraph has the commands that trigger something, followed by the resulting
+/// deliveries and writes.
 fn text(shape: &Shape, replayed: &Replayed) -> String {
     let mut text = String::new();
     if let Some(broken) = &replayed.violation {

@@ -1,11 +1,11 @@
-//! Golden scripts: what a small cluster does, command by command, with the recorded output.
+//! Golden scripts, which drive a small cluster command by command and record its output.
 //!
-//! A script shows the few steps that matter of a scenario, without time, disks, clients or random numbers. A
-//! reader can follow it line by line, and a test notices when a change of the code changes its output.
+//! A script shows the essential steps of a scenario, without real clocks, disks, clients or randomness. A
+//! reader can follow it line by line, and a test fails if a code change alters its output.
 //!
-//! A script is a text of paragraphs. Each has a comment, commands, `---`, and the output: nodes that changed
-//! (`before ⇨ after`), messages sent, answers to clients, and the first violated property. Nothing happens by
-//! itself: without a command, no message is delivered and no timer fires.
+//! A script consists of paragraphs. Each has a comment, commands, `---`, and the output. The output lists the
+//! nodes that changed (`before ⇨ after`), sent messages, responses to clients, and the first violated
+//! property. Messages are delivered and timers fire only on command.
 //!
 //! | Command | Effect |
 //! |---|---|
@@ -38,8 +38,8 @@
 //! [`play`] runs a script in a [`Cluster`]. [`export`] turns the recorded inputs of a longer run into a
 //! minimal script.
 //!
-//! Not here: disks that lose or damage data, and everything above the core, such as sessions, replies and
-//! clients. The simulator has those.
+//! Scripts don't cover disks that lose or corrupt data, or layers above the core, such as sessions, replies
+//! and clients. Use the simulator for those.
 
 mod cluster;
 mod command;
@@ -51,6 +51,6 @@ pub use command::{Command, Disks, Link, Malformed, Shape};
 pub use export::{Move, What, export};
 pub use play::{Played, ScriptError, Wrong, play};
 
-/// The name of earlier releases.
+/// An alias kept for compatibility with earlier releases.
 #[doc(hidden)]
 pub use export::export as retell;

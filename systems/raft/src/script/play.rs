@@ -30,11 +30,11 @@ pub struct ScriptError {
     pub line: usize,
     /// The line.
     pub command: String,
-    /// What is wrong with it.
+    /// The cause of the error.
     pub why: Wrong,
 }
 
-/// What is wrong with a line.
+/// An error in one line of a script.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum Wrong {
     /// It cannot be parsed.
@@ -52,10 +52,10 @@ pub enum Wrong {
     /// The node is down, so its log cannot be shown.
     #[error("{0} is down")]
     Down(NodeId),
-    /// Delivering messages never ends.
+    /// The nodes never stop sending messages.
     #[error("the nodes never stop sending messages")]
     Endless,
-    /// The script needs a bug, and this build has none.
+    /// The script enables a bug, but this build lacks the `bugs` feature.
     #[error("this build has no bugs to enable: it lacks the feature `bugs`")]
     NoBugs,
 }
@@ -63,7 +63,8 @@ pub enum Wrong {
 /// Runs a script.
 ///
 /// # Errors
-/// A line cannot be run. A violated property is no error: scripts may exist to show one.
+/// Fails if a line can't be run. A violated property is not an error, because some scripts demonstrate
+/// violations.
 pub fn play(script: &str) -> Result<Played, ScriptError> {
     let mut player = Player::default();
     let mut played = Vec::new();
@@ -135,7 +136,7 @@ impl Player {
 }
 
 impl Shape {
-    /// Starts such a cluster, and records its messages.
+    /// Starts a cluster with these options, with message recording on.
     pub(super) fn start(&self) -> Result<Cluster, Wrong> {
         let bugs = bugs(&self.bugs)?;
         let Shape { append, window, tail, lease, .. } = *self;
@@ -165,7 +166,7 @@ fn bugs(bugs: &[crate::Bug]) -> Result<crate::Bugs, Wrong> {
 }
 
 impl Cluster {
-    /// Runs a command, unless it is one of the player's own.
+    /// Runs a command. Ignores `cluster` and `log`, which `Player` handles.
     pub(super) fn run(&mut self, command: &Command) -> Result<(), Wrong> {
         if let Some(stranger) = command.nodes().find(|node| !self.nodes.contains_key(node)) {
             return Err(Wrong::NoNode(stranger));
