@@ -4,17 +4,17 @@
 //! how many requests are in flight, puts the pieces in order, and repeats the requests for lost pieces. A piece
 //! that doesn't match an open request is ignored.
 //!
-//! The first piece of a complete snapshot lists its attachments. Those that this node lacks are fetched in
-//! the same way, and each is renamed to its final name when its hash is correct. Only then is the snapshot
-//! renamed, and the core told. Otherwise a node could acknowledge the snapshot's entries and lack a part of
-//! their data, although it may become the last node that has them. Attachments are the same on all nodes, so
-//! any member can send them: if one cannot, the next is asked. They are kept, whatever happens to the
-//! snapshot, so a repeated fetch requests only the others.
+//! A snapshot's first piece lists its attachments. Missing attachments are fetched in the same way, and each
+//! gets its final name once its hash is verified. Only then does the replica rename the snapshot and notify
+//! the core. Otherwise, a node could acknowledge entries without having all their data, and later be the only
+//! node left with those entries.
 //!
-//! Another offer replaces a fetch under way only if that is stuck, or its snapshot is no longer available.
-//! Otherwise a state that takes long to fetch would never arrive, since there is always a newer one. An
-//! *older* snapshot also replaces a stuck fetch: the peer with the newer one may be lost for good, and the
-//! current leader may never have had it.
+//! Attachments are identical on all nodes, so if one member can't send an attachment, the replica tries the
+//! next member. Complete attachments are kept even if the snapshot is discarded, so a retry skips them.
+//!
+//! A new offer replaces the current fetch only if the fetch is stuck or its snapshot is no longer available.
+//! Otherwise, newer snapshots could keep restarting a slow fetch forever. Even an *older* snapshot replaces a
+//! stuck fetch, because the only peer with the newer snapshot may be permanently lost.
 
 use std::collections::VecDeque;
 
@@ -28,13 +28,13 @@ use crate::interface::{Discarded, Effects, Noted, Timer, Wait};
 use crate::replica::Replica;
 use crate::snapshots::{attachments_of, not_installed};
 
-/// After how many requests without an answer a fetch is stuck. Then another offer may replace it; for an
-/// attachment, the next member is asked.
+/// The number of unanswered requests after which a fetch is stuck. Another offer may then replace the fetch,
+/// and an attachment is requested from the next member.
 const STUCK: u32 = 5;
 
-/// A fetch in progress, of one file after the other.
+/// A fetch in progress. Files are fetched one at a time.
 pub(crate) struct Fetching {
-    /// The node that is asked.
+    /// The peer to request pieces from.
     from: NodeId,
     checkpoint: Checkpoint,
     /// How many bytes of the file have been passed to the disk.
@@ -44,11 +44,11 @@ pub(crate) struct Fetching {
     writing: bool,
     /// The length of the file, once it is known.
     total: Option<u64>,
-    /// How often the next piece was requested.
+    /// The number of times that the next piece has been requested.
     tries: u32,
     /// The attachments that are missing; the first is being fetched. `None` until the snapshot is complete.
     missing: Option<VecDeque<(u64, Attachment)>>,
-    /// How many members in a row could not send the next piece of the first one.
+    /// The number of consecutive members that couldn't send the next piece of the current attachment.
     refused: usize,
 }
 
@@ -73,13 +73,13 @@ impl Fetching {
 }
 
 impl<M: StateMachine, D: Disk> Replica<M, D> {
-    /// The core needs a snapshot that a peer offers.
+    /// Starts to fetch an offered snapshot, unless it isn't needed or another fetch is making progress.
     pub(crate) fn on_offer(&mut self, offer: Offer, effects: &mut Effects<M::Reply>) {
         let Offer { from, checkpoint } = offer;
         if let Some(fetching) = &mut self.snapshots.fetching {
             if fetching.checkpoint.id == checkpoint.id {
-                // Attachments may have to come from other members than the leader, which repeats its offer
-                // regularly.
+                // The leader repeats its offer regularly. Don't switch back to it while fetching attachments,
+                // which may have to come from another member.
                 if fetching.missing.is_none() {
                     fetching.from = from;
                 }
@@ -161,7 +161,7 @@ impl<M: StateMachine, D: Disk> Replica<M, D> {
         }
     }
 
-    /// A piece of a snapshot arrived.
+    /// Handles a received piece of a snapshot.
     pub(crate) fn on_piece(&mut self, id: EntryId, offset: u64, total: u64, bytes: Bytes) {
         let Some(fetching) = &mut self.snapshots.fetching else { return };
         let known = fetching.total.unwrap_or(total);
@@ -180,7 +180,7 @@ impl<M: StateMachine, D: Disk> Replica<M, D> {
         self.write_pieces();
     }
 
-    /// A piece of an attachment arrived.
+    /// Handles a received piece of an attachment.
     pub(crate) fn on_attachment_piece(
         &mut self,
         from: NodeId,
@@ -201,7 +201,7 @@ impl<M: StateMachine, D: Disk> Replica<M, D> {
         self.write_pieces();
     }
 
-    /// Passes the pieces that continue the file to the disk.
+    /// Writes the received pieces in order, up to the first gap.
     fn write_pieces(&mut self) {
         let Some(fetching) = &mut self.snapshots.fetching else { return };
         while let Some(bytes) = fetching.window.take(fetching.received) {
@@ -221,10 +221,10 @@ impl<M: StateMachine, D: Disk> Replica<M, D> {
         }
     }
 
-    /// Everything that was added to a file is written: continues with the next piece.
+    /// Requests more pieces, or finishes the file. Called when all queued pieces have been written.
     pub(crate) fn continue_fetching(&mut self, effects: &mut Effects<M::Reply>) {
         let Some(fetching) = &mut self.snapshots.fetching else { return };
-        // The first report only says that the draft is empty; the first piece has been requested already.
+        // Ignore the completion for the empty draft, because the first piece has already been requested.
         if !std::mem::take(&mut fetching.writing) {
             return;
         }
@@ -232,23 +232,23 @@ impl<M: StateMachine, D: Disk> Replica<M, D> {
             return self.request_pieces(effects);
         }
         let Some((_, attachment)) = fetching.attachment() else { return self.find_missing(effects) };
-        // The sender has checked each piece, so there is another problem. The file is fetched again from the
-        // beginning.
+        // The sender verified each piece, so a mismatch can't be traced to one piece. Fetch the whole file
+        // again from the next member.
         if self.wal.finish_attachment(Source::Fetched, Some(attachment)).is_err() {
             fetching.select_next_member(self.raft.id());
             self.fetch_next(effects);
         }
     }
 
-    /// The snapshot is complete: determines which of its attachments this node lacks.
+    /// Finds and starts to fetch the missing attachments, once the whole snapshot has arrived.
     fn find_missing(&mut self, effects: &mut Effects<M::Reply>) {
         let first = self.wal.first_piece(Source::Fetched);
         let Some(wanted) = first.and_then(|first| attachments_of(first).ok()) else {
             return self.stop_fetching(Discarded::Damaged);
         };
         let ours = self.machine.attachments();
-        // Attachments depend only on the log. If they differ, this node must not mix its files with those of
-        // others.
+        // Attachments depend only on the log, so a mismatch means that the nodes have diverged. Halt instead
+        // of mixing their files.
         if let Some(place) = ours.iter().zip(&wanted).position(|(ours, wanted)| ours != wanted) {
             let why = format!("attachment {} differs from this node's own", place + 1);
             return self.halt(not_installed(why), effects);
@@ -263,15 +263,15 @@ impl<M: StateMachine, D: Disk> Replica<M, D> {
         self.fetch_next(effects);
     }
 
-    /// Renames the snapshot to its final name. After that, the core is told.
+    /// Renames the snapshot to its final name. The core is notified when the rename is durable.
     fn rename_snapshot(&mut self) {
         if self.wal.finish_draft(Source::Fetched).is_err() {
             self.discard_fetched(Discarded::Damaged);
         }
     }
 
-    /// A fetched snapshot has its final name, which ends the fetch, except with `Bug::InstallBeforeFiles`,
-    /// where attachments are still missing.
+    /// Ends the fetch after the snapshot has been renamed. With `Bug::InstallBeforeFiles`, attachments may
+    /// still be missing, and the fetch continues.
     pub(crate) fn on_fetched(&mut self) {
         let lacks_files =
             self.snapshots.fetching.as_ref().is_some_and(|fetching| fetching.attachment().is_some());
@@ -282,7 +282,8 @@ impl<M: StateMachine, D: Disk> Replica<M, D> {
 
     /// Fetches the next missing attachment. After the last one, renames the snapshot.
     pub(crate) fn fetch_next(&mut self, effects: &mut Effects<M::Reply>) {
-        // One of an earlier fetch may be about to be renamed; after that, this is called again.
+        // An attachment from an earlier fetch may be waiting to be renamed. This function runs again
+        // afterward.
         if self.wal.files_attachment(Source::Fetched) {
             return;
         }
@@ -306,8 +307,8 @@ impl<M: StateMachine, D: Disk> Replica<M, D> {
         self.request_pieces(effects);
     }
 
-    /// The current member cannot send the next piece. Another one may have it: files can be damaged in
-    /// different places.
+    /// Switches to the next member when the current member can't send a piece. Each copy of a file may be
+    /// corrupt in a different place.
     fn ask_next_member(&mut self, effects: &mut Effects<M::Reply>) {
         let here = self.raft.id();
         let Some(fetching) = &mut self.snapshots.fetching else { return };

@@ -18,7 +18,7 @@ use wal::{Source, Ticket};
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct CallId(pub u64);
 
-/// A request of a client.
+/// A client request.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Call<Q> {
     /// Execute a command.
@@ -33,11 +33,11 @@ pub enum Call<Q> {
     /// Transfer leadership to a node, or to the one with the most complete log (`None`). Only the leader can
     /// do that.
     Transfer(Option<NodeId>),
-    /// Return the members, no older than this call.
+    /// Read the membership linearizably.
     Members,
-    /// Query a state that is no older than this call.
+    /// Run a linearizable query.
     Read(Q),
-    /// Query this node's own state, which may be old.
+    /// Query this node's local state, which may be stale.
     Stale(Q),
 }
 
@@ -48,7 +48,7 @@ pub enum Event<Q> {
     Peer(Envelope),
     /// A timer expired.
     Timer(Timer),
-    /// The result of a change of the disk.
+    /// The result of a disk operation.
     Disk(Ticket, io::Result<()>),
     /// A client's call.
     Call(CallId, Call<Q>),
@@ -74,16 +74,16 @@ pub enum Timer {
 pub enum Wait {
     /// This duration.
     Exactly(Duration),
-    /// A new random duration each time, uniformly distributed: at least the first, less than the second.
+    /// A duration sampled uniformly each time, from the first value (inclusive) to the second (exclusive).
     Between(Duration, Duration),
 }
 
-/// The actions that the caller must execute, in any order. Everything that depends on the disk has already
-/// waited for it.
+/// The actions that the caller must execute, in any order. All writes that they depend on are already
+/// durable.
 #[must_use = "effects must be executed, or guarantees are broken"]
 #[derive(Debug)]
 pub struct Effects<R> {
-    /// Messages for peers. Losing them costs time, but never safety.
+    /// Messages for peers. Losing them can delay progress, but is safe.
     pub send: Vec<Envelope>,
     /// The outcomes of calls. Each call gets exactly one.
     pub reply: Vec<(CallId, Outcome<R>)>,
@@ -108,7 +108,7 @@ pub enum Outcome<R> {
     Leads(NodeId),
     /// The call had no effect, and never will.
     Failed(Failed),
-    /// The call may have been executed, or may still be.
+    /// The call may have been executed, or may be executed later.
     Unknown(Unknown),
     /// The members of the cluster.
     Members(Members),
@@ -136,28 +136,28 @@ impl Deref for Members {
 /// attempt; an earlier one may have been executed.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, thiserror::Error)]
 pub enum Failed {
-    /// No leader is known, so it was not sent.
+    /// The call wasn't sent, because no leader is known.
     #[error("no leader")]
     NoLeader,
     /// The leader changed during a read.
     #[error("the leader changed")]
     LeaderChanged,
-    /// It was in this node's log, but another entry was committed in its place.
+    /// The write was in this node's log, but a different entry was committed at its index.
     #[error("overwritten before it was committed")]
     Overwritten,
     /// Too many calls are waiting.
     #[error("too many requests")]
     Busy,
-    /// This node's core refused it.
+    /// This node's Raft core rejected the call.
     #[error(transparent)]
     Refused(Refusal),
-    /// It timed out before it was sent.
+    /// The call timed out before it was sent.
     #[error("not sent in time")]
     NotSent,
     /// A read timed out.
     #[error("no answer in time")]
     ReadTimeout,
-    /// This node had halted before.
+    /// This node has halted.
     #[error("this node has halted")]
     Halted,
 }
@@ -173,19 +173,19 @@ impl From<Refusal> for Failed {
     }
 }
 
-/// Why it is unknown whether a call had an effect.
+/// The reason that a call's outcome is unknown.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, thiserror::Error)]
 pub enum Unknown {
-    /// The leader that received it has been replaced.
+    /// The leader that received the call has been replaced.
     #[error("the leader changed")]
     LeaderChanged,
-    /// The node that it was forwarded to refused it, but another copy may be under way.
+    /// The call was forwarded and rejected, but a duplicate may still be in flight.
     #[error("forwarded, and refused there: {0}")]
     Refused(Refusal),
-    /// There was no answer in time.
+    /// The call timed out.
     #[error("no answer in time")]
     Timeout,
-    /// Its session is not known (any more), or has answered the request earlier and discarded the reply.
+    /// The request's session is unknown or was evicted, or has already discarded the reply.
     #[error("the session does not remember it")]
     Forgotten,
     /// This node halted while the call was waiting.
@@ -202,10 +202,10 @@ pub enum Halt {
     /// This node was removed from the cluster.
     #[error("this node was removed from the cluster")]
     Removed,
-    /// A write or sync failed. It is unknown what is on disk, and repeating it would not tell.
+    /// A write or sync failed. The disk's contents are now unknown, even if a retry were to succeed.
     #[error("the disk failed: {0}")]
     Disk(#[from] wal::Failure),
-    /// Stored data cannot be used, although it is as it was written: another build or another cluster wrote it.
+    /// Stored data can't be used, for example because a different build or cluster wrote it.
     #[error("{0}")]
     Snapshot(String),
 }
@@ -213,19 +213,19 @@ pub enum Halt {
 /// The status of a replica.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub struct Status {
-    /// Its id.
+    /// The node's ID.
     pub id: NodeId,
-    /// Its term.
+    /// The current term.
     pub term: Term,
-    /// Its role.
+    /// The current role.
     pub role: Role,
-    /// The leader that it knows.
+    /// The leader, if known.
     pub leader: Option<NodeId>,
-    /// The last entry of its log.
+    /// The last log entry.
     pub last: EntryId,
-    /// The last entry that it knows to be committed.
+    /// The commit index.
     pub commit: Index,
-    /// The last entry that it has executed.
+    /// The index of the last applied entry.
     pub applied: Index,
     /// The last entry that its latest snapshot covers; 0 if it has none.
     pub snapshot: Index,
@@ -246,13 +246,13 @@ pub enum Noted<R> {
     Given(Input),
     /// Reads that were requested from the core.
     Asked(Vec<RequestId>),
-    /// An answer of the core.
+    /// A response from the core.
     Answered(Answer),
     /// An entry was executed.
     Executed(Entry, Fate<R>),
     /// A hash of the state after that entry.
     Reached(Index, u64),
-    /// The state was replaced by that of a snapshot, with this hash.
+    /// A snapshot was installed, and the resulting state has this hash.
     Installed(Checkpoint, u64),
     /// The attachment with this number is durable. It may have been [`Fetched`](Source::Fetched).
     Attached(Source, u64, Attachment),
@@ -265,13 +265,13 @@ pub enum Noted<R> {
 pub enum Discarded {
     /// No more pieces arrived, and another snapshot was offered.
     Stuck,
-    /// The peer no longer has it, or has a different one with the same name.
+    /// The peer no longer has the snapshot, or has a different snapshot with the same name.
     Gone,
-    /// It is complete, but damaged.
+    /// The snapshot is complete, but corrupt.
     Damaged,
-    /// It could not be written to the disk.
+    /// The snapshot couldn't be written to disk.
     Disk,
-    /// The log already has everything that it covers.
+    /// The log already has all entries that the snapshot covers.
     Unneeded,
 }
 
@@ -296,7 +296,7 @@ pub enum Fate<R> {
     Opened,
     /// The state machine executed it, with this reply.
     Done(R),
-    /// Its request had been executed before, with this reply if it had one.
+    /// The request is a duplicate. Holds the original reply, if any.
     Repeated(Option<R>),
     /// It is no longer known whether its request was executed.
     Forgotten,

@@ -51,6 +51,6 @@ pub use replica::{Config, OpenError, Replica, Wanted};
 pub use sessions::Sessions;
 pub use snapshots::Rule;
 
-/// The name of earlier releases.
+/// An alias kept for compatibility with earlier releases.
 #[doc(hidden)]
 pub use interface as seam;

@@ -1,23 +1,22 @@
-//! Starting a new cluster after a quorum was lost for good.
+//! Starts a new cluster after the permanent loss of a quorum.
 //!
-//! A cluster that has lost more than half of its voters, with their disks, can commit nothing any more: it
-//! cannot know what the lost nodes had acknowledged. To continue, an operator has to decide: *this is the
-//! state now, and other acknowledgements do not count.* The result is a new cluster that begins with the
-//! state of the old one. It has another name, so that nodes of the old cluster cannot take part if they come
-//! back.
+//! A cluster that has lost a majority of its voters and their disks can no longer commit, because it can't
+//! know what those nodes acknowledged. To continue, an operator must accept that writes may be lost, and
+//! start a new cluster from one survivor's state. The new cluster has a different name, so that old nodes
+//! can't join it if they return.
 //!
-//! The state is that of one surviving node, including all entries of its log. The last ones may never have
-//! been committed. But a committed and acknowledged entry may look the same, because a follower learns of a
-//! commit later than of the entry. So all of them are executed: acknowledged writes are kept as far as the
-//! survivor has them, and writes in doubt may have happened. If there are several survivors, the operator
-//! takes the one whose last entry has the greatest id: by term first, then by index.
+//! Recovery applies the survivor's whole log. The last entries may be uncommitted, but a follower can't tell,
+//! because it receives an entry before it learns of the commit. Applying them all preserves every
+//! acknowledged write that the survivor has, and writes with an unknown outcome may take effect. If several
+//! nodes survive, the operator picks the node with the greatest last entry ID, comparing terms first and then
+//! indexes.
 //!
 //! ```text
 //! the old folder ──salvage──► state, sessions, last entry ──plant──► a blank folder: identity, one snapshot
 //! ```
 //!
-//! The old folder is only read, except for what every start does to it (a torn tail is cut off). The new one
-//! can be used only after [`Salvaged::plant`] has returned: the caller gives the folder its final name then.
+//! The old directory is unchanged, apart from normal startup recovery, which truncates a torn tail. The new
+//! directory is usable only after [`Salvaged::plant`] returns. The caller then renames it to its final name.
 
 use std::sync::Arc;
 
@@ -29,7 +28,7 @@ use crate::replica::{Config, OpenError, Replica};
 use crate::sessions::{self, Sessions};
 use crate::snapshots::with_count;
 
-/// The state that is left of a cluster.
+/// The state recovered from a surviving node.
 pub struct Salvaged<M: StateMachine> {
     /// The state machine.
     pub machine: M,
@@ -42,13 +41,13 @@ pub struct Salvaged<M: StateMachine> {
     sessions: Sessions<M::Reply>,
 }
 
-/// Why a new folder cannot be written.
+/// An error while writing the new data directory.
 #[derive(Debug, thiserror::Error)]
 pub enum PlantError {
     /// The disk cannot be opened.
     #[error(transparent)]
     Log(#[from] wal::OpenError),
-    /// The disk has data of a node.
+    /// The disk already contains a node's data.
     #[error("the directory already contains data of {0}")]
     NotBlank(Identity),
     /// The snapshot cannot be written.
@@ -57,11 +56,11 @@ pub enum PlantError {
 }
 
 impl<M: StateMachine> Salvaged<M> {
-    /// Reads the data of a node, and executes all of its log. `membership` is the one at the beginning of the
-    /// log: see [`Config::membership`].
+    /// Reads a node's data and applies its whole log. `membership` is the initial membership. See
+    /// [`Config::membership`].
     ///
     /// # Errors
-    /// As [`Replica::open`].
+    /// Fails for the same reasons as [`Replica::open`].
     pub fn from_disk<D: Disk>(
         identity: Identity,
         membership: Membership,
@@ -84,14 +83,14 @@ impl<M: StateMachine> Salvaged<M> {
         Ok(Salvaged { machine: replica.machine, last, stamp, members, sessions: replica.sessions })
     }
 
-    /// A state of unknown origin, such as one saved by a client.
+    /// Wraps a state that has no log, such as a backup saved by a client.
     pub fn from_state(machine: M) -> Salvaged<M> {
         let (last, members) = (EntryId::new(1, 1), Arc::default());
         Salvaged { machine, last, stamp: Wall(0), members, sessions: Sessions::new(sessions::LIMIT) }
     }
 
-    /// Writes the data of the node `identity` to a blank disk. Its log begins after this state, with these
-    /// members. The caller has put the attachments of the state on the disk.
+    /// Initializes a blank disk for node `identity`, with a snapshot of this state and the given members. The
+    /// caller must first copy the state's attachments to the disk.
     ///
     /// # Errors
     /// The disk is not blank, an attachment is missing, or a write failed.
@@ -110,7 +109,7 @@ impl<M: StateMachine> Salvaged<M> {
         if !(1..).zip(&*attachments).all(|(number, attachment)| wal.has_attachment(number, *attachment)) {
             return Err(failed(&"the state has attachments, which are not copied"));
         }
-        // An empty log cannot be the end of a snapshot, so its first entry stands for the initial state.
+        // A snapshot must end at an entry, so use index 1 as a placeholder if the log was empty.
         let id = self.last.max(EntryId::new(1, 1));
         let checkpoint = Checkpoint { id, stamp: self.stamp, membership: Arc::new(members), since: id.index };
         wal.begin_draft(Source::Taken, &checkpoint).map_err(|why| failed(&why))?;

@@ -28,35 +28,35 @@ pub struct Config {
     pub identity: Identity,
     /// The settings of the log.
     pub log: wal::Options,
-    /// The members at the beginning of the first log. Empty for a node that waits to be added to a cluster.
+    /// The cluster's initial membership. Empty for a node that is waiting to be added to a cluster.
     pub membership: Membership,
     /// The id of this node's session: a random number for each start.
     pub boot: SessionId,
     /// The interval between a leader's heartbeats.
     pub heartbeat: Duration,
-    /// The election timeout: a new random value each time, at least the first and less than the second.
+    /// The range from which each election timeout is sampled. The upper bound is exclusive.
     pub election: (Duration, Duration),
-    /// How long a call waits for its answer.
+    /// The timeout for a client call.
     pub patience: Duration,
-    /// How many calls may wait at the same time.
+    /// The maximum number of pending calls.
     pub calls: usize,
-    /// How many sessions are remembered. The results of entries depend on it, so it must be the same on all
+    /// The capacity of the session table. It affects the results of entries, so it must be the same on all
     /// members.
     pub sessions: usize,
-    /// How many bytes of uncommitted entries a leader accepts before it refuses more.
+    /// The maximum size of a leader's uncommitted entries, in bytes. The leader rejects further proposals.
     pub uncommitted: usize,
     /// The largest size of an append in bytes, and how much may be in flight to one follower.
     pub append: (usize, raft::Window),
     /// When a snapshot is taken.
     pub snapshots: Rule,
-    /// How many entries the log keeps before a snapshot.
+    /// The number of snapshotted entries to retain in the log.
     pub tail: raft::Tail,
-    /// The same in bytes: see [`raft::Config::tail_bytes`].
+    /// The size limits for the retained entries, in bytes. See [`raft::Config::tail_bytes`].
     pub tail_bytes: raft::Tail,
-    /// Whether a leader may answer reads by its lease, and the assumed bound on clock drift.
+    /// The assumed bound on clock drift for lease reads, or `None` to disable them.
     pub lease: Option<raft::Lease>,
-    /// Whether a node that is the only voter becomes the leader at once. Not used with leases: the election
-    /// timeout ends the lease of the previous leader, which may have been removed from the cluster.
+    /// Whether a sole voter elects itself immediately. Ignored with leases, because the node must wait an
+    /// election timeout for the lease of a removed leader to expire.
     pub leads_alone: bool,
     /// The bugs to enable.
     pub bugs: Bugs,
@@ -108,8 +108,8 @@ const CHECK_CALLS: Duration = Duration::from_millis(100);
 /// After the disk has been idle for this long, the log's mark is moved to its end.
 const IDLE: Duration = Duration::from_millis(10);
 
-/// How many messages may wait for a disk that is blocked. Beyond that, the oldest are dropped, as if the
-/// network had lost them.
+/// The maximum number of messages that can wait for a stalled disk. Beyond that, the oldest are dropped, as
+/// if the network had lost them.
 const MAX_HELD: usize = 4096;
 
 /// One node's copy of a replicated state machine.
@@ -127,13 +127,13 @@ pub struct Replica<M: StateMachine, D: Disk> {
     pub(crate) applied: Index,
     /// The members, according to the executed part of the log.
     pub(crate) members: Members,
-    /// Writes of the core that have not been started, and the id of the last one.
+    /// The core's queued writes, and the ID of the last queued write.
     unwritten: (Group, PersistId),
-    /// The last write of the core that is under way.
+    /// The ID of the last write in the group that is being written.
     writing: Option<PersistId>,
-    /// Messages that must not be sent before that write is on disk.
+    /// Held messages, each with the write that must be durable before it is sent.
     held: VecDeque<(PersistId, Envelope)>,
-    /// Calls of this turn, which are passed to the core together.
+    /// The calls since the last flush, which are passed to the core as a batch.
     turn: Turn,
     /// The time of the latest event.
     pub(crate) now: Mono,
@@ -148,32 +148,33 @@ pub(crate) struct Journal<M: StateMachine> {
     pub(crate) wanted: Wanted<M>,
 }
 
-/// What a journal contains besides executed entries, reads and answers.
+/// Selects the events that a journal records in addition to applied entries, reads and responses.
 pub struct Wanted<M: StateMachine> {
     /// Whether to add all inputs of the core.
     pub inputs: bool,
     /// Computes a hash of the whole state.
     pub state: fn(&M, &Sessions<M::Reply>) -> u64,
-    /// After how many entries the state is hashed.
+    /// The number of entries between state hashes.
     pub every: u64,
 }
 
-/// This node's session, which numbers the writes of clients without one.
+/// This node's session, which provides request IDs for clients that have no session.
 #[derive(Debug)]
 pub(crate) struct OwnSession {
     pub(crate) id: SessionId,
     next: u64,
     state: Opening,
-    /// The pause before the next request to open it.
+    /// The backoff before retrying the request that opens the session.
     pause: Duration,
-    /// Writes that wait until it is open.
+    /// Writes that are waiting for the session to open.
     parked: Vec<(RequestId, raft::Wanted)>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Opening {
     Closed,
-    /// A leader was asked to open it. Repeated after this time, or when the leader changes.
+    /// A leader was asked to open the session. The request is retried at this time, or when the leader
+    /// changes.
     Requested(Mono),
     Open,
 }
@@ -185,8 +186,8 @@ struct Turn {
 }
 
 impl<M: StateMachine, D: Disk> Replica<M, D> {
-    /// Opens the log on `disk`, creates it at the first start, and begins as a follower. `machine` must be in
-    /// its initial state, and gets that of the latest snapshot. Blocks until recovery is done.
+    /// Opens or creates the log on `disk`, and starts as a follower. `machine` must be in its initial state,
+    /// and is restored from the latest snapshot. Blocks until recovery is done.
     ///
     /// # Errors
     /// The disk belongs to another node or cluster, or its log or snapshot is damaged. In that case, nothing
@@ -271,7 +272,7 @@ impl<M: StateMachine, D: Disk> Replica<M, D> {
         }
     }
 
-    /// Pieces of snapshots and attachments are exchanged by the replicas, without the core.
+    /// Dispatches a peer's message. The replica handles snapshot and attachment transfers without the core.
     fn on_peer(&mut self, now: Now, envelope: Envelope, effects: &mut Effects<M::Reply>) {
         let Envelope { from, to, message, .. } = envelope;
         let here = to == self.raft.id();
@@ -292,9 +293,9 @@ impl<M: StateMachine, D: Disk> Replica<M, D> {
         }
     }
 
-    /// Removes membership changes that were executed before: a message may be repeated long after the log has
-    /// removed their entries. As long as this node does not know the commit index, the core refuses changes
-    /// anyway.
+    /// Filters out membership changes that were already applied. A duplicate message can arrive long after
+    /// the original entry was compacted. No filtering is needed until this node knows the commit index,
+    /// because the core rejects all changes until then.
     fn without_repeated_changes(&self, mut proposals: Vec<Proposal>) -> Vec<Proposal> {
         if self.raft.knows_commit() {
             proposals.retain(|proposal| {
@@ -305,7 +306,7 @@ impl<M: StateMachine, D: Disk> Replica<M, D> {
         proposals
     }
 
-    /// Ends a turn: passes its calls to the core, and begins the next write if the disk is free.
+    /// Passes the collected calls to the core, and starts the next write if the disk is idle.
     pub fn flush(&mut self, now: Now, effects: &mut Effects<M::Reply>) {
         if self.halted {
             return;
@@ -314,7 +315,7 @@ impl<M: StateMachine, D: Disk> Replica<M, D> {
         let mut turn = std::mem::take(&mut self.turn);
         let waiting = &self.waiting;
         turn.proposals.retain(|proposal| {
-            // The answer to an earlier attempt may have ended this one in the same turn.
+            // The result of an earlier attempt may have completed this write since it was queued.
             matches!(proposal.wanted, raft::Wanted::Session) || waiting.is_unsent(proposal.request.id)
         });
         if !turn.proposals.is_empty() {
@@ -332,10 +333,10 @@ impl<M: StateMachine, D: Disk> Replica<M, D> {
         self.take_snapshot();
     }
 
-    /// Moves the log's mark to its end, and returns the disk. For stopping, after a flush.
+    /// Moves the log's mark to its end, and returns the disk. Call this on shutdown, after a flush.
     ///
     /// # Errors
-    /// The error of the disk. Acknowledged writes are not lost by it.
+    /// Fails on a disk error. Acknowledged writes remain durable.
     pub fn close(self) -> Result<D, wal::Failure> {
         self.wal.close()
     }
@@ -357,19 +358,19 @@ impl<M: StateMachine, D: Disk> Replica<M, D> {
         }
     }
 
-    /// The members, as far as this node has executed the log. The core uses those of the latest entry in its
-    /// log, executed or not: see [`Raft::membership`].
+    /// The membership as of the last applied entry. The core uses the latest membership in its log, even if
+    /// it isn't applied yet. See [`Raft::membership`].
     pub fn members(&self) -> &Members {
         &self.members
     }
 
-    /// The state machine, as far as this node has executed the log.
+    /// The state machine as of the last applied entry.
     pub fn machine(&self) -> &M {
         &self.machine
     }
 
-    /// Where the log was torn when it was opened, if it was: there a power failure had interrupted a write
-    /// that had not been acknowledged.
+    /// The torn tail that recovery truncated, if any. A tail is torn when a power failure interrupts an
+    /// unacknowledged write.
     pub fn torn(&self) -> Option<&wal::recovery::Cut> {
         self.torn.as_ref()
     }
@@ -379,7 +380,7 @@ impl<M: StateMachine, D: Disk> Replica<M, D> {
         self.wal.draft(Source::Fetched).is_some()
     }
 
-    /// The remembered requests and their replies.
+    /// The session table.
     pub fn sessions(&self) -> &Sessions<M::Reply> {
         &self.sessions
     }
@@ -416,8 +417,7 @@ impl<M: StateMachine, D: Disk> Replica<M, D> {
             Call::Members => self.ask(id, None, deadline),
             Call::Write { request: Some(request), command } => {
                 if self.waiting.add_write(request, id, deadline) {
-                    // A client sends its requests one after the other, so all earlier ones have been
-                    // answered.
+                    // A client sends one request at a time, so all its earlier requests have completed.
                     let request = Request { id: request, floor: request.seq };
                     self.turn.proposals.push(Proposal { request, wanted: raft::Wanted::Command(command) });
                 }
@@ -432,7 +432,7 @@ impl<M: StateMachine, D: Disk> Replica<M, D> {
         }
     }
 
-    /// Queues a read until the leader has said which entry must be executed first.
+    /// Queues a read until the leader provides its read index.
     fn ask(&mut self, id: CallId, query: Option<M::Query>, deadline: Mono) {
         let request = self.own.mint();
         self.waiting.add_read(request, id, query, deadline);
@@ -448,7 +448,8 @@ impl<M: StateMachine, D: Disk> Replica<M, D> {
         self.own.parked.push((request, wanted));
     }
 
-    /// Adds this node's writes to the turn if its session is open. Otherwise requests to open it.
+    /// Adds the parked writes to the batch if this node's session is open. Otherwise, asks the leader to open
+    /// it.
     fn open_own_session(&mut self, now: Now) {
         match self.own.state {
             Opening::Open => {
@@ -469,7 +470,7 @@ impl<M: StateMachine, D: Disk> Replica<M, D> {
         }
     }
 
-    /// Refuses queued writes when there is no leader.
+    /// Rejects the parked writes because there is no leader.
     fn refuse_parked(&mut self, effects: &mut Effects<M::Reply>) {
         for (id, _) in std::mem::take(&mut self.own.parked) {
             self.waiting.refused(id, Refusal::NoLeader, &mut effects.reply);
@@ -639,9 +640,8 @@ impl<M: StateMachine, D: Disk> Replica<M, D> {
                 self.waiting.transferred(id, Outcome::Leads(to), &mut effects.reply);
             }
             Answer::Refused { id, why } => {
-                // A refused request to open the session is not repeated at once. Otherwise a node that takes
-                // another one for the leader would repeat it forever. It is repeated when the leader changes
-                // or the pause is over.
+                // Don't retry a rejected request to open the session immediately. A node that is wrong about
+                // the leader would retry in a tight loop. Wait for the backoff or a leader change instead.
                 self.own.refused(id);
                 self.waiting.refused(id, why, &mut effects.reply);
             }
@@ -688,7 +688,7 @@ impl<M: StateMachine, D: Disk> Replica<M, D> {
         }
     }
 
-    /// Removes from disk what the core has removed from its log, except for the entry that the next write continues.
+    /// Deletes segments that the core has compacted, but keeps the entry that precedes the next write.
     pub(crate) fn forget_segments(&mut self) {
         let base = self.raft.log().base().index();
         let continued = self.unwritten.0.after().map_or(base, |after| after.index);
@@ -732,7 +732,7 @@ impl<M: StateMachine, D: Disk> Replica<M, D> {
         }
     }
 
-    /// Stops this node. All waiting calls are answered; nothing is sent or accepted any more.
+    /// Halts this node and completes all pending calls. The node then sends and accepts nothing.
     pub(crate) fn halt(&mut self, why: Halt, effects: &mut Effects<M::Reply>) {
         self.halted = true;
         self.held.clear();
@@ -763,30 +763,32 @@ impl OwnSession {
         }
     }
 
-    /// Records that a leader was asked to open the session. The request may be lost, so it is repeated, and a
-    /// second one does no harm. But each is an entry of the log. If entries take long to be executed because
-    /// the log is long, frequent requests would keep it long. So the pause doubles, up to a quarter of a
-    /// call's timeout: a write that waits for the session survives two lost requests.
+    /// Records that a leader was asked to open the session, and schedules a retry in case the request is
+    /// lost.
+    ///
+    /// Duplicates are safe, but each adds a log entry, so frequent retries could keep a backlog from
+    /// draining. The backoff therefore doubles, up to a quarter of the call timeout. With that cap, a parked
+    /// write survives two lost requests.
     fn requested(&mut self, now: Mono, patience: Duration) {
         self.state = Opening::Requested(now.after(self.pause));
         self.pause = (self.pause * 2).min(patience / 4).max(CHECK_CALLS);
     }
 
-    /// A refused request is in no log, so there is no reason to wait longer before the next one.
+    /// Resets the backoff if the opening request was rejected, because a rejected request adds no log entry.
     fn refused(&mut self, id: RequestId) {
         if id == self.opening() {
             self.pause = CHECK_CALLS;
         }
     }
 
-    /// When the pause is over, the request counts as lost.
+    /// Treats the opening request as lost once the backoff has expired.
     fn check_timeout(&mut self, now: Mono) {
         if matches!(self.state, Opening::Requested(until) if until <= now) {
             self.state = Opening::Closed;
         }
     }
 
-    /// A new leader does not know of requests to the previous one.
+    /// Allows an immediate retry, because the new leader may not have the opening request.
     fn on_new_leader(&mut self) {
         self.pause = CHECK_CALLS;
         if let Opening::Requested(_) = self.state {
@@ -794,7 +796,7 @@ impl OwnSession {
         }
     }
 
-    /// Updates the state after a change of the session table, which may or may not contain this session.
+    /// Syncs the state with the session table. `known` is true if the table contains this session.
     pub(crate) fn update(&mut self, known: bool) {
         match (self.state, known) {
             (_, true) => self.state = Opening::Open,
@@ -803,7 +805,7 @@ impl OwnSession {
         }
     }
 
-    /// The session was evicted. Continues with a new one, under the next id.
+    /// Replaces an evicted session with a new session that has the next ID.
     fn evicted(&mut self) {
         self.id = SessionId(self.id.0.wrapping_add(1));
         self.next = 2;

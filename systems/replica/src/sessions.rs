@@ -1,22 +1,20 @@
 //! Exactly-once execution of requests (Raft dissertation, §6.3).
 //!
-//! A request may reach the log twice: a client repeats it because it got no answer, or the network repeats a
-//! message. So each request has an id, consisting of a session and a number, and each node remembers as part
-//! of its state which numbers it has executed, and the replies. The decision depends only on the log, so it
-//! is the same on all nodes.
+//! A request can reach the log twice if a client retries it or the network duplicates a message. Each request
+//! therefore has an ID, made of a session and a sequence number. The replicated state records the executed
+//! IDs and their replies. Deduplication depends only on the log, so all nodes make the same decision.
 //!
-//! Number 1 opens a session. Each request carries its *floor*: all lower numbers have been answered, so their
-//! replies can be discarded, and a late copy with a lower number is not executed any more. Requests of
-//! unknown sessions are not executed either. In both cases it is no longer known whether the request was
-//! executed before, so its outcome is *unknown*.
+//! Sequence number 1 opens a session. Each request carries a *floor*, below which all requests have
+//! completed, so their replies can be discarded. A request isn't executed if it is below the floor or its
+//! session is unknown. Its outcome is *unknown*, because the table can't tell whether it was executed
+//! earlier.
 //!
 //! A membership change takes effect when its entry is appended, before it is executed. So a leader checks
 //! this table first, and does not append a change that would not be executed ([`Sessions::would_execute`]).
 //!
-//! At most [`LIMIT`] sessions are remembered. When another one is opened, the one whose last request has the
-//! oldest timestamp is evicted. The price: a copy of a session's first request that arrives after the
-//! eviction opens the session again, and is executed again. For that, it must have been under way while
-//! 10,000 other sessions were opened.
+//! The table holds at most [`LIMIT`] sessions, and evicts the least recently used session. If a duplicate of
+//! a session's first request arrives after the eviction, it reopens the session and is executed again. The
+//! duplicate would have to be in flight while 10,000 other sessions were used.
 
 use std::collections::BTreeMap;
 
@@ -24,10 +22,10 @@ use bytes::{Buf, BufMut, Bytes};
 use raft::machine::Unreadable;
 use raft::{Request, RequestId, SessionId, Wall};
 
-/// How many sessions are remembered.
+/// The default capacity of the session table.
 pub const LIMIT: usize = 10_000;
 
-/// The size at which a piece of the encoded table ends, in bytes.
+/// The target size of a piece of the encoded table, in bytes.
 const PIECE: usize = 64 << 10;
 
 /// The requests that have been executed, with their replies.
@@ -39,22 +37,22 @@ pub struct Sessions<R> {
 
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 struct Session<R> {
-    /// All lower numbers have been answered.
+    /// All requests with lower sequence numbers have completed.
     floor: u64,
-    /// The timestamp of the last request; then, to break ties, its index.
+    /// The timestamp of the last request, and its log index to break ties.
     used: (Wall, u64),
     /// The replies to executed requests at or above the floor; `None` for those without a reply.
     replies: BTreeMap<u64, Option<R>>,
 }
 
-/// What to do with a request.
+/// The result of checking a request against the session table.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Verdict<R> {
-    /// It is new: execute it, and [`Sessions::record`] the reply.
+    /// The request is new. Execute it, and [`Sessions::record`] the reply.
     Execute,
-    /// It was executed before, with this reply.
+    /// The request was already executed, with this reply.
     Repeat(Option<R>),
-    /// Do nothing: it is no longer known whether it was executed.
+    /// The table can't tell whether the request was executed. Don't execute it.
     Forgotten,
 }
 
@@ -64,14 +62,14 @@ impl<R: Clone> Sessions<R> {
         Sessions { open: BTreeMap::new(), limit }
     }
 
-    /// The name of earlier releases.
+    /// An alias of `admit`, kept for compatibility with earlier releases.
     #[doc(hidden)]
     pub fn judge(&mut self, request: &Request, stamp: Wall, index: u64) -> Verdict<R> {
         self.admit(request, stamp, index)
     }
 
-    /// Decides about a committed request; `stamp` and `index` are those of its entry. Opens the session if it
-    /// is its first request.
+    /// Decides whether to execute a committed request. `stamp` and `index` come from its log entry. A
+    /// session's first request opens the session.
     pub fn admit(&mut self, request: &Request, stamp: Wall, index: u64) -> Verdict<R> {
         let RequestId { session, seq } = request.id;
         if seq == 1 && !self.open.contains_key(&session) {

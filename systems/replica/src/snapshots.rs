@@ -1,29 +1,28 @@
 //! Snapshots: taking, sending and installing them.
 //!
 //! # Taking
-//! When it is time ([`Rule`]), the state machine is frozen between two entries, together with the session
-//! table: a node that installs the state must know which requests it includes. The frozen state is written
-//! piece by piece, the next one when the previous one has been passed to the disk, so that writes of the log
-//! wait for one piece at most, unless the log is outgrowing the snapshot.
+//! When a snapshot is due ([`Rule`]), the replica freezes the state machine between two entries. It includes
+//! the session table, because a node that installs the state must know which requests were applied. The state
+//! is written one piece at a time, so a log write waits for at most one piece, unless the log is outgrowing
+//! the snapshot.
 //!
-//! When the file is durable, the core is told, and the log removes the entries
-//! that the core removes: from memory at once, from disk before the next write. The previous snapshot is
-//! removed unless a peer is fetching it.
+//! Once the file is durable, the replica notifies the core, which compacts its log. The compacted segments
+//! are deleted before the next write. The previous snapshot is deleted unless a peer is fetching it.
 //!
 //! Attachments on which the snapshot depends are stored before it is taken, in files of their own
 //! ([`attachments`](crate::attachments)).
 //!
 //! # Damaged snapshots
-//! A node checks each piece before it sends it. If its snapshot was damaged on disk, it takes another one at
-//! once from the state in memory; otherwise a follower would fetch the same damage again and again. A node
-//! that finds its own snapshot damaged when it starts has no such state, and does not start.
+//! A node verifies each piece before sending it. If its snapshot is corrupt, it immediately takes a new
+//! snapshot from memory, so that a follower doesn't keep fetching corrupt data. On startup there is no state
+//! in memory, so a node with a corrupt snapshot fails to start.
 //!
 //! # Full disks
-//! A draft that cannot be written is given up, and the node continues. The next snapshot is taken after as
-//! many entries as usual. Until then, the log grows.
+//! If a draft can't be written, the node abandons it and keeps running. It tries again after the usual number
+//! of entries, and the log grows until then.
 //!
-//! # Left out
-//! A state is installed in one step: a node that installs a large one answers no requests meanwhile.
+//! # Limitations
+//! A snapshot is installed in one step, so a node serves no requests while it installs a large state.
 
 use std::borrow::Cow;
 use std::collections::{BTreeSet, VecDeque};
@@ -40,20 +39,19 @@ use crate::sessions::Sessions;
 
 /// When a snapshot is taken, and the size of the pieces in which it is sent.
 ///
-/// A snapshot writes the whole state, however little of it has changed. So a large one waits until the
-/// entries since the last one have as many bytes as that snapshot had: then all snapshots together write no
-/// more than the log does. But it does not wait for ever, because the log is also in memory, and is executed
-/// again at each start. Attachments that were stored meanwhile are no longer part of the state, so their size
-/// is subtracted.
+/// A snapshot writes the whole state, however little has changed. To limit write amplification, a large
+/// snapshot is delayed until the log has grown by the size of the previous snapshot. Data that has since
+/// moved to attachments doesn't count toward that size. The delay is capped, because the log is also kept in
+/// memory and replayed on every start.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Rule {
-    /// After this many entries.
+    /// The number of applied entries that triggers a snapshot.
     pub entries: u64,
-    /// Or after entries with this many bytes.
+    /// The number of applied bytes that triggers a snapshot, even with fewer entries.
     pub bytes: u64,
-    /// A state of up to this many bytes is small, and does not wait for anything else.
+    /// The maximum size of a state whose snapshots aren't delayed, in bytes.
     pub small: u64,
-    /// However large the state is, it waits for no more than this many bytes.
+    /// The maximum delay for a large state, in bytes of applied entries.
     pub large: u64,
     /// The size of the pieces that are sent to a peer, in bytes.
     pub piece: usize,
@@ -67,8 +65,8 @@ impl Default for Rule {
 }
 
 impl Rule {
-    /// Whether a snapshot is due. The last attempt was `entries` entries with `bytes` bytes ago; the last
-    /// snapshot had `last` bytes, and was `since` bytes ago.
+    /// True if a snapshot is due. `entries` and `bytes` measure the log's growth since the last attempt.
+    /// `since` is its growth in bytes since the last successful snapshot, and `last` is that snapshot's size.
     fn is_due(&self, entries: u64, bytes: u64, since: u64, last: u64) -> bool {
         let grown = entries >= self.entries || (entries > 0 && bytes >= self.bytes);
         grown && (last <= self.small || since >= last.min(self.large))
@@ -77,19 +75,20 @@ impl Rule {
 
 /// The state of taking and fetching snapshots.
 pub(crate) struct Snapshots<F> {
-    /// The index at which the latest snapshot was taken or installed, or its draft was given up.
+    /// The applied index when a snapshot was last attempted or installed.
     since: Index,
-    /// The bytes of entries that were executed since.
+    /// The size of the entries applied after index `since`, in bytes.
     bytes: u64,
     /// The bytes of entries that were executed since the latest snapshot on disk.
     since_last: u64,
     taking: Option<Taking<F>>,
     pub(crate) fetching: Option<Fetching>,
-    /// Whether an attachment was stored since, and how many bytes of the latest snapshot are in attachments now.
+    /// Whether an attachment was stored after index `since`, and how many bytes of the latest snapshot have
+    /// moved to attachments.
     attached: (bool, u64),
-    /// Snapshots of which peers have requested pieces since the latest one was written.
+    /// The snapshots that peers have requested since the latest snapshot was written.
     requested: BTreeSet<EntryId>,
-    /// The latest snapshot that the core knows.
+    /// The index of the latest snapshot reported to the core.
     pub(crate) reported: Index,
 }
 
@@ -122,13 +121,14 @@ impl<F> Snapshots<F> {
         }
     }
 
-    /// An entry of this size was executed.
+    /// Records the size of an applied entry.
     pub(crate) fn executed(&mut self, weight: usize) {
         self.bytes += weight as u64;
         self.since_last += weight as u64;
     }
 
-    /// An attachment was stored. What was executed since the latest snapshot is not in that.
+    /// Records a stored attachment. Bytes applied after the latest snapshot don't count, because they were
+    /// never in that snapshot.
     pub(crate) fn attached(&mut self, length: u64) {
         self.attached = (true, self.attached.1 + length.saturating_sub(self.since_last));
     }
@@ -140,8 +140,9 @@ impl<F> Snapshots<F> {
     }
 }
 
-/// The pieces of the session table; those of the state machine follow. A first piece has the number of the
-/// table's pieces (u64), then the attachments on which the snapshot depends: length u64, hash (32).
+/// Prepends a header piece to the session table's pieces. The header has the number of table pieces (u64),
+/// followed by each attachment's length (u64) and hash (32 bytes). The caller adds the state machine's
+/// pieces.
 pub(crate) fn with_count(sessions: Vec<Bytes>, attachments: &[Attachment]) -> VecDeque<Bytes> {
     let mut first = Vec::with_capacity(8 + 40 * attachments.len());
     first.put_u64_le(sessions.len() as u64);
@@ -164,7 +165,7 @@ pub(crate) fn attachments_of(mut first: Bytes) -> Result<Vec<Attachment>, TryGet
     Ok(found)
 }
 
-/// Loads a snapshot: the session table, which must be empty before, then the state machine.
+/// Restores the session table and then the state machine from a snapshot. `sessions` must be empty.
 fn restore<M: StateMachine>(
     machine: &mut M,
     mut sessions: Sessions<M::Reply>,
@@ -197,8 +198,8 @@ impl<M: StateMachine, D: Disk> Replica<M, D> {
         if !due || self.snapshots.taking.is_some() || self.wal.draft(Source::Taken).is_some() {
             return;
         }
-        // Data that has no attachment yet would become part of the snapshot. That is better than a log that
-        // grows without bound.
+        // Wait for pending attachments, so that their data stays out of the snapshot. Limit the wait, so that
+        // the log can't grow without bound.
         if self.snapshots.since_last < rule.large && self.machine.unstored().is_some() {
             return;
         }
@@ -239,7 +240,7 @@ impl<M: StateMachine, D: Disk> Replica<M, D> {
         sessions
     }
 
-    /// Everything that was added to a draft is written: continues with the next piece.
+    /// Continues with the next piece. Called when all queued pieces of a draft have been written.
     pub(crate) fn on_draft_written(&mut self, source: Source, effects: &mut Effects<M::Reply>) {
         match source {
             Source::Taken => self.write_state(),
@@ -264,14 +265,14 @@ impl<M: StateMachine, D: Disk> Replica<M, D> {
         let _ = self.wal.finish_draft(Source::Taken);
     }
 
-    /// Gives up the snapshot that is being taken, unless it is almost finished.
+    /// Cancels the snapshot that is being taken, unless its draft is already being finalized.
     pub(crate) fn cancel_snapshot(&mut self) {
         if self.snapshots.taking.take().is_some() {
             self.wal.give_up_draft(Source::Taken);
         }
     }
 
-    /// A draft cannot be written. Nothing else is affected.
+    /// Abandons a draft that couldn't be written. The node keeps running.
     pub(crate) fn on_draft_given_up(&mut self, source: Source, failure: wal::Failure) {
         match source {
             Source::Taken => {
@@ -282,7 +283,7 @@ impl<M: StateMachine, D: Disk> Replica<M, D> {
         }
     }
 
-    /// A snapshot is durable.
+    /// Handles a snapshot that has become durable.
     pub(crate) fn on_snapshot(
         &mut self,
         now: Now,
@@ -301,9 +302,11 @@ impl<M: StateMachine, D: Disk> Replica<M, D> {
         self.tell_of_snapshot(now, effects);
     }
 
-    /// Tells the core of the latest snapshot, once the state has reached it: a fetched snapshot may be ahead
-    /// of the state if the log was faster. Snapshots that the core offers to others are on disk. Those that
-    /// it no longer offers are removed, unless a peer is still fetching them.
+    /// Reports the latest durable snapshot to the core, once its index has been applied. A fetched snapshot
+    /// can be ahead of the state machine if the same entries arrived through the log first.
+    ///
+    /// Older snapshots are deleted only afterward, so the core never offers a missing file. They are kept if
+    /// a peer is still fetching them.
     pub(crate) fn tell_of_snapshot(&mut self, now: Now, effects: &mut Effects<M::Reply>) {
         let latest = self.wal.snapshot().map_or(Index(0), Checkpoint::index);
         if latest <= self.snapshots.reported || latest > self.applied {
@@ -345,7 +348,7 @@ impl<M: StateMachine, D: Disk> Replica<M, D> {
 
     // --- installing ---------------------------------------------------------------------------
 
-    /// Replaces the state by that of a snapshot on disk.
+    /// Restores the state from a snapshot on disk.
     pub(crate) fn install(&mut self, checkpoint: &Checkpoint, effects: &mut Effects<M::Reply>) {
         assert_eq!(self.wal.snapshot(), Some(checkpoint), "the fetched snapshot must be the latest one");
         match read(&self.wal, &mut self.machine, Sessions::new(self.config.sessions)) {
