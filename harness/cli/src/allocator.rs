@@ -1,4 +1,4 @@
-//! Gives each server that this program contains the allocator that its own program has.
+//! Gives each embedded server the same allocator as its standalone binary.
 //!
 //! `raft-node` and `event-store` make dozens of small allocations for each request, and mimalloc serves those
 //! faster than glibc. It also takes a tenth more memory, and at least a few megabytes for its huge

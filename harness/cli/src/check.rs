@@ -124,7 +124,7 @@ fn check_files(files: &[PathBuf], args: &CheckArgs, budget: &Budget) -> Result<C
     if args.isolation.is_some() && model != Model::Transactions {
         return Err(no_levels());
     }
-    // A history without a compare-and-set is detected as one that may have some.
+    // Detection reports a CAS register even if the history has no compare-and-set.
     let name = if model == Model::CasRegister { Model::Register.name() } else { model.name() };
     let has_flags = |workload: &&'static Entry| {
         !args.flags().is_empty() || !source.as_recorded(workload).flags().is_empty()
@@ -234,7 +234,7 @@ impl Initial<'_> {
         })
     }
 
-    /// What each key holds before the first transaction.
+    /// Returns the value of each key before the first transaction.
     fn of_transactions(&self) -> Result<Seen, Refusal> {
         let Some(text) = self.0 else { return Ok(Seen::Nothing) };
         let seen = match serde_json::from_str(text).unwrap_or_else(|_| Value::from(text)) {
@@ -262,7 +262,7 @@ impl Initial<'_> {
     }
 }
 
-/// What every check needs.
+/// The arguments and budget shared by all checks.
 struct Context<'a> {
     args: &'a CheckArgs,
     budget: &'a Budget,
@@ -294,7 +294,7 @@ impl Context<'_> {
         workload.visit(AsWorkload { choice, context: self, source })
     }
 
-    /// Ends the refusal of a flag that the inferred model does not take.
+    /// Returns a hint to append to the error for a flag that the inferred model doesn't support.
     fn hint_about_model(&self, takes: impl Fn(Flag) -> bool) -> String {
         let flag = self.args.flags().into_iter().find(|flag| !takes(*flag));
         let flag = flag.filter(|_| self.args.model_name == Model::Auto.name());
@@ -314,7 +314,7 @@ impl Context<'_> {
         let model = runner::model_of(command, errors.path(), self.budget.time);
         let model = model.map_err(|error| Refusal::wrong(format_args!("--model-program: {error}")))?;
         self.report(model.name(), source, |source, run| {
-            // Only the whole file shows which field has the answers of each kind of op.
+            // The whole file is needed to tell which field holds the results of each kind of op.
             let Loaded { path, history, lines, remarks } =
                 load::<Plain>(model.name(), self.args, source, |_| true)?;
             let loaded = Loaded { path, history: application::calls_of(history), lines, remarks };
@@ -358,7 +358,7 @@ impl Context<'_> {
         })
     }
 
-    /// A note if the user has set a limit, and the check has needed clearly more.
+    /// Returns a note if the check clearly exceeded a limit that the user set.
     fn exceeded_limits(&self, took: Duration, bytes: Option<u64>) -> Option<String> {
         let Budget { time, memory, .. } = *self.budget;
         let bytes = bytes.unwrap_or_default();
@@ -373,7 +373,7 @@ impl Context<'_> {
         })
     }
 
-    /// Adds what is known about the file to the findings of `check`.
+    /// Runs `check` and adds the file's metadata to its findings.
     fn report(
         &self,
         model: &'static str,

@@ -1,7 +1,7 @@
 //! `harness convert`: writes a history in another format.
 //!
-//! The values of ops are copied as they are, without a data type. The structure is checked: lines that are no
-//! valid history are refused in any format.
+//! Op values are copied without being interpreted. The structure is still validated, so a malformed history
+//! is rejected in every format.
 
 use std::io::{self, BufWriter, Write};
 
@@ -78,7 +78,7 @@ fn operations(reader: &mut Reader<impl io::BufRead, Plain>, out: &mut impl Write
     let mut pairing = Pairing::default();
     while let Some(line) = reader.next() {
         let mut line = line.map_err(Failed::Read)?;
-        // Porcupine's ops have no place for other fields than their input and output.
+        // Porcupine's format can only store extra fields inside an op's input and output.
         let merged = reader.take_extras().merge_into(&mut line);
         merged.map_err(|why| {
             Failed::Unfit(format!("{why}, which Porcupine's JSON cannot represent; use jsonl or edn"))

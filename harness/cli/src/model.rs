@@ -20,7 +20,7 @@ use terminal::memory;
 
 use crate::args::ModelArgs;
 
-/// A core with its profiles and bugs.
+/// A protocol to model-check, with its profiles and bugs.
 trait Core {
     /// The name of the system.
     fn name(&self) -> &'static str;
@@ -54,7 +54,7 @@ struct Searched {
 /// A verdict with its reason.
 struct SearchResult {
     verdict: engine::Verdict,
-    /// Why a search that found nothing proves nothing.
+    /// The reason why a search without a violation is inconclusive.
     reason: Option<String>,
     /// Whether to skip the remaining profiles.
     is_last: bool,
@@ -117,7 +117,7 @@ pub(crate) fn model(args: &ModelArgs) -> Result<Exit, Refusal> {
 struct Search<'a> {
     core: &'a dyn Core,
     bounds: &'a str,
-    /// The profiles that were named; empty for all of the bounds.
+    /// The profiles that the user selected. If empty, all profiles of `bounds` are searched.
     chosen: &'a [String],
     time_limit: Option<Duration>,
 }
@@ -250,7 +250,7 @@ impl Search<'_> {
         )
     }
 
-    /// The verdict on all requested profiles. One that was not searched is unknown.
+    /// Returns the worst verdict of the requested profiles. A skipped profile counts as unknown.
     fn verdict(&self, searched: &[Searched]) -> engine::Verdict {
         let is_complete = searched.len() == self.core.profiles().len();
         let at_best = if is_complete { engine::Verdict::Valid } else { engine::Verdict::Unknown };

@@ -57,7 +57,7 @@ pub(crate) fn sim(args: &SimArgs) -> Result<Exit, Refusal> {
     output.report(&title, cases, result)
 }
 
-/// Runs the seeds up to the first failure, and reduces that.
+/// Runs seeds until one fails, and then reduces that failure.
 fn sweep(
     mut series: Series,
     arguments: &Arguments,

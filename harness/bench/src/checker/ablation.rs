@@ -1,5 +1,5 @@
-//! What each reduction of the frontier search gains: the same histories with one reduction switched off at a
-//! time.
+//! Measures the benefit of each frontier search reduction by checking the same histories with one reduction
+//! disabled at a time.
 
 use std::fmt;
 
@@ -8,7 +8,7 @@ use serde::Serialize;
 
 use super::report::number;
 
-/// A way to carry out a check.
+/// A named checker configuration.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Variant {
     pub name: &'static str,

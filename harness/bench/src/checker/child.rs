@@ -8,11 +8,11 @@ use super::report::RowReport;
 
 /// Starts this program with these arguments to measure a row. Returns an error message if that fails.
 pub(super) fn measure(arguments: &[String]) -> Result<RowReport, String> {
-    // The file of this program may be replaced meanwhile, by another build.
+    // Use `/proc/self/exe`, because another build may replace the binary in the meantime.
     let child = Command::new("/proc/self/exe")
         .args(["bench", "checker"])
         .args(arguments)
-        // It stays open as long as this process runs; see `exit_with_parent`.
+        // The pipe stays open as long as this process runs. See `exit_with_parent`.
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
         .spawn()

@@ -1,8 +1,8 @@
-//! Recorded histories: a folder with an `INDEX.tsv`.
+//! A corpus of recorded histories: a directory with an `INDEX.tsv`.
 //!
 //! The first line of the index names the columns. Each other line is one history: file, format, data type,
 //! number of ops, and the expected verdict (`linearizable` or `not-linearizable`; anything else is not
-//! compared). More columns may follow. The files of one folder make one row.
+//! compared). More columns may follow. The files in each directory form one row.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -17,7 +17,7 @@ use super::measure::{Options, TimedCheck, add_engines, float};
 use super::report::{RowReport, maximum};
 use super::typed_history::TypedHistory;
 
-/// The histories of one folder.
+/// The histories in one directory.
 #[derive(Debug)]
 pub(super) struct Folder {
     pub name: String,
@@ -29,7 +29,7 @@ pub(super) struct Folder {
 /// A history and its expected verdict.
 #[derive(Debug)]
 pub(super) struct Known {
-    /// The path below the index.
+    /// The path relative to the index.
     pub file: String,
     pub history: TypedHistory,
     pub expected: Option<Verdict>,
@@ -42,7 +42,7 @@ impl Known {
     }
 }
 
-/// Reads an index and its histories, by folder.
+/// Reads an index and its histories, grouped by directory.
 pub(super) fn read(root: &Path) -> Result<Vec<Folder>, Refusal> {
     let index = root.join("INDEX.tsv");
     let text = fs::read_to_string(&index).map_err(|error| source::refuse(&index, error))?;
@@ -73,7 +73,7 @@ pub(super) fn read(root: &Path) -> Result<Vec<Folder>, Refusal> {
     Ok(folders.into_values().collect())
 }
 
-/// The most milliseconds that all histories of a folder, the slowest one, and some single ones should take.
+/// Time targets in milliseconds: for a whole directory, for its slowest history, and for individual files.
 struct Target {
     folder: &'static str,
     sum: Option<f64>,
@@ -86,7 +86,7 @@ const TARGETS: [Target; 2] = [
     Target { folder: "porcupine-kv", sum: None, worst: None, files: &[("c50-bad", 0.5), ("c10-ok", 0.2)] },
 ];
 
-/// Checks every history of a folder.
+/// Checks every history in a directory.
 pub(super) fn measure(folder: &Folder, options: &Options) -> RowReport {
     let mut report = RowReport::new(&folder.name, "recorded histories with expected verdicts");
     let (mut times, mut with_evidence, mut agree) = (Vec::new(), 0.0, 0_usize);

@@ -16,12 +16,12 @@ pub(super) struct Options {
     pub setup: Setup,
     pub budget: Budget,
     pub runs: usize,
-    /// Only the first seed, and only the time of the check.
+    /// True to use only the first seed and measure only the check time.
     pub brief: bool,
 }
 
 impl Options {
-    /// The same without the search for evidence.
+    /// Returns these options with the search for evidence disabled.
     pub(super) fn bare(&self) -> Options {
         let mut options = *self;
         options.setup.bare = true;
@@ -35,12 +35,12 @@ pub(super) struct TimedCheck {
     pub verdict: Verdict,
     /// Milliseconds, the median of all runs.
     pub ms: f64,
-    /// Milliseconds of processor time, which are fewer if the machine has other work.
+    /// CPU time in milliseconds, which excludes time spent waiting on a busy machine.
     pub processor_ms: f64,
 }
 
 impl TimedCheck {
-    /// Repeats the check; only once if it reached a limit, since it would again.
+    /// Times repeated checks. A check that hits a limit is not repeated, since it would hit it again.
     pub(super) fn of(history: &TypedHistory, options: &Options) -> TimedCheck {
         let (mut times, mut processor) = (Vec::new(), Vec::new());
         loop {
@@ -159,9 +159,9 @@ fn growth(history: &TypedHistory, options: &Options) -> Option<u64> {
 /// Below this, processor time is not reported: the kernel updates it every few milliseconds.
 const MIN_PROCESSOR_MS: f64 = 50.0;
 
-/// The smallest power of two, in MiB, that the search needs by its own count. This excludes what grows with
-/// every history: the ops, and the order that proves the verdict. Only the frontier search is measured, since
-/// the rules reserve memory in advance.
+/// Returns the smallest power-of-two memory budget, in MiB, with which the search reaches a verdict. This
+/// excludes the ops and the linearization, which grow with any history. Only the frontier search is measured,
+/// since the rules reserve memory in advance.
 fn search_memory(history: &TypedHistory, options: &Options) -> Option<f64> {
     let mut setup = options.bare().setup;
     setup.engine = Choice::Frontier;

@@ -13,9 +13,9 @@
 //! {"verdict": "valid", "ms": 1.25}
 //! ```
 //!
-//! The verdict is `valid`, `invalid` or `unknown`. `ms` is the time that the check took by the peer's own
-//! clock, without parsing, since ours is measured like that. The two check in turns, and the median of the
-//! ratios of neighbouring turns is reported.
+//! The verdict is `valid`, `invalid` or `unknown`. `ms` is the check time as measured by the peer. Like ours,
+//! it excludes parsing. The two checkers run alternately, and the report shows the median time ratio of
+//! adjacent runs.
 
 use std::fs::{self, File};
 use std::io::{self, Read as _, Seek as _};
@@ -53,7 +53,7 @@ impl FromStr for Peer {
     }
 }
 
-/// Its answer for one history.
+/// The peer's result for one history.
 #[derive(Clone, PartialEq, Debug, Deserialize)]
 struct Answer {
     verdict: Verdict,
@@ -92,7 +92,7 @@ impl Files {
     }
 }
 
-/// The most bytes of an answer that are read.
+/// The maximum number of bytes read from the peer's output.
 const LONGEST: u64 = 1 << 16;
 
 impl Peer {
@@ -105,7 +105,7 @@ impl Peer {
         }
     }
 
-    /// Checks a history in turns with the peer: ours, theirs, theirs, ours, and so on.
+    /// Runs both checkers on a history in alternating order: ours, theirs, theirs, ours, and so on.
     pub(super) fn compare(
         &self,
         history: &TypedHistory,

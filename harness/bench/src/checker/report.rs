@@ -15,7 +15,7 @@ pub(super) struct RowReport {
     #[serde(rename = "story")]
     pub description: String,
     pub histories: usize,
-    /// Of all histories together.
+    /// The total number of ops in all histories.
     pub ops: usize,
     /// The number of histories by verdict.
     pub verdicts: BTreeMap<String, usize>,
@@ -103,7 +103,7 @@ impl fmt::Display for RowReport {
 }
 
 impl RowReport {
-    /// `1000 ops, valid, by zones, since every value is written once`.
+    /// Summarizes the row, as in `1000 ops, valid, by zones, since every value is written once`.
     fn found_and_by(&self) -> String {
         let together = if self.histories == 1 { "" } else { " together" };
         let by = match self.by.as_slice() {
@@ -117,7 +117,7 @@ impl RowReport {
         format!("{} ops{together}, {}{by}", self.ops, self.words())
     }
 
-    /// `valid`, or `9 invalid, 1 valid`.
+    /// Formats the verdicts, as in `valid` or `9 invalid, 1 valid`.
     fn words(&self) -> String {
         if self.histories == 1 {
             return self.verdicts.keys().cloned().collect();

@@ -27,19 +27,19 @@ pub(super) enum What {
 #[derive(Clone, Debug)]
 pub(super) struct Checks {
     pub data_type: DataType,
-    /// Its own seed is replaced by 0, 1, 2 and so on.
+    /// The generator's plan. Its seed is replaced by 0, 1, 2 and so on.
     pub plan: Plan,
     pub seeds: u64,
     pub expected: Expected,
     pub targets: Targets,
 }
 
-/// What is known about the verdict from the way a history was generated.
+/// The verdict that a generated history has by construction.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Expected {
     Valid,
     Invalid,
-    /// An answer was replaced by another, which may be right by chance.
+    /// A result was replaced with a different value, which may be correct by chance.
     Either,
 }
 
@@ -176,8 +176,8 @@ fn full_rows() -> Vec<Row> {
     ]
 }
 
-/// The most ops of a history for a peer or an ablation. Files with more would have gigabytes, and our rules
-/// for long histories are not what is compared.
+/// The maximum ops per history in a peer comparison or an ablation. Longer histories would take gigabytes on
+/// disk, and our rules for long histories are not the subject of the comparison.
 pub(super) const MOST_COMPARED: usize = 1_000_000;
 
 /// A broken history. The seed decides the data type and the defect.
@@ -197,7 +197,7 @@ pub(super) fn broken(seed: u64, ops: usize) -> (DataType, Plan) {
     }
 }
 
-/// Why a check has no verdict.
+/// Names the limit that prevented a verdict.
 pub(super) fn limit_name(why: Why) -> &'static str {
     match why {
         Why::OutOfTime => "out of time",

@@ -41,7 +41,7 @@ pub(super) enum TypedHistory {
 }
 
 impl TypedHistory {
-    /// Reads a file; `None` if its ops are not measured.
+    /// Reads a history file. Returns `None` if its data type has no benchmark.
     pub(super) fn read(path: &Path) -> Result<Option<TypedHistory>, Refusal> {
         let source = Source::open(path, FormatArg::Auto, SemanticsArg::Auto)?;
         Ok(match source.ops(Model::Auto)? {
@@ -74,7 +74,7 @@ impl TypedHistory {
         }
     }
 
-    /// Checks it.
+    /// Checks the history.
     pub(super) fn check(&self, setup: Setup, budget: &Budget) -> Verdict {
         fn check<O: Operation>(
             checker: impl Into<Box<dyn Checker<O, O::Ret>>>,
@@ -94,7 +94,7 @@ impl TypedHistory {
         }
     }
 
-    /// Writes it as JSON lines.
+    /// Writes the history as JSON Lines.
     pub(super) fn write_lines(&self, out: impl Write) -> io::Result<()> {
         match self {
             TypedHistory::Register(history) | TypedHistory::CasRegister(history) => lines(history, out),
@@ -104,7 +104,7 @@ impl TypedHistory {
         }
     }
 
-    /// Writes it as Porcupine's operations.
+    /// Writes the history in Porcupine's JSON format.
     pub(super) fn write_operations(&self, out: impl Write) -> io::Result<()> {
         let mut out = BufWriter::new(out);
         match self {

@@ -75,7 +75,8 @@ impl Case {
             {
                 continue;
             }
-            // `run.json` has a trivial or merely suspect value, and any value if an earlier release wrote it.
+            // `run.json` keeps values that are trivial or only suspected to be secret. Earlier releases kept
+            // all values.
             let recorded = || RunSetup::read(file.parent()?).ok()?.settings.remove(name);
             *value = recorded().filter(|value| !is_redacted(value)).ok_or_else(|| {
                 Refusal::wrong(format_args!(
@@ -95,7 +96,8 @@ impl Case {
             self.password_variable = Some(PASSWORD_VARIABLE.to_owned());
             return given;
         }
-        // A case may come from a stranger, and must not be able to send any variable it likes to the host that it names.
+        // A case file is untrusted. It must not be able to send an arbitrary environment variable to its
+        // host.
         self.password_variable.as_ref()?;
         env::var(PASSWORD_VARIABLE).ok().map(Password::from)
     }

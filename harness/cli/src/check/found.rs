@@ -21,15 +21,15 @@ use super::online::{self, Lag};
 use super::{guesses, report, ties};
 use crate::args::CheckArgs;
 
-/// What `--time-limit` is if the user does not name it.
+/// The default for `--time-limit`.
 pub(super) const DEFAULT_TIME_LIMIT: Duration = Duration::from_mins(1);
 
 /// The result of a check.
 pub(super) struct Findings {
     pub(super) verdict: Verdict,
-    /// The circumstances of a contradiction, if the whole history was at hand.
+    /// The diagnosis of a violation, if the whole history was available.
     pub(super) diagnosis: Option<Diagnosis>,
-    /// Why the verdict proves nothing, for example because no op was acknowledged.
+    /// The reason why the check is inconclusive, for example because no op was acknowledged.
     pub(super) unproven: Option<String>,
     pub(super) ops: usize,
     pub(super) lines: u64,
@@ -49,7 +49,7 @@ impl Findings {
         if self.unproven.is_some() { engine::Verdict::Unknown } else { (&self.verdict).into() }
     }
 
-    /// For a history that was checked as a whole.
+    /// Notes that `--online`, if given, had no effect because the history was checked as a whole.
     pub(super) fn noting_idle_online(mut self, args: &CheckArgs) -> Findings {
         if args.online {
             self.notes
@@ -125,7 +125,7 @@ pub(super) fn at_once<O: Operation>(
     guesses::require_times(checker.name(), &path, times, &remarks)?;
     let unchecked = audit(checker, &path, &history)?;
     let started = Instant::now();
-    // A line without a time may be much later than the line before it. Then no duration is certain.
+    // A line without a timestamp may be much later than the previous line, which makes durations unreliable.
     let ignores_times = times == TimeUse::Optional && remarks.lacks_some_times;
     let assess = |history: &mut History<O, O::Ret>| {
         if args.together {
@@ -140,7 +140,8 @@ pub(super) fn at_once<O: Operation>(
     let took = started.elapsed();
     let unchecked = unchecked.or(refuse_if_unfit(assessment.caveat.clone(), checker.name(), &path)?);
 
-    // Runs record nanoseconds. Times that seem too short in that unit, which is the smallest, have proven nothing.
+    // Runs always record nanoseconds. If the times look too short even though that smallest unit was assumed,
+    // the verdict hasn't relied on them.
     let are_too_short = remarks.doubt.is_some() && matches!(remarks.units, Some((TimeUnit::Nanoseconds, _)));
     let may_depend_on_unit = times != TimeUse::None && run.is_none() && !ignores_times && !are_too_short;
     if let Some(units) = remarks.units.filter(|_| may_depend_on_unit) {
@@ -153,7 +154,7 @@ pub(super) fn at_once<O: Operation>(
         )?;
     }
     if remarks.impossible_answer.is_some() {
-        // The rest of the assessment describes the history without that answer.
+        // The rest of the assessment describes the history without the impossible response.
         let Assessment { verdict, initial, .. } = assessment;
         assessment = Assessment::new(verdict, Vec::new());
         assessment.initial = initial;
@@ -216,14 +217,14 @@ pub(super) fn at_once<O: Operation>(
     Ok(found)
 }
 
-/// Adds the answer that was too wrong for the model to be asked, if there is one.
+/// Makes the verdict invalid if the reader found an impossible response that it couldn't pass to the model.
 fn with_impossible_answer(verdict: Verdict, remarks: &Remarks) -> Verdict {
     let Some(op) = &remarks.impossible_answer else { return verdict };
     let by = By { engine: "the reader".into(), since: "no op writes null".into() };
     let index = op.completed.unwrap_or(op.invoked).index;
     let sentence =
         format!("the response to process {}'s {} (index {index}) contains null", op.process, op.op.0.f);
-    // The model has not seen that answer, and may miss what it has returned.
+    // Replace the model's verdict, which was reached without the values in that response.
     Verdict::Invalid { witness: Box::new(Witness::of_rule(by, sentence, &[op])) }
 }
 
@@ -237,7 +238,8 @@ fn unanswered_writes_note<O: Operation>(history: &History<O, O::Ret>) -> Option<
     (is_unanswered && has_answers).then(|| note.to_owned())
 }
 
-/// Refuses a history that breaks an assumption of the checker. Returns why some answers are not checked, if so.
+/// Rejects a history that violates the checker's assumptions. If some results go unchecked, returns the
+/// reason.
 fn audit<O: Operation>(
     checker: &dyn Checker<O, O::Ret>,
     path: &Path,
@@ -272,7 +274,7 @@ pub(super) fn with_idle_flags(args: &CheckArgs, remarks: Remarks) -> Vec<String>
     notes
 }
 
-/// Writes the HTML page, with the checker's remarks and the summary of the run that recorded the history.
+/// Writes the HTML report, with the checker's notes and a summary of the run that recorded the history.
 fn write_page(
     page: &Path,
     path: &Path,

@@ -1,4 +1,4 @@
-//! Keeps a verdict from resting on a unit of time that was guessed, or on a field that was not read.
+//! Prevents a verdict from depending on a guessed time unit or an ignored field.
 //!
 //! Every check passes through here, whatever its format and its model.
 
@@ -12,7 +12,7 @@ use terminal::source::{self, Model, Remarks};
 use super::found::the_model;
 use crate::args::CheckArgs;
 
-/// Whether the model was inferred, and has an eventual twin with the same ops.
+/// True if the model was inferred and has an eventually consistent variant with the same ops.
 pub(super) fn may_be_eventual(model: &str, args: &CheckArgs) -> bool {
     args.model_name == Model::Auto.name() && ["set", "counter"].contains(&model)
 }
@@ -49,7 +49,7 @@ pub(super) fn ignored_field(
     ))
 }
 
-/// Refuses times that cannot say how much time has passed, if the model needs that.
+/// Rejects unreliable timestamps if the model needs elapsed time.
 pub(super) fn require_times(
     model: &str,
     path: &Path,
@@ -68,7 +68,7 @@ fn earned(assessment: &Assessment) -> engine::Verdict {
     if is_unchecked { engine::Verdict::Unknown } else { (&assessment.verdict).into() }
 }
 
-/// A copy of the history in which every time is changed.
+/// Returns a copy of the history with `change` applied to every timestamp.
 pub(super) fn with_times<O: Operation>(
     history: &History<O, O::Ret>,
     change: &dyn Fn(u64) -> u64,
@@ -86,7 +86,7 @@ pub(super) fn with_times<O: Operation>(
     history
 }
 
-/// Checks the history again in the other unit, and refuses it if the verdict changes.
+/// Checks the history again with the other time unit, and rejects it if the verdict changes.
 pub(super) fn require_same_verdict<O: Operation>(
     path: &Path,
     history: &History<O, O::Ret>,

@@ -10,7 +10,7 @@ use history::{History, Kind, Line, Observation, Operation, ReadError};
 /// The result of checking line by line.
 pub(crate) struct Watched<O: Operation> {
     pub(crate) verdict: Verdict,
-    /// What else the checker has found.
+    /// Additional notes from the checker.
     pub(crate) remarks: Vec<String>,
     /// The number of lines.
     pub(crate) lines: u64,
@@ -22,7 +22,7 @@ pub(crate) struct Watched<O: Operation> {
     pub(crate) lag: Lag,
 }
 
-/// Checks lines as they arrive. An invalid line ends it with an error.
+/// Checks lines as they arrive. Returns an error at the first malformed line.
 pub(crate) fn watch<O: Operation>(
     checker: &dyn Checker<O, O::Ret>,
     lines: impl Iterator<Item = Result<Line<O, O::Ret>, ReadError>>,
@@ -71,7 +71,7 @@ pub(crate) fn watch<O: Operation>(
 /// The arrival times of lines that are not checked yet.
 #[derive(Default)]
 struct Pending {
-    /// By index, ascending. `None` where a line was checked before an earlier one.
+    /// Sorted by line index. The time is `None` if the line was checked before an earlier one.
     arrived: VecDeque<(u64, Option<Instant>)>,
     lag: Lag,
 }

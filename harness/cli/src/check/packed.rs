@@ -13,7 +13,8 @@ use transactions::{Check, Packed};
 use super::found::{Findings, Loaded, read_lines, with_idle_flags};
 use crate::args::CheckArgs;
 
-/// Ends with the findings if the history is plainly valid. Otherwise the check continues with the whole history.
+/// Returns `Break` with the findings if the packed history can be proven valid, and otherwise `Continue` with
+/// the unpacked history.
 pub(super) fn prove_or_load(
     check: &Check,
     args: &CheckArgs,
@@ -28,7 +29,7 @@ pub(super) fn prove_or_load(
     })?;
     let torn = reader.torn();
     let started = Instant::now();
-    // A page shows every transaction.
+    // The HTML report shows every transaction, so it needs the unpacked history.
     let proven = if args.html.is_some() { None } else { check.prove(&packed, budget) };
     let Some(verdict) = proven else {
         let history = History { torn, ..packed.unpack() };

@@ -15,7 +15,7 @@ use transactions::Level;
 use super::found::Findings;
 use crate::run_summary::explain_problems;
 
-/// The engine that takes every history. Its name, and that no faster rule applies, mean nothing to a user.
+/// The fallback engine, used when no faster rule applies. Mentioning it wouldn't help a user.
 const SEARCH: &str = "frontier";
 
 /// The result for one file.
@@ -27,19 +27,19 @@ pub(super) struct Checked {
     pub(super) model: &'static str,
     /// The isolation level that was checked, if the history has transactions.
     pub(super) level: Option<Level>,
-    /// The HTML page, if one was written.
+    /// The HTML report, if one was written.
     pub(super) page: Option<PathBuf>,
     /// The run that recorded the history, if there is one.
     pub(super) run: Option<RunRecord>,
 }
 
 impl Checked {
-    /// The verdict. For the folder of a run, the findings of the run count as well.
+    /// Returns the verdict. For a run directory, the run's own findings count too.
     pub(super) fn verdict(&self) -> engine::Verdict {
         summary(&self.found, self.run.as_ref()).0
     }
 
-    /// Why it is not valid.
+    /// Returns the reason why the verdict is not valid.
     pub(super) fn reason(&self) -> Option<String> {
         let said = summary(&self.found, self.run.as_ref()).1;
         match (said, &self.found.verdict) {
@@ -70,7 +70,8 @@ pub(super) fn summary<'a>(
     }
 }
 
-/// A remark if the run that recorded the history has another verdict than the history alone.
+/// Returns a note if the run failed for a reason outside its history, or if its verdict differs from the
+/// history's.
 fn run_note(run: &RunRecord, history: engine::Verdict) -> Option<String> {
     let verdict = engine::Verdict::of_word(&run.verdict);
     if run.own_verdict().is_none() && verdict == history {

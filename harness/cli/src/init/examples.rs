@@ -4,17 +4,17 @@
 
 use runner::system::catalogue::PYTHON_PACKAGE;
 
-/// Files that belong together, and what to do with them.
+/// An example's files and the commands that run it.
 pub(super) struct Example {
     pub(super) name: &'static str,
     pub(super) about: &'static str,
-    /// The path in the new folder, and the text. A file that begins with `#!` becomes executable.
+    /// Each file's relative path and contents. A file that starts with `#!` is made executable.
     pub(super) files: &'static [(&'static str, &'static str)],
-    /// Shell commands for the new folder, in which `{harness}` stands for this program.
+    /// Shell commands to run in the new directory. `{harness}` is a placeholder for this program.
     pub(super) commands: &'static [&'static str],
 }
 
-/// Files of a folder of the repository. They keep their paths within that folder.
+/// Embeds files from a repository directory, keeping their relative paths.
 macro_rules! files {
     ($folder:literal: $($file:literal),+ $(,)?) => {
         &[$(($file, include_str!(concat!("../../../../", $folder, "/", $file)))),+]

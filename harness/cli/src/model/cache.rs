@@ -85,7 +85,7 @@ impl Core for Request {
     }
 }
 
-/// A step in words.
+/// Describes a step.
 fn meaning(step: cache_model::Step) -> String {
     use cache_model::Step as S;
     match step {
@@ -136,7 +136,7 @@ fn bugs_of(_: &[cache::Bug]) -> cache::Bugs {
     cache::Bugs::none()
 }
 
-/// The profile of this name, from all bounds.
+/// Looks up a profile by name, regardless of `--bounds`.
 fn profile(name: &str) -> Result<Profile, Refusal> {
     let all = || CI.iter().chain(DEEP);
     all().find(|profile| profile.name == name).copied().ok_or_else(|| {

@@ -34,7 +34,7 @@ impl Request {
         Ok(Request { profiles: if chosen.is_empty() { bounds.profiles.to_vec() } else { chosen }, bugs })
     }
 
-    /// Serves the first profile to a browser on this machine; other addresses are refused.
+    /// Serves the web explorer for the first profile. Only loopback addresses are accepted.
     pub(super) fn explore(&self, address: SocketAddr) -> Result<Exit, Refusal> {
         if !address.ip().is_loopback() {
             return Err(Refusal::wrong(format_args!(
@@ -93,7 +93,7 @@ impl Core for Request {
     }
 }
 
-/// The profile of this name, from all bounds.
+/// Looks up a profile by name, regardless of `--bounds`.
 fn profile(name: &str) -> Result<Profile, Refusal> {
     let mut all = Bounds::ALL.into_iter().flat_map(|bounds| bounds.profiles);
     all.find(|profile| profile.name == name).copied().ok_or_else(|| {

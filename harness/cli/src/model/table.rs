@@ -11,7 +11,7 @@ use super::{Searched, per_second, precise};
 pub(super) const HEADING: &str =
     "profile                   states    generated  depth  seconds   states/s     MiB\n";
 
-/// `1,234,567`.
+/// Formats a number with thousands separators, as in `1,234,567`.
 pub(super) fn grouped(number: u64) -> String {
     let digits = number.to_string();
     let mut text = String::new();
@@ -114,7 +114,7 @@ impl Counterexample {
         })
     }
 
-    /// The same with the keys of earlier releases.
+    /// Returns the counterexample with the JSON keys of earlier releases.
     pub(super) fn former_object(&self) -> Value {
         let step = |step: &Step| json!({ "command": step.command, "what": step.effects });
         let liveness = self.property == "liveness";

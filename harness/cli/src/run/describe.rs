@@ -15,7 +15,7 @@ use workload::registry::Form;
 use crate::args::left_out_of_all;
 use crate::plan::Settings;
 
-/// How many ops with their requests, and requests of one op, are printed.
+/// The maximum number of ops printed with their requests, and of requests printed per op.
 const MAX_REQUESTS: usize = 32;
 /// How many invalid responses are printed.
 const MAX_VIOLATIONS: usize = 3;
@@ -63,7 +63,7 @@ fn failover_wait(plan: &Plan, Settings { layout, overrides, .. }: &Settings) -> 
     }
 }
 
-/// The same for a series of seeds.
+/// Describes the series of runs that is about to start.
 pub(super) fn announce_many(plan: &Plan, settings: &Settings, seeds: &Range<u64>) -> String {
     let warnings = warnings(plan, settings).into_iter().map(|warning| format!("warning: {warning}\n"));
     format!("seeds: {seeds:?}\n{}{}", conditions(plan, settings), itertools::join(warnings, ""))
@@ -173,7 +173,7 @@ pub(super) fn details(record: &RealRun) -> String {
         let at_least = if writes.is_exact() { "" } else { "at least " };
         out.add(format_args!("acknowledged writes lost: {at_least}{lost} of {}", writes.acknowledged()));
     }
-    // The summary of any other run has the logs and the coverage.
+    // A run without findings already shows the logs and coverage in its summary.
     if !record.findings.is_empty() {
         let untested = observed.untested.iter().map(|fault| format!("not tested: {fault}")).collect();
         for line in
@@ -189,7 +189,7 @@ pub(super) fn details(record: &RealRun) -> String {
     out.to_string()
 }
 
-/// Adds the first of these, and says how many are left out.
+/// Adds the first `max` items, and says how many were omitted.
 fn add_some<T>(out: &mut Lines, all: &[T], max: usize, add: impl Fn(&mut Lines, &T)) {
     all.iter().take(max).for_each(|one| add(out, one));
     if all.len() > max {

@@ -23,7 +23,7 @@ pub(crate) struct Finished {
     pub(crate) outcome: Outcome,
     /// The details for `--verbose`.
     pub(super) text: String,
-    /// Whether `--check` is passed. The text is then the report of that.
+    /// True if the system passed `--check`. With that flag, `text` holds its report.
     pub(super) can_be_tested: bool,
     pub(super) took: Duration,
 }
@@ -33,7 +33,7 @@ pub(crate) struct Finished {
 pub(crate) struct Failure {
     pub(crate) why: String,
     pub(crate) is_users: bool,
-    /// Whether the system did not work, rather than the command.
+    /// True if the system under test is at fault, rather than the command.
     pub(crate) is_of_system: bool,
     /// True if a node exited with an error at its first startup, as it does when it rejects a setting.
     pub(crate) is_rejected_setting: bool,
@@ -98,7 +98,8 @@ impl Finished {
         case
     }
 
-    /// What a run has left behind is the last thing that it says, and no other run may follow it.
+    /// Returns an error if cleanup left something behind. This is reported last, and no further run may
+    /// start.
     pub(crate) fn check_cleanup(&self) -> Result<(), Refusal> {
         self.record.details.left.as_ref().map_or(Ok(()), |left| Err(Refusal::broken(left)))
     }
@@ -124,7 +125,7 @@ fn findings(record: &RealRun) -> Vec<Finding> {
         }
     }
     findings.extend(record.doubts.iter().cloned());
-    // A series would count a run without any as valid.
+    // A series would count a run without findings as valid.
     assert_eq!(findings.is_empty(), record.verdict == Verdict::Valid, "{:?}", record.reason);
     findings
 }

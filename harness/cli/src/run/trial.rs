@@ -21,7 +21,7 @@ use workload::application::{Finding, Ruling};
 
 use crate::plan::Settings;
 
-/// After this many reads of written keys, it is no coincidence if none has found anything.
+/// The number of empty reads of written keys that indicates a problem, if no read has returned a value.
 const EMPTY_READS: u64 = 3;
 
 /// The plan for a short run without faults.
@@ -122,12 +122,12 @@ impl Attempts {
     }
 }
 
-/// What the successful reads at all nodes have returned.
+/// A summary of the successful reads on all nodes.
 #[derive(Default)]
 struct Reads {
     written_keys: BTreeSet<String>,
     has_found_value: bool,
-    /// How many found nothing at a key that had been written.
+    /// The number of reads that returned nothing for a key that had been written.
     empty_after_write: u64,
 }
 
@@ -165,7 +165,7 @@ impl Reads {
     }
 }
 
-/// The results by kind of op and node, and those of all reads.
+/// Returns the results by op type and node, and a summary of all reads.
 fn ops(history: &Path) -> (BTreeMap<String, BTreeMap<String, Attempts>>, Reads) {
     let mut reads = Reads::default();
     let mut ops: BTreeMap<String, BTreeMap<String, Attempts>> = BTreeMap::new();

@@ -14,16 +14,16 @@ use suite::simulated::command_of;
 
 use crate::args::{Common, SimArgs, left_out_of_all};
 
-/// The most nodes of a simulated cluster.
+/// The maximum number of nodes in a simulated cluster.
 const MOST_NODES: u16 = 9;
-/// The most clients.
+/// The maximum number of clients.
 const MOST_CLIENTS: usize = 1000;
-/// Ops per second, unless given.
+/// The default rate, in ops per second.
 pub(super) const RATE: f64 = 30.0;
-/// The longest run: the clients' history stays in memory until it is checked.
+/// The maximum duration of a run, which keeps its history in memory until it is checked.
 const LONGEST: Duration = Duration::from_hours(24);
 
-/// The checked arguments.
+/// The validated arguments.
 #[expect(clippy::struct_excessive_bools, reason = "they are independent switches")]
 pub(super) struct Arguments {
     pub(super) plan: AnyPlan,
@@ -121,7 +121,7 @@ impl Arguments {
         }
         check_op_count(base)?;
         Ok(Arguments {
-            // Reducing takes long, but a schedule without a file has no other way to be repeated.
+            // Reducing is slow, but it is the only way to make a schedule without a file repeatable.
             shrinks: base.schedule.is_some() && schedule.is_none(),
             kinds: base.kinds.clone(),
             plan,
@@ -135,7 +135,7 @@ impl Arguments {
         })
     }
 
-    /// What will be run; printed before the start.
+    /// Describes the sweep that is about to start.
     pub(super) fn announce(&self) -> String {
         let Plan { nodes, concurrency, rate, time_limit, .. } = self.plan.base();
         let workload = self.plan.workload();
@@ -158,7 +158,7 @@ impl Arguments {
         )
     }
 
-    /// The faults for people: the file with the schedule, or the kinds.
+    /// Describes the faults by their schedule file or their kinds.
     pub(super) fn faults(&self) -> String {
         match &self.schedule {
             Some(path) => format!("from {}", path.display()),
@@ -194,7 +194,8 @@ fn system(common: &Common) -> Result<System, Refusal> {
 
 /// The kinds of faults in random schedules, and those that only happen if they are asked for.
 fn available_faults(system: System) -> Vec<Kind> {
-    // No system survives the others, and the cache cannot replace a node whose disk was wiped.
+    // Also offer the unfair faults, which no system survives. The cache is an exception, because it cannot
+    // replace a node whose disk was wiped.
     let here = |kind: &Kind| system.faults().contains(kind) || !kind.is_fair() && system != System::Cache;
     Kind::ALL.into_iter().filter(here).collect()
 }
@@ -205,7 +206,7 @@ pub(super) fn possible_faults(system: System, nodes: u16) -> Kinds {
     all.map(|(possible, _)| possible).unwrap_or_default()
 }
 
-/// Refuses a rate that leads to too many ops. Without a rate, the run ends when there are so many.
+/// Rejects a rate that would exceed the op limit. A run without a rate stops when it reaches that limit.
 fn check_op_count(plan: &Plan) -> Result<(), Refusal> {
     let (rate, seconds) = (plan.rate, plan.time_limit.as_secs_f64());
     #[expect(clippy::cast_precision_loss, reason = "a bound is a round number")]

@@ -9,7 +9,7 @@ use sim::{ReplayFile, RunResult};
 use super::settings;
 use crate::fault_sentences::instruction;
 
-/// The most lines of a trace that are printed.
+/// The number of lines printed from the end of a trace.
 const LINES: usize = 60;
 /// The simulator's times differ by microseconds.
 const DECIMALS: usize = 6;
@@ -85,7 +85,7 @@ fn is_client_or_fault(line: &str) -> bool {
     ["process ", "fault: ", "healed: "].iter().any(|begins| what.starts_with(begins))
 }
 
-/// The lines, with a summary for each sequence of heartbeats.
+/// Returns the trace's lines, with consecutive heartbeats collapsed into one line.
 fn collapse(trace: &str) -> Vec<String> {
     let mut lines = Vec::new();
     let mut heartbeats = 0;

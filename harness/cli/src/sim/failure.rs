@@ -1,4 +1,4 @@
-//! A failed run: it is saved in a directory, reduced, and described.
+//! Saves, reduces and describes a failed run.
 
 use std::os::unix::fs::symlink;
 use std::path::Path;
@@ -27,7 +27,7 @@ pub(super) const SMALL_SCHEDULE_FILE: &str = "small-schedule.toml";
 const TRACE_FILE: &str = "trace.txt";
 const SMALL_TRACE_FILE: &str = "small-trace.txt";
 
-/// What is known of the failure.
+/// A saved failure, with its reduced case and description.
 pub(super) struct Failure {
     folder: Folder,
     shrunk: Option<Shrunk>,
@@ -266,7 +266,7 @@ fn save_shrunk(folder: &Folder, shrunk: &Shrunk) -> Result<(), Refusal> {
     symlink(REPLAY_FILE, folder.file(OLD_REPLAY_FILE)).map_err(Refusal::broken)
 }
 
-/// The first comment of a schedule names the command that takes it.
+/// Rewrites a schedule's header comment to name `harness sim`.
 fn for_simulator(schedule: &str) -> String {
     schedule.replacen("harness run", "harness sim", 1)
 }

@@ -102,7 +102,7 @@ impl<'a> Report<'a> {
             ("not injected in any run", &not_injected),
             ("did not occur", &self.never_met),
         ] {
-            // The first failure ends a sweep, so much is missing then.
+            // A sweep stops at its first failure, so gaps in coverage are expected in that case.
             if !names.is_empty() && swept.failed.is_none() {
                 let _ = writeln!(out, "{what}: {}", names.join(", "));
             }
@@ -111,7 +111,7 @@ impl<'a> Report<'a> {
         out
     }
 
-    /// In how many runs each fault had an effect, and each situation occurred.
+    /// Returns a table of how often each fault took effect and each situation occurred.
     fn table(&self) -> String {
         let table = &self.swept.table;
         let share = |runs: &u64| format!("{:.1}%", share(*runs, table.runs));
@@ -123,7 +123,7 @@ impl<'a> Report<'a> {
             let _ = writeln!(out, "{:21} {:>7} {injected:>9} {effective:>9}", kind.name(), share(runs));
         }
         let _ = writeln!(out, "{:21} {:>7} {:>9}", "situation", "runs", "times");
-        // Those of one system alone come last.
+        // System-specific situations come last.
         let special = table.situations.keys().copied().filter(|name| !sim::SITUATIONS.contains(name));
         let all = sim::SITUATIONS.into_iter().chain(special);
         for situation in all.filter(|situation| applies_to(self.arguments.plan.base().simulated(), situation))
@@ -135,7 +135,7 @@ impl<'a> Report<'a> {
         out
     }
 
-    /// The report as JSON. Keys of earlier releases stay, beside those with plain names.
+    /// Returns the report as JSON. Keys from earlier releases are kept alongside their replacements.
     pub(super) fn object(&self) -> Value {
         let Report { arguments, swept, took, .. } = self;
         let table = &swept.table;

@@ -1,4 +1,4 @@
-//! The simulator as an engine.
+//! Implements `Engine` for the simulator.
 
 use std::path::Path;
 
@@ -15,7 +15,7 @@ use super::findings::findings;
 use super::report::applies_to;
 
 pub(super) fn definition(Arguments { plan, schedule, seeds, strict, .. }: &Arguments) -> Definition {
-    // The file may be in another folder on each machine.
+    // The file may be in a different directory on each machine.
     let name = schedule.as_deref().and_then(|path| Some(path.file_name()?.as_ref()));
     let files =
         plan.base().schedule.as_ref().map_or(0, |schedule| crc32c::crc32c(schedule.to_toml().as_bytes()));
@@ -66,7 +66,7 @@ impl Engine for Arguments {
     }
 }
 
-/// What a run has tried.
+/// Returns the coverage of a run.
 pub(super) fn coverage(system: System, nodes: u16, run: &RunResult) -> Coverage {
     let mut coverage = Coverage::default();
     for kind in possible_faults(system, nodes).as_slice() {
