@@ -8,11 +8,11 @@ use rand::{Rng, RngExt as _};
 
 use crate::model::{FileSystem, Inode, Op};
 
-/// A bit that is wrong.
+/// A flipped bit.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub struct Flip {
-    /// The path of its file, relative to the top of the disk.
+    /// The path of its file, relative to the root of the disk.
     pub path: String,
     /// The position of its byte, from 0.
     pub offset: u64,
@@ -22,8 +22,8 @@ pub struct Flip {
 }
 
 impl Flip {
-    /// Chooses a bit that a program is likely to read: not in empty space, and if possible in a file that has changed
-    /// since that time.
+    /// Chooses a bit that a program is likely to read. The bit is in a nonzero byte, preferably in a file
+    /// that was modified at or after `since`.
     pub(crate) fn choose(files: &FileSystem, since: Duration, rng: &mut impl Rng) -> Option<Flip> {
         let with_data = || files.files().filter(|(_, node)| node.content().stored() > 0);
         let changed = with_data().filter(|(_, node)| node.modified >= since).choose(rng);

@@ -1,4 +1,4 @@
-//! The calls of programs that can fail, or that are more than one op of the model.
+//! File system calls that can fail, or that translate to several ops of the model.
 
 use std::ffi::OsString;
 use std::ops::Range;
@@ -13,7 +13,7 @@ use crate::state::State;
 /// The longest name, in bytes.
 pub(crate) const MAX_NAME: usize = 255;
 
-/// The entries of a folder.
+/// The entries of a directory.
 pub(crate) type Listing = Vec<(OsString, Inode, Kind)>;
 
 pub(crate) fn create(
@@ -37,12 +37,12 @@ pub(crate) fn remove(state: &mut State, name: Name) -> Result<(), Errno> {
     Ok(())
 }
 
-/// Whether this is a folder that is not empty.
+/// Whether this is a directory that is not empty.
 pub(crate) fn has_entries(state: &State, name: &Name) -> bool {
     state.files.find(name).is_some_and(|inode| !state.files.entries(inode).is_empty())
 }
 
-/// The entries of a folder, with `.` and `..`.
+/// The entries of a directory, with `.` and `..`.
 pub(crate) fn list(state: &State, folder: Inode) -> Listing {
     let parent = state.files.node(folder).name.as_ref().map_or(Inode::ROOT, |(parent, _)| *parent);
     let mut listing = vec![(".".into(), folder, Kind::Folder), ("..".into(), parent, Kind::Folder)];
@@ -59,7 +59,7 @@ pub(crate) fn read(state: &mut State, inode: Inode, offset: u64, size: u64) -> V
     state.files.node(inode).content().read(offset, size)
 }
 
-/// Rule 8: a full disk still has the blocks that a file has already.
+/// Checks that there is space for a write. On a full disk, a file can still use its existing blocks (rule 8).
 pub(crate) fn claim_space_for_write(state: &mut State, inode: Inode, bytes: Range<u64>) -> Result<(), Errno> {
     let content = state.files.node(inode).content();
     let grows = bytes.end > content.len().next_multiple_of(PAGE);
@@ -68,7 +68,7 @@ pub(crate) fn claim_space_for_write(state: &mut State, inode: Inode, bytes: Rang
     state.claim_space(grows, new_pages * PAGE)
 }
 
-/// Takes over the pages of a mapped file that differ from the model.
+/// Records the pages of a mapped file that differ from the model.
 pub(crate) fn store(state: &mut State, inode: Inode, offset: u64, data: &[u8]) -> Result<(), Errno> {
     state.note_mapped(inode);
     for page in pieces(offset..offset + data.len() as u64, PAGE) {

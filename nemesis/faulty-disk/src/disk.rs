@@ -1,4 +1,4 @@
-//! A disk, as the program that injects its faults sees it.
+//! The API for opening a disk and injecting faults into it.
 
 use std::ffi::{OsStr, OsString};
 use std::io;
@@ -25,7 +25,7 @@ pub struct Settings {
     pub rules: Rules,
     /// How long a sync takes. Without a delay, hardly anything is ever unsynced.
     pub sync_delay: Duration,
-    /// The most bytes that its files can hold; pages of zeros do not count, and each file takes 1 KiB more. Then it is full.
+    /// The capacity in bytes. All-zero pages don't count, and each file takes an extra 1 KiB.
     pub capacity: u64,
     /// Whether old data becomes durable without a sync.
     pub writes_back: bool,
@@ -45,7 +45,7 @@ impl Default for Settings {
     }
 }
 
-/// What a disk has done since it was opened.
+/// Counters of a disk's activity since it was opened.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 #[non_exhaustive]
 pub struct Counts {
@@ -57,18 +57,18 @@ pub struct Counts {
     pub syncs: u64,
     /// The syncs that a fault has delayed.
     pub slowed: u64,
-    /// The calls that were refused while a fault made it full.
+    /// The number of calls that failed because of a disk-full fault.
     pub refused: u64,
     /// The syncs that have failed.
     pub failed_syncs: u64,
-    /// The bytes that those should have made durable.
+    /// The number of bytes that the failed syncs should have made durable.
     pub dropped: u64,
     /// The reads that have returned a flipped bit.
     pub flipped_reads: u64,
 }
 
-/// A disk in memory, which programs see in place of a folder. It outlives them, so a kill leaves unsynced data
-/// unsynced.
+/// An in-memory disk that is mounted over a directory. It outlives the programs that use it, so unsynced data
+/// stays unsynced when a program is killed.
 pub struct Disk {
     shared: Arc<Shared>,
     server: Server,
@@ -83,8 +83,8 @@ pub struct Guard {
 }
 
 impl Disk {
-    /// A disk with the files of this folder, which it does not change. Programs reach it through a new Unix socket at
-    /// `socket`, outside of the folder.
+    /// Creates a disk from a copy of the files in `folder`. Programs connect through a new Unix socket at
+    /// `socket`, which must be outside that directory.
     pub fn open(folder: &Path, socket: &Path, settings: Settings) -> io::Result<Disk> {
         let folder = folder.canonicalize()?;
         let shared = Arc::new(Shared::new(&Image::load(&folder, settings.capacity)?, settings));
@@ -94,8 +94,9 @@ impl Disk {
         Ok(Disk { shared, server, folder })
     }
 
-    /// The arguments with which [`HELPER`](crate::HELPER) starts `program` under this `name`; those of the program
-    /// follow. The program and its children see this disk in place of the folder, and earlier programs lose it.
+    /// Returns the arguments that make [`HELPER`](crate::HELPER) start `program` as `name`. Append the
+    /// program's own arguments. The program and its children see this disk in place of the directory, and
+    /// earlier programs lose access to it.
     pub fn helper_arguments(&self, program: &Path, name: &OsStr) -> Vec<OsString> {
         let mode = if self.shared.lock().settings.sees_writeback { WITH_RANGES } else { WITHOUT_RANGES };
         vec![
@@ -112,12 +113,13 @@ impl Disk {
         self.shared.lock().files.image()
     }
 
-    /// What it has done so far.
+    /// Returns the current counters.
     pub fn counts(&self) -> Counts {
         self.shared.lock().counts
     }
 
-    /// Why the file system itself has stopped working, if so. What programs did after that proves nothing.
+    /// Returns the internal error that broke the file system, if any. Later misbehavior can't be blamed on
+    /// the programs.
     pub fn failure(&self) -> Option<String> {
         self.shared.lock().failure.clone()
     }
@@ -127,8 +129,8 @@ impl Disk {
         self.shared.lock().has_overflowed
     }
 
-    /// Shows each op from now on to `observer`, with the state before it and its time. The disk waits meanwhile. Returns
-    /// the state to which these ops apply. Stores into mappings appear as writes.
+    /// Calls `observer` with each future op, the state before it and its time. The disk is locked during the
+    /// call. Stores into mappings appear as writes. Returns the initial state for these ops.
     pub fn observe(
         &self,
         mut observer: impl FnMut(&FileSystem, &Op, Duration) + Send + 'static,
@@ -143,8 +145,9 @@ impl Disk {
         state.files.clone()
     }
 
-    /// Like [`observe`](Disk::observe), with the cause of each op, and before each sync the stores into all mapped files.
-    /// This slows programs down. They must share the process ids of this process.
+    /// Like [`observe`](Disk::observe), but also reports the cause of each op, and collects the stores into
+    /// all mapped files before each sync. This slows programs down. They must be in this process's PID
+    /// namespace.
     pub fn trace(
         &self,
         mut observer: impl FnMut(&FileSystem, &Op, Cause, Duration) + Send + 'static,
@@ -185,18 +188,19 @@ impl Disk {
         crate::sys::release_free_memory();
     }
 
-    /// Holds all syncs, while other calls go on.
+    /// Blocks all syncs. Other calls still complete.
     pub fn hold_syncs(&self) -> Guard {
         self.guard(|faults| &mut faults.holds)
     }
 
-    /// Answers all calls at once, whatever holds them. A process that waits for the disk can neither stop nor end.
+    /// Completes all calls immediately, even if a fault blocks them. A process can't stop or exit while it
+    /// waits for the disk.
     pub fn pass_syncs(&self) -> Guard {
         self.guard(|faults| &mut faults.passes)
     }
 
-    /// Lets the processes that wait for the disk end, without carrying out their syncs. They must have been sent SIGKILL,
-    /// or they would see an error.
+    /// Fails pending syncs without executing them, so that the waiting processes can exit. Send them SIGKILL
+    /// first, or they will see the error.
     pub fn abandon_syncs(&self) -> Guard {
         self.guard(|faults| &mut faults.abandons)
     }
@@ -206,12 +210,14 @@ impl Disk {
         Guard { shared: Arc::clone(&self.shared), counter }
     }
 
-    /// Waits for the `nth` call, from 1, whose path `matches`. The path is relative to the top of the disk.
+    /// Sets a trap for the `nth` call whose path `matches`, counting from 1. Paths are relative to the disk's
+    /// root.
     pub fn trap(&self, call: Call, nth: u64, matches: impl Fn(&str) -> bool + Send + 'static) -> Trap {
         Trap::set(Arc::clone(&self.shared), call, nth.max(1), Box::new(matches))
     }
 
-    /// Loses unsynced data. Its programs must have ended: as they do, the kernel writes the pages of their mapped files.
+    /// Loses unsynced data. The programs must have exited, because the kernel writes back their mapped pages
+    /// on exit.
     pub fn cut_power(&self, pattern: Pattern, rng: &mut impl Rng) -> Outcome {
         let mut state = self.shared.lock();
         state.disconnect();
@@ -221,7 +227,7 @@ impl Disk {
         outcome
     }
 
-    /// Deletes all files. Its programs must have ended.
+    /// Deletes all files. Its programs must have exited.
     pub fn erase(&self) {
         let mut state = self.shared.lock();
         state.disconnect();
@@ -234,7 +240,7 @@ impl Disk {
         self.shared.change(|state| state.faults.extra_delay = delay);
     }
 
-    /// While a disk is stuck, no sync ends.
+    /// Sets whether the disk is stuck. A stuck disk completes no syncs.
     pub fn set_stuck(&self, is_stuck: bool) {
         self.shared.change(|state| state.faults.is_stuck = is_stuck);
     }
@@ -244,13 +250,13 @@ impl Disk {
         self.shared.lock().faults.is_full = is_full;
     }
 
-    /// Whether the next sync fails, once.
+    /// Sets whether the next sync fails. Later syncs aren't affected.
     pub fn set_failing(&self, fails_next_sync: bool) {
         self.shared.lock().faults.fails_next_sync = fails_next_sync;
     }
 
-    /// Makes everything durable, and inverts one bit. None if there is no data. Its programs must have ended, or they
-    /// would go on reading the kernel's cache.
+    /// Makes everything durable, and flips one bit. Returns `None` if there is no data. The programs must
+    /// have exited, or they would keep reading from the page cache.
     pub fn flip_bit(&self, rng: &mut impl Rng) -> Option<Flip> {
         let mut state = self.shared.lock();
         state.disconnect();
@@ -261,7 +267,7 @@ impl Disk {
         Some(flip)
     }
 
-    /// Restores the flipped bits that have not been overwritten. Its programs must have ended.
+    /// Restores the flipped bits that have not been overwritten. Its programs must have exited.
     pub fn repair_bits(&self) {
         let mut state = self.shared.lock();
         for flip in std::mem::take(&mut state.flips) {

@@ -1,4 +1,4 @@
-//! Copies between an [`Image`] and a real folder.
+//! Copies between an [`Image`] and a real directory.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsStr;
@@ -19,11 +19,11 @@ use crate::model::content::{Content, pages_of};
 use crate::model::image::Entry;
 use crate::model::{Image, Inode, Kind};
 
-/// How many bytes of a file are read at once.
+/// The number of bytes to read at a time.
 const CHUNK: u64 = 1 << 20;
 
 impl Image {
-    /// Reads a folder, without its sockets and devices. Fails if its files take more than `max_bytes` of memory.
+    /// Reads a directory, without its sockets and devices. Fails if its files take more than `max_bytes` of memory.
     pub fn load(top: &Path, max_bytes: u64) -> io::Result<Image> {
         let mut entries = Vec::new();
         let mut inodes = BTreeMap::new();
@@ -60,7 +60,7 @@ impl Image {
         Ok(Image { entries, zeroed })
     }
 
-    /// Creates a folder with these files. Sockets are left out, since many programs that copy a folder fail at them.
+    /// Writes the image to a new directory. Skips sockets, because many tools can't copy them.
     pub fn save(&self, top: &Path) -> io::Result<()> {
         DirBuilder::new().mode(0o700).create(top)?;
         let mut saved: BTreeMap<Inode, PathBuf> = BTreeMap::new();
@@ -93,7 +93,7 @@ impl Image {
             saved.insert(*inode, path);
         }
 
-        // Filling a folder has changed its time.
+        // Restore the directories' modification times, which creating their entries changed.
         for folder in self.entries.iter().filter(|entry| entry.kind == Kind::Folder) {
             File::open(top.join(&folder.path))?.set_modified(UNIX_EPOCH + folder.modified)?;
         }
@@ -101,7 +101,7 @@ impl Image {
     }
 }
 
-/// The permissions in a mode that may also have the kind of file.
+/// Extracts the permission bits from a mode, dropping the file type.
 pub(crate) fn permissions(mode: u32) -> u16 {
     (mode & 0o7777) as u16
 }
@@ -109,7 +109,7 @@ pub(crate) fn permissions(mode: u32) -> u16 {
 /// Reads a file, and subtracts the memory that it takes from `remaining`. Also returns its pages of written zeros.
 fn read(path: &Path, remaining: &mut u64) -> io::Result<(Content, BTreeSet<u64>)> {
     let mut file = File::open(path)?;
-    // This comes first, since reserved space passes for data once it has been read.
+    // Find the holes first, because preallocated space is reported as data once it has been read.
     let with_data = data_ranges(&file);
     file.rewind()?;
 

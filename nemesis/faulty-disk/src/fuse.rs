@@ -1,8 +1,8 @@
-//! Turns the requests of FUSE into ops of the model.
+//! Translates FUSE requests into ops of the model.
 //!
-//! The kernel checks permissions and most wrong calls, and keeps locks, sockets and pipes to itself. Its writeback cache
-//! stays off, since it would hide and merge writes. It may cache everything else for ever: nothing but this mount changes
-//! the files while it exists.
+//! The kernel checks permissions, rejects most invalid calls, and handles locks, sockets and pipes itself.
+//! Its writeback cache is disabled, because it would hide and merge writes. Everything else can be cached
+//! indefinitely, because the files only change through this mount while it exists.
 
 use std::collections::BTreeMap;
 use std::ffi::OsStr;
@@ -60,7 +60,7 @@ struct Mount {
     /// The bytes that each thread has just written with `O_DSYNC`. The kernel follows such a write with a sync, but does
     /// not pass its range.
     syncing_writes: Mutex<BTreeMap<u32, (FileHandle, Range<u64>)>>,
-    /// The entries of each open folder when it was first read, so that offsets stay valid while entries are removed.
+    /// The entries of each open directory when it was first read, so that offsets stay valid while entries are removed.
     listings: Mutex<BTreeMap<u64, Listing>>,
 }
 
@@ -83,7 +83,8 @@ impl Mount {
         FileAttr {
             ino: INodeNo(inode.0),
             size: node.content().len(),
-            // Some programs take a file with fewer blocks for one whose allocation has failed.
+            // Report sparse files as fully allocated. Otherwise some programs assume that preallocation
+            // failed.
             blocks: node.content().len().div_ceil(512),
             atime: time,
             mtime: time,
@@ -100,7 +101,8 @@ impl Mount {
         }
     }
 
-    /// The attributes of an inode that the kernel will remember until it says otherwise.
+    /// Returns an inode's attributes and increments its lookup count, which keeps it alive until the kernel
+    /// forgets it.
     fn introduce(&self, state: &mut State, inode: Inode) -> FileAttr {
         *state.lookups.entry(inode).or_default() += 1;
         self.attributes(state, inode)
@@ -174,7 +176,7 @@ impl Mount {
             });
         };
 
-        // This thread must not look at the memory of programs.
+        // The FUSE thread must not read a program's memory, so such syncs get their own thread.
         if !is_traced && !may_be_msync {
             request_sync();
         } else if let Err(error) = spawn("disk-sync", request_sync) {

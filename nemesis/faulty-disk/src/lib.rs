@@ -70,7 +70,7 @@ mod fuse {
     }
 }
 
-/// For `map_err`: says what could not be done.
+/// Returns a function for `map_err` that prefixes an error with the action that failed.
 fn cannot<E: Into<io::Error>>(what: &str) -> impl FnOnce(E) -> io::Error {
     move |error| {
         let error: io::Error = error.into();

@@ -1,7 +1,7 @@
-//! The helper process: mounts a disk in namespaces of its own, and becomes the program.
+//! The helper process, which mounts a disk in new namespaces and then executes the program.
 //!
-//! Each start has a new mount, so no cache of the kernel survives it. The mount has no name outside of the program's
-//! processes, and disappears with the last of them.
+//! Each start creates a new mount, so no kernel cache survives a restart. The mount is only visible to the
+//! program's processes, and disappears when the last one exits.
 
 use std::env;
 use std::ffi::OsString;
@@ -25,31 +25,32 @@ use crate::{cannot, sys};
 /// The name under which this program [starts another one on a disk](crate::Disk::helper_arguments).
 pub const HELPER: &str = "faulty-disk-mount";
 
-/// The name under which it only tries to mount.
+/// The program name of a helper that only tests whether mounting works.
 const TRIAL: &str = "faulty-disk-trial";
 
 /// The arguments of a helper that say whether it reports `sync_file_range`.
 pub(crate) const WITH_RANGES: &str = "with-ranges";
 pub(crate) const WITHOUT_RANGES: &str = "without-ranges";
 
-/// What the table of mounts shows in place of a device.
+/// The source that the mount table shows for a disk.
 pub(crate) const SOURCE: &str = "faulty-disk";
 
 const DEVICE: &str = "/dev/fuse";
 
-/// The exit code if the program cannot be started: that of wrong arguments in this workspace.
+/// The exit code if the program can't be started. This workspace also uses it for usage errors.
 const NOT_STARTED: u8 = 254;
 
-/// Any other program would take the arguments of a helper for its own.
+/// True once `helper` has been called. A program that doesn't call it would misread a helper's arguments as
+/// its own.
 static CAN_BE_HELPER: AtomicBool = AtomicBool::new(false);
 
-/// Does the work of a helper process if these arguments of `main` are those of one. Helpers are this very program under
-/// another name, since only a process without threads can enter a user namespace.
+/// Runs a helper if the command line asks for one, and otherwise returns `None`. A helper is this executable,
+/// run again under another name, because only a single-threaded process can enter a user namespace.
 #[expect(clippy::print_stderr, reason = "the parent of a helper reads its standard error")]
 pub fn helper(arguments: &[OsString]) -> Option<ExitCode> {
     CAN_BE_HELPER.store(true, Ordering::Relaxed);
     let done = match arguments {
-        // Any folder will do: no other process sees the mount, and this one does not use it.
+        // Any directory will do: no other process sees the mount, and this one does not use it.
         [name] if name == TRIAL => mount_over(Path::new("/dev"), false).map(|_| ExitCode::SUCCESS),
         [name, socket, folder, mode, program, program_name, arguments @ ..] if name == HELPER => {
             connect(socket.as_ref(), folder.as_ref(), mode == WITH_RANGES).map(|()| {
@@ -66,7 +67,8 @@ pub fn helper(arguments: &[OsString]) -> Option<ExitCode> {
     }))
 }
 
-/// Tries whether this machine lets this user mount a disk. The error is one sentence, with the remedy.
+/// Checks that the current user can mount a disk on this machine. The error is one sentence that includes the
+/// fix.
 pub fn check_machine() -> io::Result<()> {
     if !CAN_BE_HELPER.load(Ordering::Relaxed) {
         let why = "this program does not begin its `main` with `faulty_disk::helper`";
@@ -89,8 +91,8 @@ pub fn check_machine() -> io::Result<()> {
     Err(io::Error::new(io::ErrorKind::Unsupported, format!("{said}; {remedy}")))
 }
 
-/// Mounts the disk, and hands the mount to its server. The server also learns why that failed, so that it is not taken
-/// for a failure of the program.
+/// Mounts the disk, and passes the mount to the server. If mounting fails, sends the error instead, so that
+/// the program isn't blamed.
 fn connect(socket: &Path, folder: &Path, with_ranges: bool) -> io::Result<()> {
     let mut server = with_short_path(socket, UnixStream::connect).map_err(cannot("connect to the disk"))?;
     let mounted =
@@ -110,10 +112,10 @@ fn connect(socket: &Path, folder: &Path, with_ranges: bool) -> io::Result<()> {
     )
     .map_err(cannot("pass on the mount"))?;
 
-    // While any copy of the device is open, the end of the server would leave programs stuck.
+    // Close our copies. Otherwise programs would hang if the server exited.
     drop((device, syncs));
 
-    // A working directory in the folder still refers to the files below the mount.
+    // A working directory inside the mount point still refers to the underlying files, so enter it again.
     match env::current_dir() {
         Ok(current) if current.starts_with(folder) => env::set_current_dir(current),
         _ => Ok(()),
@@ -133,7 +135,7 @@ fn device_number() -> io::Result<u32> {
 fn mount_over(folder: &Path, with_ranges: bool) -> io::Result<(File, OwnedFd)> {
     let (user, group) = (geteuid(), getegid());
     unshare(CloneFlags::CLONE_NEWUSER).map_err(cannot("create a user namespace"))?;
-    // Without the second file, the kernel refuses the third.
+    // The kernel rejects a write to `gid_map` unless `setgroups` is denied first.
     let maps = [
         ("uid_map", format!("{user} {user} 1")),
         ("setgroups", "deny".to_owned()),

@@ -1,7 +1,8 @@
 //! Accepts the mounts of [helpers](crate::helper), and serves each on threads of this process.
 //!
-//! This process stays outside of their mount namespaces. So it sees the plain folder, and can never wait for itself. When
-//! it ends, however that happens, the kernel closes its devices and fails all calls, so no program stays stuck.
+//! This process stays outside the helpers' mount namespaces, so it sees the underlying directory and can't
+//! deadlock on its own mount. However it exits, the kernel closes its FUSE devices and fails all calls, so no
+//! program hangs.
 
 use std::fs::{self, File};
 use std::io::{self, Read as _};
@@ -58,14 +59,14 @@ impl Drop for Server {
     }
 }
 
-/// Calls `open` with another name for this path: that of a socket has at most 107 bytes.
+/// Calls `open` with a short alias of `path`, because socket paths are limited to 107 bytes.
 pub(crate) fn with_short_path<T>(path: &Path, open: impl FnOnce(PathBuf) -> io::Result<T>) -> io::Result<T> {
     let (folder, name) = path.parent().zip(path.file_name()).ok_or(io::ErrorKind::InvalidInput)?;
     let folder = File::open(folder)?;
     open(Path::new("/proc/self/fd").join(folder.as_raw_fd().to_string()).join(name))
 }
 
-/// Takes over the mount of a helper, or reads why it has none.
+/// Starts serving a helper's mount, or returns the error that the helper sent.
 fn serve(shared: &Arc<Shared>, mut helper: UnixStream) -> io::Result<()> {
     let mut message = [0; MESSAGE];
     let (received, descriptors) = sys::receive(&helper, &mut message)?;
@@ -96,7 +97,7 @@ fn serve(shared: &Arc<Shared>, mut helper: UnixStream) -> io::Result<()> {
     })
 }
 
-/// Carries out `sync` and `syncfs`, which FUSE never passes on, until all processes of the mount have ended.
+/// Executes `sync` and `syncfs`, which FUSE doesn't forward, until all processes of the mount have exited.
 fn serve_global_syncs(
     shared: &Shared,
     mount: MountId,
@@ -109,14 +110,15 @@ fn serve_global_syncs(
     {
         let ReportedCall::Waiting { id, thread, descriptor, range } = call else {
             processes.collect_stores(shared, mount);
-            // The program takes the sync for done, so no fault may hold it.
+            // The program assumes that the sync completed, so faults must not delay it.
             let mut state = shared.lock();
             if state.is_connected(mount) {
                 state.apply(&Op::LateSyncAll);
             }
             continue;
         };
-        // In doubt the disk is meant, which can only hide a bug.
+        // If the target is unknown, assume that it is this disk. That can hide a bug, but can't cause a false
+        // alarm.
         let is_elsewhere = descriptor.and_then(|descriptor| is_on_disk(thread, descriptor)) == Some(false);
         if is_elsewhere || range.is_some() {
             if let Some((descriptor, range)) = descriptor.zip(range).filter(|_| !is_elsewhere) {
@@ -153,13 +155,13 @@ fn note_writeback(shared: &Shared, mount: MountId, thread: u32, descriptor: u64,
     }
 }
 
-/// A field of an open file of a thread; none if the kernel does not tell. `stat` would call the disk.
+/// Reads a field from a descriptor's `fdinfo`, if available. Using `stat` would send a request to the disk.
 fn about_file(thread: u32, descriptor: u64, field: &str) -> Option<String> {
     let about = fs::read_to_string(format!("/proc/{thread}/fdinfo/{descriptor}")).ok()?;
     Some(about.lines().find_map(|line| line.strip_prefix(field))?.trim().to_owned())
 }
 
-/// Whether an open file of a thread is on a faulty disk; none if the kernel does not tell.
+/// True if a thread's open file is on a faulty disk. Returns `None` if `/proc` doesn't have the information.
 fn is_on_disk(thread: u32, descriptor: u64) -> Option<bool> {
     let id = about_file(thread, descriptor, "mnt_id:")?;
     let mounts = fs::read_to_string(format!("/proc/{thread}/mountinfo")).ok()?;

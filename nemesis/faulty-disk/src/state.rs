@@ -1,7 +1,7 @@
-//! What the threads of a disk share: the model, the faults that are switched on, and the calls that wait.
+//! The state shared by a disk's threads: the model, the active faults and the pending calls.
 //!
-//! A sync changes the model only when it is answered. So a power failure during a sync finds its data unsynced, and a
-//! program never learns of a sync that has not happened.
+//! A sync is applied to the model only when its reply is sent. So the data is still unsynced if the power
+//! fails during the sync, and a program never sees a sync complete early.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -19,10 +19,10 @@ use crate::trap::Traps;
 
 /// How often old data is written back, and deleted files are freed.
 const HOUSEKEEPING: Duration = Duration::from_millis(250);
-/// Both also happen after this many written bytes, so that a fast writer cannot fill the memory in between.
+/// Housekeeping also runs after this many written bytes, so that a fast writer can't exhaust memory.
 const HOUSEKEEPING_BYTES: u64 = 16 << 20;
 
-/// Answers a call of a program.
+/// Sends the result of a call to the program.
 pub(crate) type Reply = Box<dyn FnOnce(Result<(), Errno>) + Send>;
 
 /// Sees each op, its caller and its time before it is applied.
@@ -39,7 +39,7 @@ pub(crate) struct Shared {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct MountId(u64);
 
-/// Identifies an open file or folder. Numbers are not reused.
+/// Identifies an open file or directory. Numbers are not reused.
 pub(crate) type Handle = u64;
 
 struct OpenFile {
@@ -58,18 +58,18 @@ pub(crate) struct State {
     pub(crate) observer: Option<Observer>,
     /// Whether the observer wants the calls as programs make them, and their stores as early as possible.
     pub(crate) is_traced: bool,
-    /// The thread that waits for the next ops, until the lock is released.
+    /// The thread that requested the ops being applied. Valid until the lock is released.
     pub(crate) caller: Option<u32>,
     /// The files that the programs of the latest mount have changed through a mapping, with their paths at that time.
     pub(crate) mapped: BTreeMap<Inode, String>,
-    /// While stores are read from memory: the bytes that the kernel has written or cut off since that began.
+    /// The ranges that the kernel has written or truncated during the current scan of mapped memory, if any.
     pub(crate) overtaken: Option<Vec<(Inode, Range<u64>)>>,
-    /// How often the kernel has been told of each inode that it has not forgotten.
+    /// The FUSE lookup count of each inode that the kernel still references.
     pub(crate) lookups: BTreeMap<Inode, u64>,
     pub(crate) startup: Startup,
     /// When the startup ended, or everything was last declared durable.
     pub(crate) settled: Duration,
-    /// Why the file system itself does not work.
+    /// The internal error that broke the file system, if any.
     pub(crate) failure: Option<String>,
     /// Whether a call has failed because the files had reached the capacity.
     pub(crate) has_overflowed: bool,
@@ -79,7 +79,8 @@ pub(crate) struct State {
     last_handle: Handle,
     waiting: Vec<Waiting>,
     written_since_housekeeping: u64,
-    /// One moment by both clocks, so that the time of the model never jumps.
+    /// The start time on the monotonic clock and the wall clock. Deriving the model's time from it avoids
+    /// jumps.
     epoch: (Instant, Duration),
 }
 
@@ -96,10 +97,10 @@ pub(crate) struct Faults {
     pub(crate) abandons: usize,
 }
 
-/// A call that has not been answered. Each belongs to a thread that waits for it, so their number is bounded.
+/// A call that is waiting for its reply. Each one blocks a thread, so their number is bounded.
 struct Waiting {
     since: Instant,
-    /// None if the call has been carried out, and only its answer is held back.
+    /// The sync to execute, or `None` if the call has been executed and only its reply is pending.
     sync: Option<Op>,
     /// The open file through which a sync was requested.
     handle: Option<Handle>,
@@ -138,7 +139,7 @@ impl Shared {
         Shared { state: Mutex::new(state), changed: Condvar::new() }
     }
 
-    /// After a panic of another thread, the disk has [failed](State::failure).
+    /// Locks the state. If another thread has panicked, marks the disk as [failed](State::failure).
     pub(crate) fn lock(&self) -> MutexGuard<'_, State> {
         let mut state = self.state.lock().unwrap_or_else(|poisoned| {
             let mut state = poisoned.into_inner();
@@ -149,7 +150,7 @@ impl Shared {
         state
     }
 
-    /// Makes a change that may release calls or add one, and answers those that are due.
+    /// Applies a change that may add or unblock calls, and then completes the calls that are due.
     pub(crate) fn change<T>(&self, change: impl FnOnce(&mut State) -> T) -> T {
         let mut state = self.lock();
         let result = change(&mut state);
@@ -159,7 +160,7 @@ impl Shared {
         result
     }
 
-    /// Answers calls when their time has come, until the disk is closed.
+    /// Completes calls as they become due and runs housekeeping, until the disk is closed.
     pub(crate) fn keep_time(&self) {
         let mut state = self.lock();
         let mut next_housekeeping = Instant::now();
@@ -207,7 +208,8 @@ impl State {
         is_in_use.then(|| self.files.node(inode).content())
     }
 
-    /// The kernel has sent a newer version of these bytes than any that is being read from memory.
+    /// Records that the kernel has changed these bytes, so a running scan of mapped memory may have a stale
+    /// copy.
     pub(crate) fn note_newer(&mut self, inode: Inode, bytes: Range<u64>) {
         if let Some(overtaken) = &mut self.overtaken {
             overtaken.push((inode, bytes));
@@ -262,7 +264,7 @@ impl State {
         }
     }
 
-    /// Applies a write or rename, and answers it unless it springs a trap.
+    /// Applies a write or rename. Replies immediately unless the op triggers a trap.
     pub(crate) fn apply_and_answer(
         &mut self,
         op: &Op,
@@ -298,7 +300,8 @@ impl State {
         });
     }
 
-    /// Rule 8: refuses a call that needs space if there is none. `bytes` is the memory that it may add.
+    /// Rule 8: returns `ENOSPC` if a call needs more space than is free. `bytes` is the memory that it may
+    /// add.
     pub(crate) fn claim_space(&mut self, grows: bool, bytes: u64) -> Result<(), Errno> {
         if grows && self.faults.is_full {
             self.counts.refused += 1;
@@ -326,7 +329,8 @@ impl State {
         self.written_since_housekeeping = 0;
     }
 
-    /// Returns when the next call is due, if time alone will release one.
+    /// Completes the calls that are due. Returns when the next is due, or `None` if there is none or it is
+    /// blocked.
     fn answer_due_calls(&mut self) -> Option<Instant> {
         if self.faults.abandons > 0 {
             self.fail_waiting_calls();

@@ -1,4 +1,4 @@
-//! The system calls for which `nix` has no safe form.
+//! System calls that have no safe wrapper in `nix`.
 #![expect(unsafe_code, reason = "this file holds all of the crate's")]
 
 use std::io::{self, IoSliceMut};
@@ -12,7 +12,7 @@ use nix::libc;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sys::socket::{ControlMessageOwned, MsgFlags, recvmsg};
 
-/// How seccomp names this architecture. Programs for another one have other numbers for their calls.
+/// The seccomp identifier of this architecture. System call numbers differ between architectures.
 #[cfg(target_arch = "x86_64")]
 const ARCHITECTURE: Option<u32> = Some(0xc000_003e);
 #[cfg(target_arch = "aarch64")]
@@ -51,8 +51,8 @@ pub(crate) fn receive(socket: &UnixStream, buffer: &mut [u8]) -> io::Result<(usi
     Ok((message.bytes, descriptors))
 }
 
-/// Makes `sync` and `syncfs` of this process and its descendants wait for an answer at the returned descriptor, and
-/// `sync_file_range` as well if `with_ranges`.
+/// Installs a seccomp filter for this process and its descendants. `sync` and `syncfs` then block until a
+/// response is sent on the returned descriptor. So does `sync_file_range` if `with_ranges` is true.
 #[expect(clippy::cast_possible_truncation, reason = "the constants are small")]
 pub(crate) fn report_syncs(with_ranges: bool) -> io::Result<OwnedFd> {
     let architecture = ARCHITECTURE.ok_or_else(|| io::Error::other("only x86-64 and ARM64 are supported"))?;
@@ -80,7 +80,8 @@ pub(crate) fn report_syncs(with_ranges: bool) -> io::Result<OwnedFd> {
             libc::syscall(libc::SYS_seccomp, libc::SECCOMP_SET_MODE_FILTER, flags, &raw const filter)
         })
     };
-    // No signal ends a real `sync`. Since Linux 5.19, this flag gives the same to a call that has been received.
+    // Signals can't interrupt a real `sync`. Since Linux 5.19, this flag protects a call likewise once we
+    // have received it.
     let listener = match install(flags | libc::SECCOMP_FILTER_FLAG_WAIT_KILLABLE_RECV) {
         Err(Errno::EINVAL) => install(flags),
         installed => installed,
@@ -99,14 +100,15 @@ pub(crate) enum ReportedCall {
         /// For `sync_file_range`, its offset and its length.
         range: Option<(u64, u64)>,
     },
-    /// A signal has ended it before it was received.
+    /// A signal interrupted the call before we received it.
     Interrupted,
 }
 
 /// Waits for the next reported call. None if all processes with the filter have ended.
 pub(crate) fn next_reported_call(listener: BorrowedFd<'_>) -> Result<Option<ReportedCall>, Errno> {
     loop {
-        // `poll` overlooks most interrupted calls, so it is used only where nothing else would end the wait.
+        // `poll` misses most interrupted calls, so only use it on kernels where the ioctl could block
+        // forever.
         if !*RECEIVE_NOTICES_END && !events(listener, PollTimeout::NONE)?.contains(PollFlags::POLLIN) {
             return Ok(None);
         }
@@ -153,7 +155,7 @@ pub(crate) fn answer_reported_call(listener: BorrowedFd<'_>, id: u64, result: Re
     send(listener, libc::seccomp_notif_resp { id, val: 0, error, flags: 0 });
 }
 
-/// Lets the kernel carry out a reported call.
+/// Lets the kernel execute a reported call.
 #[expect(clippy::cast_possible_truncation, reason = "the constant is small")]
 pub(crate) fn pass_reported_call(listener: BorrowedFd<'_>, id: u64) {
     let flags = libc::SECCOMP_USER_NOTIF_FLAG_CONTINUE as u32;

@@ -1,7 +1,7 @@
 //! Stops a program at a chosen call, so that a fault can hit it there.
 //!
-//! A sync is stopped before it takes effect. A write or rename is stopped after it has taken effect, but before the
-//! program learns that. These are the moments at which most is at stake.
+//! A sync is blocked before it takes effect. A write or rename is blocked after it takes effect, but before
+//! it returns. These are the riskiest moments for a fault.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,7 +13,7 @@ use crate::state::Shared;
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub enum Call {
-    /// A sync of a file or folder.
+    /// A sync of a file or directory.
     Sync,
     /// A rename; either of its paths can match.
     Rename,
@@ -21,10 +21,10 @@ pub enum Call {
     Write,
 }
 
-/// Decides whether a path, relative to the top of the disk, is meant.
+/// Matches a path that is relative to the disk's root.
 type Filter = Box<dyn Fn(&str) -> bool + Send>;
 
-/// Waits for a call. From then until it is dropped, that call and all syncs are held.
+/// A breakpoint on a call. Once triggered, it blocks that call and all syncs until it is dropped.
 pub struct Trap {
     shared: Arc<Shared>,
     id: u64,
@@ -40,7 +40,7 @@ impl Trap {
         Trap { shared, id }
     }
 
-    /// The call that it has caught, in words.
+    /// Describes the call that triggered the trap, if any.
     pub fn caught(&self) -> Option<String> {
         self.shared.lock().traps.set[&self.id].caught.clone()
     }
@@ -62,7 +62,7 @@ pub(crate) struct Traps {
 struct Entry {
     call: Call,
     matches: Filter,
-    /// The matching calls until it springs, including that one.
+    /// The number of matching calls left, including the one that triggers the trap.
     remaining: u64,
     caught: Option<String>,
 }

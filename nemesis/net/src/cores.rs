@@ -1,13 +1,13 @@
 //! The cores that threads and processes may use.
 //!
-//! A benchmark gives the server a core of its own, so that the load does not take time from it.
+//! A benchmark pins the server to its own core, so that it doesn't compete with the load generator.
 
 use std::io;
 
 use nix::sched::{CpuSet, sched_getaffinity, sched_setaffinity};
 use nix::unistd::Pid;
 
-/// Some cores of this machine.
+/// A set of CPU cores.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Cores(CpuSet);
 
@@ -20,7 +20,7 @@ impl Cores {
         Ok(Cores(sched_getaffinity(THIS)?))
     }
 
-    /// The first core, and all others; none if there is only one.
+    /// Splits the set into its first core and the rest. Returns `None` if it has fewer than two.
     pub fn split(self) -> io::Result<Option<(Cores, Cores)>> {
         let Some(first) = self.numbers().next() else { return Ok(None) };
         let (mut one, mut others) = (CpuSet::new(), self.0);

@@ -1,7 +1,7 @@
 //! The processes that belong to a node, read from `/proc`.
 //!
-//! Each node leads a process group. The processes that it starts belong to that group unless they leave it, as those of
-//! `postgres` do. So their parents count, too.
+//! Each node leads a process group. Its descendants can leave that group, as the children of `postgres` do,
+//! so this module also follows parent IDs.
 
 use std::fs;
 use std::path::Path;
@@ -14,7 +14,7 @@ pub(crate) struct Running {
     pub(crate) group: u32,
 }
 
-/// The running processes of a group and all that they have started, without the group's leader.
+/// Returns the running members of a group and their descendants, excluding the leader.
 pub(crate) fn followers(proc: &Path, leader: u32) -> Vec<Running> {
     let Ok(all) = fs::read_dir(proc) else { return Vec::new() };
     let numbers = all.filter_map(|entry| entry.ok()?.file_name().to_str()?.parse().ok());
@@ -46,7 +46,7 @@ pub(crate) fn children(proc: &Path, pid: u32) -> Vec<Running> {
     found
 }
 
-/// This process, if it has not ended.
+/// Reads a process's parent and group. Returns `None` if it has exited.
 fn running(proc: &Path, pid: u32) -> Option<Running> {
     let stat = fs::read_to_string(proc.join(pid.to_string()).join("stat")).ok()?;
     // The name of the program comes first, in parentheses, and may contain any character.

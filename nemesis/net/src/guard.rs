@@ -17,8 +17,8 @@ use std::sync::{Arc, Mutex, PoisonError};
 use nix::sys::signal::{SigHandler, Signal, signal};
 use nix::unistd::{getpid, write};
 
-/// Each line is the number of a new group, of an ended one after a minus sign, or of the one that is starting after a
-/// plus sign. A plus sign alone ends the start. The argument is the folder with sockets, if there is one.
+/// The helper's shell script. The input line `N` adds a group, `-N` removes it, `+N` sets the group that is
+/// starting, and `+` clears it. The optional argument is the directory to delete sockets from.
 const SCRIPT: &str = "\
 groups=' '
 starting=
@@ -32,7 +32,7 @@ done
 for group in $groups $starting; do kill -s KILL -- \"-$group\" \"$group\" 2>/dev/null; done
 [ -z \"$1\" ] || exec find \"$1\" -xdev -type s -delete";
 
-/// Knows all groups. Clones share one helper process.
+/// A handle to the helper process that tracks the groups. Clones share one helper.
 #[derive(Clone, Debug)]
 pub(crate) struct Guard(Arc<Mutex<Watcher>>);
 
@@ -78,7 +78,7 @@ impl Guard {
         Ok(())
     }
 
-    /// Ends a start, and adds the new group if the program runs.
+    /// Reports that a spawn has finished, and adds the new group if it succeeded.
     pub(crate) fn started(&self, group: Option<u32>) {
         if let Some(group) = group {
             self.watch(group);
@@ -137,7 +137,7 @@ mod tests {
         assert_eq!(left("+11\n11\n+\n-11\n+12\n+\n+13\n"), "13 ");
     }
 
-    /// The harness ends after the program has begun, and before it has told the guard.
+    /// Simulates a harness that dies after spawning a program, but before calling `started`.
     #[test]
     fn guard_kills_a_group_that_is_starting() {
         let guard = Guard::start(None).unwrap();

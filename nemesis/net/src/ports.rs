@@ -1,4 +1,4 @@
-//! Reserves ports for nodes, also while they are down.
+//! Reserves ports for nodes, even while they are down.
 //!
 //! A node is told its port before it starts, and must find it free after each restart. If the harness only
 //! asked the kernel for a free port and closed it, another run or any outgoing connection could get the same
@@ -39,7 +39,7 @@ impl Port {
         Ok(Port { address, _bound: socket })
     }
 
-    /// The output of a server that has ended, with the remedy if it could not bind a port.
+    /// Appends a hint to an exited server's output if it shows that the server couldn't bind its port.
     pub fn explain(output: &str) -> String {
         let lower_case = output.to_lowercase();
         let phrases = ["address already in use", "address in use", "addrinuse"];

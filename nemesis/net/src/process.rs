@@ -15,13 +15,14 @@
 //! SIGKILL and the death of the parent also end a paused process. SIGTERM does not, so a paused process that
 //! is asked to stop is also continued.
 //!
-//! Signals go to the whole group of a node, and to the descendants that have left it, as all processes of `postgres`
-//! do. Before these are killed, all are stopped: once its parent has ended, a process cannot be assigned to its node
-//! any more. If the harness is killed and cannot send any signal, its [guard](crate::guard) does.
+//! Signals go to a node's whole group, and to descendants that have left it, as the children of `postgres`
+//! do. All of them are stopped before they are killed, because an orphan can't be traced back to its node. If
+//! the harness itself is killed, its [guard](crate::guard) kills the groups.
 //!
-//! Not covered: if the harness is killed, processes that have left the group get no signal unless they are paused.
-//! Those of `postgres` notice that their parent has ended. And a node that is paused while it starts a process may wait
-//! for it uninterruptibly, while that process is stopped, too. Then it is not seen as stopped, and the pause fails.
+//! There are two limitations. If the harness is killed, processes outside the group get no signal unless they
+//! are paused. (The children of `postgres` notice that their parent has exited.) Also, a node that is paused
+//! while spawning may wait uninterruptibly for its stopped child. It then never appears as stopped, and the
+//! pause fails.
 
 use std::ffi::{CStr, OsString};
 use std::fs::{self, File};
@@ -51,7 +52,7 @@ use crate::guard::Guard;
 /// The interval at which a process is checked while waiting for it.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
-/// The longest time until a process is stopped. A thread that waits for a disk finishes that first.
+/// How long to wait for a process to stop. A thread finishes any pending disk I/O first.
 const STOP_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// How to start a program.
@@ -59,11 +60,11 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(10);
 pub struct Launch {
     /// The executable file.
     pub program: PathBuf,
-    /// The name passed as its first argument, if not that of the file.
+    /// Overrides `argv[0]`.
     pub name: Option<OsString>,
     /// The arguments.
     pub arguments: Vec<OsString>,
-    /// The working directory, if not that of the harness.
+    /// The working directory. By default, it is inherited from the harness.
     pub folder: Option<PathBuf>,
     /// Changes to the environment; a variable without a value is removed.
     pub environment: Vec<(OsString, Option<OsString>)>,
@@ -71,8 +72,8 @@ pub struct Launch {
     pub stdout: PathBuf,
     /// The file to which standard error is appended.
     pub stderr: PathBuf,
-    /// Whether the program refuses to run as root. If the harness is root, it then runs in a user namespace, where
-    /// root has another number.
+    /// Whether the program refuses to run as root. If the harness is root, the program then runs in a user
+    /// namespace that maps root to another user ID.
     pub refuses_root: bool,
 }
 
@@ -115,7 +116,7 @@ struct SpawnRequest {
     reply: mpsc::SyncSender<Started>,
 }
 
-/// What holds for all processes of a [`Supervisor`].
+/// Settings for all processes of a [`Supervisor`].
 #[derive(Clone, Debug, Default)]
 pub struct Settings {
     cores: Option<Cores>,
@@ -124,20 +125,20 @@ pub struct Settings {
 }
 
 impl Settings {
-    /// The processes use only these cores; by default all.
+    /// Restricts the processes to `cores`. `None` allows all cores.
     pub fn on(cores: Option<Cores>) -> Settings {
         Settings { cores, ..Settings::default() }
     }
 
-    /// All sockets below this folder are deleted after the supervisor and its processes have ended, even if the harness
-    /// is killed. Many programs that copy or pack a folder fail at a socket.
+    /// Deletes all sockets under this directory after the supervisor and its processes have exited, even if
+    /// the harness is killed. Many tools can't copy or archive sockets.
     #[must_use]
     pub fn deleting_sockets_in(self, folder: PathBuf) -> Settings {
         Settings { socket_folder: Some(folder), ..self }
     }
 
-    /// Each process gets shared memory of its own, which the kernel frees when the process and its descendants have
-    /// ended. On a machine that allows no user namespaces, it uses that of the machine.
+    /// Isolates each process's shared memory, so that the kernel frees it when the process and its
+    /// descendants exit. Has no effect if user namespaces are unavailable.
     #[must_use]
     pub fn with_own_shared_memory(self) -> Settings {
         Settings { own_shared_memory: true, ..self }
@@ -152,17 +153,17 @@ pub struct Supervisor {
 }
 
 impl Supervisor {
-    /// Starts that thread. It ends after the last supervisor and the last process.
+    /// Starts the spawning thread, which runs until all supervisors and processes are dropped.
     pub fn start() -> Result<Supervisor, LaunchError> {
         Supervisor::start_on(None)
     }
 
-    /// The same, but its processes use only these cores. They inherit that from the thread.
+    /// Like `start`, but restricts the processes to `cores`. They inherit the thread's CPU affinity.
     pub fn start_on(cores: Option<Cores>) -> Result<Supervisor, LaunchError> {
         Supervisor::start_with(Settings::on(cores))
     }
 
-    /// The same, with more settings.
+    /// Like `start`, but with custom settings.
     pub fn start_with(settings: Settings) -> Result<Supervisor, LaunchError> {
         let Settings { cores, socket_folder, own_shared_memory } = settings;
         let (requests, received) = mpsc::sync_channel::<SpawnRequest>(0);
@@ -171,7 +172,7 @@ impl Supervisor {
             let restricted = cores.map_or(Ok(()), Cores::restrict_thread);
             for SpawnRequest { launch, piped, guard, reply } in received {
                 let spawned = match &restricted {
-                    // Some machines refuse only a later step, so only an attempt tells.
+                    // Some machines allow a namespace but reject a later step, so try it and fall back.
                     Ok(()) if own_shared_memory => {
                         spawn(&launch, &guard, piped, true).or_else(|_| spawn(&launch, &guard, piped, false))
                     }
@@ -265,13 +266,14 @@ fn appending(path: &Path) -> Result<File, LaunchError> {
 /// The user and group that a program sees in place of root.
 const UNPRIVILEGED: u32 = 1000;
 
-/// Lets the child be this user and group in a user namespace. Outside, and for its files, it stays the same user.
+/// Runs the child as this user and group in a new user namespace. Its identity outside, and for file access,
+/// is unchanged.
 #[expect(unsafe_code, reason = "only code that runs between fork and exec can change the namespace")]
 fn enter_user_namespace(command: &mut Command, user: u32, group: u32) {
     let (users, groups) = (format!("{user} {} 1", geteuid()), format!("{group} {} 1", getegid()));
     let enter = move || {
         unshare(CloneFlags::CLONE_NEWUSER)?;
-        // Without the second line, the kernel refuses the third.
+        // The kernel rejects a write to `gid_map` unless `setgroups` is denied first.
         for (file, content) in [
             (c"/proc/self/uid_map", users.as_str()),
             (c"/proc/self/setgroups", "deny"),
@@ -290,7 +292,7 @@ fn enter_user_namespace(command: &mut Command, user: u32, group: u32) {
 /// Gives the child its own shared memory of both kinds: System V and POSIX. It must have entered a user namespace.
 #[expect(unsafe_code, reason = "only code that runs between fork and exec can change the namespace")]
 fn separate_shared_memory(command: &mut Command, launch: &Launch) {
-    // A run may keep its files there, and these must stay visible.
+    // Don't mount over `/dev/shm` if the run keeps its files there.
     let mut files = launch.folder.iter().chain([&launch.program]);
     let covers_folder = !files.any(|path| path.starts_with("/dev/shm"));
     let separate = move || {
@@ -306,8 +308,8 @@ fn separate_shared_memory(command: &mut Command, launch: &Launch) {
     }
 }
 
-/// Asks the kernel to kill the child when the thread that calls `spawn` ends. Comes last: the kernel forgets it when
-/// the user changes.
+/// Asks the kernel to kill the child when the spawning thread exits. Call this after changing the user, which
+/// clears the setting.
 #[expect(unsafe_code, reason = "only code that runs between fork and exec can ask for this")]
 fn die_with_parent(command: &mut Command) {
     let parent = getpid();
@@ -334,7 +336,7 @@ pub struct Process {
     ended: Option<ExitStatus>,
     /// The processes outside its group that were stopped or killed with it.
     outside: Vec<u32>,
-    /// Whether the last of SIGSTOP and SIGCONT that it got was SIGSTOP.
+    /// True if the process was sent SIGSTOP and no SIGCONT since.
     has_stop_signal: AtomicBool,
 }
 
@@ -348,12 +350,12 @@ pub struct Ending {
 }
 
 impl Ending {
-    /// Whether it was ended by SIGKILL, and not before that was sent.
+    /// True if the process was still running when signaled, and died of SIGKILL.
     pub fn killed(&self) -> bool {
         !self.earlier && self.status.signal() == Some(Signal::SIGKILL as i32)
     }
 
-    /// Whether it ended by itself after it was asked to.
+    /// True if the process exited on request, without needing SIGKILL.
     pub fn stopped(&self) -> bool {
         !self.earlier && self.status.signal() != Some(Signal::SIGKILL as i32)
     }
@@ -402,8 +404,8 @@ impl Process {
         Ok(self.ended)
     }
 
-    /// Like [`Process::ended`], but the processes that it has started go on, even after the harness. For a command that
-    /// starts a server which is not the harness's own.
+    /// Like [`Process::ended`], but leaves the descendants running, even after the harness exits. Use this
+    /// for a command that starts an external server.
     pub fn ended_alone(&mut self) -> io::Result<Option<ExitStatus>> {
         if self.ended.is_none() && self.has_ended(WaitPidFlag::WNOHANG)? {
             self.guard.forget(self.pid());
@@ -412,8 +414,9 @@ impl Process {
         Ok(self.ended)
     }
 
-    /// Like [`Process::finish`] without a delay, if only the group has to end. It reads `/proc` only if the leader was
-    /// not alone, since that costs as much as a short program.
+    /// Like [`Process::finish`] with no grace period, when there are no known processes outside the group.
+    /// Scans `/proc` only if the group has other members, because a scan costs as much as running a short
+    /// program.
     fn finish_group(&mut self) -> io::Result<()> {
         let group = self.group()?;
         let _ = self.signal(Signal::SIGKILL); // the group may be empty
@@ -486,8 +489,8 @@ impl Process {
         Ok(earlier)
     }
 
-    /// Sends SIGSTOP to the group and to all descendants outside of it, without waiting for any. A process that waits
-    /// for a file system in user space stops only when it has an answer.
+    /// Sends SIGSTOP to the group and to all descendants outside it, without waiting. A process that is
+    /// blocked in a FUSE call only stops once the call returns.
     pub fn suspend(&mut self) -> io::Result<()> {
         if self.ended()?.is_none() {
             self.signal(Signal::SIGSTOP)?;
@@ -496,7 +499,7 @@ impl Process {
         Ok(())
     }
 
-    /// Like [`Process::strike`], for a process that may wait for such a file system.
+    /// Like [`Process::strike`], for a process that may be blocked in a FUSE call.
     pub fn strike_at_once(&mut self) -> io::Result<bool> {
         let earlier = self.ended()?.is_some();
         self.suspend()?;
@@ -506,7 +509,7 @@ impl Process {
         Ok(earlier)
     }
 
-    /// Waits for the end. `earlier` is the result of [`Process::strike`].
+    /// Waits for the process to exit. `earlier` is the result of [`Process::strike`].
     pub fn wait(&mut self, earlier: bool) -> io::Result<Ending> {
         let status = if let Some(status) = self.ended {
             status
@@ -523,7 +526,7 @@ impl Process {
     fn finish(&mut self, deadline: Instant) -> io::Result<ExitStatus> {
         let last = deadline + STOP_TIMEOUT;
         while Instant::now() < last {
-            // Another process may get the number of one that has ended.
+            // Forget exited processes, because their IDs may be reused.
             self.outside.extract_if(.., |pid| !is_running(*pid)).for_each(|pid| self.guard.forget(pid));
             if self.outside.is_empty() && !self.has_followers()? {
                 break;
@@ -540,19 +543,20 @@ impl Process {
         Ok(status)
     }
 
-    /// Whether a process is running that this one has started. In virtual time, the tracer also knows its daemons.
+    /// True if a descendant is still running. In virtual time, this includes daemons, which the tracer
+    /// tracks.
     fn has_followers(&self) -> io::Result<bool> {
         let has_daemons = is_in_virtual_time() && killpg(self.group()?, None).is_ok();
         Ok(has_daemons || !followers(Path::new(PROC), self.pid()).is_empty())
     }
 
-    /// Sends SIGTERM, and kills what has not ended within `patience`. If that includes a process that this one has
-    /// started, the status is SIGKILL too, since this one may only be the server's wrapper.
+    /// Sends SIGTERM, and kills any process that is still running after `patience`. The status is SIGKILL
+    /// even if only a descendant had to be killed, because this process may just be a wrapper for the server.
     pub fn stop(&mut self, patience: Duration) -> io::Result<Ending> {
         self.stop_with(Signal::SIGTERM, patience)
     }
 
-    /// The same with another signal.
+    /// Like `stop`, but sends `signal` instead of SIGTERM.
     pub fn stop_with(&mut self, signal: Signal, patience: Duration) -> io::Result<Ending> {
         let earlier = self.ended()?.is_some();
         if earlier {
@@ -571,7 +575,8 @@ impl Process {
             outside.retain(|pid| is_running(*pid));
         }
 
-        // These are asked last, since a leader may stop them in an order of its own, as `postgres` does.
+        // Signal processes outside the group last, because the leader may stop them in a specific order, as
+        // `postgres` does.
         for pid in outside {
             self.guard.watch(pid);
             self.outside.push(pid);
@@ -602,7 +607,8 @@ impl Process {
             .map(|one| one.pid)
     }
 
-    /// Stops the group and all descendants outside of it, which may start others until they stand still.
+    /// Stops the group and all descendants outside it. Repeats the scan, because they can fork until they
+    /// have stopped.
     fn freeze(&mut self) -> io::Result<()> {
         self.signal(Signal::SIGSTOP)?;
         let deadline = Instant::now() + STOP_TIMEOUT;
@@ -695,7 +701,8 @@ impl Process {
                 .flatten(),
         );
 
-        // In virtual time, every thread but the running one is stopped for the tracer. That carries out a signal at once.
+        // In virtual time, the tracer keeps all but one thread stopped, which isn't a pause. It applies
+        // signals immediately, so the last signal gives the real state.
         if is_in_virtual_time() && !self.has_stop_signal.load(Ordering::Relaxed) {
             all.iter_mut().filter(|state| **state == STOPPED).for_each(|state| *state = SLEEPING);
         }
@@ -713,7 +720,7 @@ impl Process {
     }
 }
 
-/// In a cluster in virtual time, this variable has the address of a program's host.
+/// The environment variable that holds the address of a program's host in a virtual-time cluster.
 pub const VIRTUAL_HOST: &str = "VIRTUAL_TIME_HOST";
 
 /// Whether this process belongs to a cluster in virtual time.
@@ -732,12 +739,12 @@ fn is_running(pid: u32) -> bool {
     states(pid).is_ok_and(|all| all.iter().any(|state| !ENDED.contains(state)))
 }
 
-/// The kernel's file system of processes.
+/// The mount point of procfs.
 const PROC: &str = "/proc";
 /// The state of a thread that was stopped by a signal.
 const STOPPED: char = 'T';
 const SLEEPING: char = 'S';
-/// What the kernel shows instead for a thread that has a tracer, such as a start script under a wrong clock.
+/// The stopped state of a traced thread, such as a start script that runs with a skewed clock.
 const STOPPED_WHILE_TRACED: char = 't';
 /// The states of a thread that has ended and was not reaped.
 const ENDED: [char; 2] = ['Z', 'X'];

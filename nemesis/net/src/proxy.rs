@@ -19,10 +19,10 @@
 //!
 //! **Guarantees.** When [`Network::sever`] returns, it has taken effect: the engine writes only while it
 //! holds the read lock of the link's state, and severing takes the write lock. [`Network::mend`] releases
-//! held bytes at once and in order; there is no retransmission timer that would delay the heal.
+//! held bytes immediately and in order. No retransmission timer delays the heal.
 //!
-//! **Limits.** Single packets cannot be lost. And connections cannot be refused by the kernel: a cut link
-//! accepts and resets them at once.
+//! **Limits.** A proxy can't drop individual packets or make the kernel refuse a connection. A cut link
+//! accepts connections and immediately resets them.
 
 mod chain;
 pub mod conditions;
@@ -60,7 +60,7 @@ pub struct NetworkError {
 pub struct LinkUse {
     /// All connections so far.
     pub connections: u64,
-    /// Those that are open.
+    /// The number of open connections.
     pub open: u64,
     /// The bytes that were sent on them so far, in both directions.
     pub bytes: u64,
@@ -80,7 +80,7 @@ pub struct Network {
     dispatchers: BTreeMap<NodeId, Dispatcher>,
     /// For each severed link: how many unknown connections to its target had already ended at that time.
     ended_strangers: Mutex<BTreeMap<Link, u64>>,
-    /// For each disturbed link: what had happened to its connections before.
+    /// The counters of each disturbed link when its conditions were applied.
     before: Mutex<BTreeMap<Link, ConnectionCounts>>,
     listeners: Vec<ProxyListener>,
 }
@@ -189,7 +189,7 @@ impl Network {
         Ok(())
     }
 
-    /// Restores these links at once, and returns what each kept from arriving since it was severed.
+    /// Heals these links immediately, and returns the traffic that each blocked while it was severed.
     pub fn mend(&self, links: &BTreeSet<Link>) -> io::Result<BTreeMap<Link, LinkCounts>> {
         let mend = |link: &Link| {
             let counts = self.gate(*link)?.mend();
@@ -200,7 +200,7 @@ impl Network {
         links.iter().map(mend).collect()
     }
 
-    /// Applies these conditions to all connections of these links, also to those that are open.
+    /// Applies `conditions` to both new and existing connections on these links.
     pub fn disturb(&self, links: &BTreeSet<Link>, conditions: &LinkConditions) -> io::Result<()> {
         let found = links.iter().map(|link| Ok((*link, self.gate(*link)?)));
         for (link, gate) in found.collect::<io::Result<Vec<(Link, &LinkGate)>>>()? {
@@ -233,13 +233,13 @@ impl Network {
         self.before.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Leads this link's connections to `target` to the address `via` instead, which is `host:port`.
+    /// Redirects this link's connections for `target` to `via`, which is `host:port`.
     pub fn route_via(&self, link: Link, target: SocketAddr, via: &str) -> io::Result<()> {
         self.gate(link)?.ways().route_via(&target.to_string(), via);
         Ok(())
     }
 
-    /// Where the connections of all links lead.
+    /// Returns the routing overrides of each link.
     pub fn ways(&self) -> Vec<Ways> {
         self.gates.values().map(|gate| gate.ways().clone()).collect()
     }
@@ -252,16 +252,16 @@ impl Network {
         Ok(LinkUse { connections, open, bytes })
     }
 
-    /// The seed for everything random about the conditions of links, on connections from now on.
+    /// Seeds the random link conditions of future connections.
     pub fn seed(&self, seed: u64) {
         for (number, gate) in (0..).zip(self.gates.values()) {
-            // Far apart, since each connection adds one.
+            // Space the seeds far apart, because each connection adds its number to the link's seed.
             gate.seed(seed.wrapping_add(number << 32));
             gate.sample_once();
         }
     }
 
-    /// The number of all unknown connections so far to the target of this link, and of those that are open.
+    /// Returns the total and open counts of connections from unknown processes to this link's target.
     fn strangers(&self, link: Link) -> (u64, u64) {
         self.strangers.get(&link.to).map_or((0, 0), LinkGate::connections)
     }
@@ -277,7 +277,7 @@ impl Network {
     }
 }
 
-/// What has happened to the connections of a link so far.
+/// Returns a link's cumulative connection counters.
 fn counts(gate: &LinkGate) -> ConnectionCounts {
     let Disturbed { pieces, bytes, connections, held, ended_late } = gate.disturbed();
     ConnectionCounts { pieces, bytes, held, reset: connections, ended_late }

@@ -13,7 +13,7 @@ pub fn address(host: NodeId) -> Ipv4Addr {
     Ipv4Addr::new(10, 77, 0, number(host))
 }
 
-/// Its Ethernet address, from the range for local use.
+/// Returns a host's MAC address, from the locally administered range.
 pub(crate) fn mac(host: NodeId) -> [u8; 6] {
     [2, 0, 0, 0, 0, number(host)]
 }
@@ -41,7 +41,7 @@ pub(crate) fn listening(table: &str) -> impl Iterator<Item = SocketAddr> {
         let mut fields = line.split_whitespace();
         let (ip, port) = fields.nth(1)?.split_once(':')?;
         fields.nth(1).filter(|state| *state == LISTEN)?;
-        // Each four bytes are printed as a number of this machine.
+        // The address is printed as 32-bit words in native byte order.
         let word = |at: usize| Some(u32::from_str_radix(ip.get(at..at + 8)?, 16).ok()?.to_ne_bytes());
         let bytes: Vec<u8> = (0..ip.len()).step_by(8).filter_map(word).flatten().collect();
         let ip = match <[u8; 4]>::try_from(bytes) {

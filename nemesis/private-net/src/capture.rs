@@ -1,6 +1,6 @@
-//! Records frames in the format pcapng, each when it arrives or is dropped.
+//! Records frames in pcapng format as they are delivered or dropped.
 //!
-//! The format has comments only on frames. So a comment on the run gets a frame of its own, which no host sees.
+//! Comments are attached to frames, so a comment about the run gets a synthetic frame that no host sees.
 
 use std::fs::File;
 use std::io::{self, BufWriter, Write as _};
@@ -8,7 +8,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use crate::addresses::Names;
 
-/// After so many bytes, only comments are recorded.
+/// The file size beyond which only comments are recorded.
 const LIMIT: usize = 512 << 20;
 
 const SECTION: u32 = 0x0A0D_0D0A;
@@ -19,7 +19,7 @@ const PACKET: u32 = 6;
 /// An Ethernet header with the type for local experiments.
 const COMMENT_FRAME: [u8; 14] = [0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0x88, 0xb5];
 
-/// A file that is being written. After an error, nothing more is.
+/// A capture file. Writing stops after the first error.
 pub(crate) struct Capture {
     file: io::Result<BufWriter<File>>,
     bytes: usize,
@@ -28,7 +28,7 @@ pub(crate) struct Capture {
 impl Capture {
     pub(crate) fn new(file: File, names: &Names) -> Capture {
         let mut capture = Capture { file: Ok(BufWriter::with_capacity(256 << 10, file)), bytes: 0 };
-        // The mark of the byte order, version 1.0, and an unknown length.
+        // The byte-order magic, version 1.0, and an unknown section length.
         capture.block(SECTION, &[0x1A2B_3C4D, 1, u32::MAX, u32::MAX], &[], []);
         // Ethernet, and whole frames.
         capture.block(INTERFACE, &[1, 0], &[], []);
@@ -49,7 +49,7 @@ impl Capture {
         self.write(BufWriter::flush);
     }
 
-    /// Ends the file. The error says why it is not complete.
+    /// Flushes the file. Fails if the capture is incomplete.
     pub(crate) fn finish(self) -> io::Result<()> {
         self.file?.flush()?;
         if self.bytes >= LIMIT {
@@ -73,7 +73,8 @@ impl Capture {
         );
     }
 
-    /// Writes a block. Its `records` have the code 1: that of comments, and of names for IPv4 addresses.
+    /// Writes a block. All `records` get code 1, which means a comment or an IPv4 name, depending on the
+    /// block.
     fn block<'a>(
         &mut self,
         kind: u32,
@@ -98,7 +99,7 @@ impl Capture {
         block[4..8].copy_from_slice(&length);
         block.extend(length);
         self.bytes += block.len();
-        // In one piece: the file of a process that was killed ends with a whole block.
+        // Use a single write, so that the file ends with a complete block if the process is killed.
         self.write(|file| file.write_all(&block));
     }
 

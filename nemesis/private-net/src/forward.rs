@@ -1,6 +1,7 @@
 //! The thread that moves frames between the sockets of the hosts and the [`Switch`].
 //!
-//! Frames are sent only under the lock of the state. So when a call that cuts a link returns, none passes any more.
+//! Frames are only sent while the state is locked, so none can cross a link after the call that cuts it
+//! returns.
 
 use std::collections::BTreeMap;
 use std::io::{self, PipeReader, PipeWriter, Read as _, Write as _};
@@ -18,7 +19,7 @@ use crate::capture::Capture;
 use crate::switch::{Output, Switch};
 use crate::sys;
 
-/// The most frames of one host in a row: it must not keep the others waiting.
+/// The maximum number of frames to read from one host in a row, so that it can't starve the others.
 const BATCH: usize = 32;
 /// More than any frame: hosts send 1,500 bytes at most after the Ethernet header.
 const LONGEST_FRAME: usize = 2048;
@@ -32,7 +33,7 @@ pub(crate) struct Forwarder {
 struct Shared {
     started: Instant,
     state: Mutex<State>,
-    /// Taken before the state, and held only until then. Otherwise a busy thread would get the state again and again.
+    /// Held while acquiring `state`, for fairness. Otherwise a busy thread could keep reacquiring that lock.
     turn: Mutex<()>,
 }
 
@@ -124,7 +125,7 @@ impl Shared {
 }
 
 impl Ports {
-    /// How many frames the kernel has had no buffer for.
+    /// Returns the number of frames dropped because kernel buffers were full.
     pub(crate) fn overflows(&mut self) -> u64 {
         self.overflows += self.sockets.values().flat_map(sys::overflows).map(u64::from).sum::<u64>();
         self.overflows

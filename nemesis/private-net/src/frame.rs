@@ -50,7 +50,8 @@ impl<'a> Segment<'a> {
         self.tcp[13] & flags != 0
     }
 
-    /// How many sequence numbers it takes. If any, its sender repeats it until it is acknowledged.
+    /// Returns the number of sequence numbers that the segment uses. If nonzero, it is retransmitted until
+    /// acknowledged.
     pub(crate) fn length(self) -> usize {
         self.data.len() + usize::from(self.has(SYN)) + usize::from(self.has(FIN))
     }
@@ -59,13 +60,14 @@ impl<'a> Segment<'a> {
         u32::from_be_bytes(self.sequence(0))
     }
 
-    /// The sequence number this far into it.
+    /// Returns the sequence number at `offset` in this segment.
     fn sequence(self, offset: usize) -> [u8; 4] {
         let first = u32::from(short(self.tcp, 4)) << 16 | u32::from(short(self.tcp, 6));
         first.wrapping_add(u32::try_from(offset).expect("packets are short")).to_be_bytes()
     }
 
-    /// The answer of a host that does not know the connection (RFC 9293, §3.10.7.1). A reset gets none.
+    /// Builds the reset that a host sends for an unknown connection (RFC 9293, §3.10.7.1). Returns `None` if
+    /// this segment is itself a reset.
     pub(crate) fn reset(self) -> Option<Vec<u8>> {
         let Segment { ethernet, ip, tcp, .. } = self;
         let (sequence, flags) = if self.has(ACK) { (&tcp[8..12], RST) } else { (&[0; 4][..], RST | ACK) };
@@ -82,7 +84,7 @@ impl<'a> Segment<'a> {
         Segment { tcp: &tcp, data: &[], ..self }.frame()
     }
 
-    /// The same data in segments of this size.
+    /// Splits the segment into frames with at most `size` bytes of data.
     pub(crate) fn slices(self, size: usize) -> impl Iterator<Item = Vec<u8>> {
         self.data.chunks(size).zip((0..).step_by(size)).map(move |(data, offset)| {
             let mut tcp = self.tcp.to_vec();

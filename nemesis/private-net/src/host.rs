@@ -1,5 +1,5 @@
-//! Starts a program as on a machine of its own: with its own host name, `/etc/hosts`, `/tmp`, shared memory and
-//! process ids, and as an ordinary user.
+//! Starts a program as if it had its own machine. It runs as an ordinary user, with its own host name,
+//! `/etc/hosts`, `/tmp`, shared memory and process IDs.
 //!
 //! ```text
 //! helper          creates the namespaces, and ends as the program did
@@ -7,8 +7,8 @@
 //!   └ program     not process 1, which would ignore the signals that it has no handler for
 //! ```
 //!
-//! All three are in one process group, so signals to the group reach the program as without them. Init is killed
-//! with the helper. So no process of a host outlives the helper, not even a daemon.
+//! All three share a process group, so signals to the group reach the program directly. Init is killed when
+//! the helper exits, so no process on the host outlives the helper, not even a daemon.
 
 use std::ffi::{OsStr, OsString};
 use std::io::{self, PipeWriter, Read as _, Write as _};
@@ -40,25 +40,27 @@ pub const FILES_HELPER: &str = "private-files";
 pub(crate) const HOSTS: &str = "/etc/hosts";
 const FOR_PROGRAM: &str = "PRIVATE_NET_";
 
-/// The user and group that root becomes. Some programs need a name for it, and every machine has one.
+/// The user and group ID that root is mapped to. Some programs need a user name, and this ID has one
+/// everywhere.
 const UNPRIVILEGED: u32 = 65_534;
 
-/// The exit code if the program cannot be started: that of wrong arguments in this workspace.
+/// The exit code if the program can't be started. This workspace also uses it for usage errors.
 const NOT_STARTED: u8 = 254;
 
-/// The arguments with which [`HELPER`] starts `program` under this `name`; those of the program follow. The host's
-/// own files are kept in `folder`. The helper must be started [within](crate::Network::within) the host's network.
+/// Returns the arguments that make [`HELPER`] start `program` as `name`. Append the program's own arguments.
+/// The host's files are kept in `folder`. Start the helper [within](crate::Network::within) the host's
+/// network.
 pub fn on_host(host: NodeId, folder: &Path, program: &Path, name: &OsStr) -> Vec<OsString> {
     vec![host.to_string().into(), folder.into(), program.into(), name.into()]
 }
 
-/// The name under which [`HELPER`] takes an environment variable for its program. Those of the dynamic linker must not
-/// affect the helper itself.
+/// Returns the name to use when passing an environment variable through [`HELPER`]. Dynamic linker variables
+/// get a prefix, so that they don't affect the helper itself.
 pub fn variable_on_host(name: OsString) -> OsString {
     if name.as_encoded_bytes().starts_with(b"LD_") { variable_for_program(&name) } else { name }
 }
 
-/// The name under which a helper takes an environment variable that only its program may have.
+/// Prefixes an environment variable's name, so that it affects the program but not the helper.
 pub fn variable_for_program(name: &OsStr) -> OsString {
     [FOR_PROGRAM.as_ref(), name].into_iter().collect()
 }
@@ -98,7 +100,7 @@ pub(crate) fn run_with_own_files(words: &[OsString]) -> io::Result<ExitCode> {
     Ok(exec(&mut command(program, name, arguments)))
 }
 
-/// The helper.
+/// Runs the helper process.
 pub(crate) fn run(words: &[OsString]) -> io::Result<ExitCode> {
     let [host, folder, program, name, arguments @ ..] = words else {
         return Err(io::Error::other("expected a host, a directory, a program and its name"));
@@ -123,7 +125,7 @@ pub(crate) fn run(words: &[OsString]) -> io::Result<ExitCode> {
     end_like(ExitStatus::from_raw(if is_reported { i32::from_ne_bytes(of_program) } else { of_init }))
 }
 
-/// Takes the steps of [`run`] that a machine may refuse.
+/// Tries the steps of [`run`] that a machine may not permit.
 pub(crate) fn trial() -> io::Result<()> {
     create_namespaces()?;
     if sys::fork()?.is_child() {
@@ -147,7 +149,7 @@ fn create_namespaces() -> io::Result<()> {
 /// Process 1. Reports one byte when it has started, and then the wait status of the program.
 fn init(program: &mut Command, mut report: PipeWriter) -> io::Result<ExitCode> {
     prctl::set_pdeathsig(Signal::SIGKILL)?;
-    // Fails if the helper has ended before, and no signal will come.
+    // This write fails if the helper has already exited, in which case the signal would never arrive.
     report.write_all(&[0])?;
     mount_proc()?;
     let ForkResult::Parent { child } = sys::fork()? else {
@@ -163,7 +165,8 @@ fn init(program: &mut Command, mut report: PipeWriter) -> io::Result<ExitCode> {
         }
     };
     report.write_all(&status.to_ne_bytes())?;
-    // At SIGTERM a shell ends at once, while the servers that it started still shut down. Daemons got no signal.
+    // On SIGTERM, a shell exits while its servers are still shutting down, so wait for the group. Don't wait
+    // for daemons, which weren't signaled.
     if SignalFd::with_flags(&Signal::SIGTERM.into(), SfdFlags::SFD_NONBLOCK)?.read_signal()?.is_some() {
         let own_group = Pid::from_raw(0);
         while waitpid(own_group, None).is_ok() {}
@@ -173,7 +176,7 @@ fn init(program: &mut Command, mut report: PipeWriter) -> io::Result<ExitCode> {
 
 fn end_like(status: ExitStatus) -> io::Result<ExitCode> {
     if let Some(Ok(signal)) = status.signal().map(Signal::try_from) {
-        // A core file of the helper would replace that of the program.
+        // Disable core dumps, so that the helper's core file can't overwrite the program's.
         prctl::set_dumpable(false)?;
         SigSet::from(signal).thread_unblock()?;
         sys::end_by(signal as i32);
@@ -195,7 +198,7 @@ fn mount_own_files(folder: &Path, needed: &[PathBuf]) -> io::Result<()> {
     replace_directory(TMP, &folder.join("tmp"), needed)
 }
 
-/// Shows a file or folder in the place of another one.
+/// Bind-mounts `shown` over `place`.
 pub(crate) fn bind(shown: &Path, place: &Path) -> io::Result<()> {
     Ok(mount(Some(shown), place, None::<&str>, MsFlags::MS_BIND | MsFlags::MS_REC, None::<&str>)?)
 }

@@ -11,7 +11,7 @@ use crate::host::bind;
 pub(crate) const TMP: &str = "/tmp";
 pub(crate) const SHARED_MEMORY: &str = "/dev/shm";
 
-/// The paths that the program must find even if they are in the machine's `/tmp`: its folders, the files that its
+/// The paths that the program must find even if they are in the machine's `/tmp`: its directories, the files that its
 /// command names, and the search paths of its environment.
 pub(crate) fn needed(folder: &Path, program: &OsString, arguments: &[OsString]) -> Vec<PathBuf> {
     let mut paths = vec![folder.to_owned(), ".".into()];

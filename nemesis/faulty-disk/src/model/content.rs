@@ -1,4 +1,4 @@
-//! The bytes of a file, in pages that copies share.
+//! File contents, stored in copy-on-write pages.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -40,7 +40,7 @@ impl Content {
         !self.pages.contains_key(&number)
     }
 
-    /// The parts in this range that are not all zeros, each with its offset. They begin at the start of a page.
+    /// Returns the offset and data of each nonzero page that overlaps this range.
     pub(crate) fn pages(&self, bytes: Range<u64>) -> impl Iterator<Item = (u64, &[u8])> {
         self.pages.range(pages_of(bytes)).map(|(number, page)| {
             let offset = number * PAGE;
@@ -60,7 +60,7 @@ impl Content {
         zeroed.map(|piece| piece.end - piece.start).sum()
     }
 
-    /// Up to `len` bytes; fewer at the end of the file.
+    /// Reads up to `len` bytes, stopping at the end of the file.
     pub(crate) fn read(&self, offset: u64, len: u64) -> Vec<u8> {
         let available = len.min(self.len.saturating_sub(offset));
         let mut data = Vec::with_capacity(index(available));
@@ -88,7 +88,7 @@ impl Content {
         self.len = len;
     }
 
-    /// Takes over a page of another file without copying it. The caller sets the length afterwards.
+    /// Shares a page of `other` without copying it. The caller must set the length afterwards.
     pub(crate) fn share_page(&mut self, other: &Content, number: u64) {
         match other.pages.get(&number) {
             Some(page) => self.pages.insert(number, Arc::clone(page)),
@@ -96,8 +96,8 @@ impl Content {
         };
     }
 
-    /// The ranges of this file's bytes that the other file does not have. Each reaches from the first to the last
-    /// such byte of consecutive pages.
+    /// Returns the byte ranges that are missing or different in `other`. Differences on consecutive pages are
+    /// merged into one range.
     pub(crate) fn missing_in(&self, other: &Content) -> Vec<Range<u64>> {
         let common = self.len.min(other.len);
         let mut numbers: Vec<u64> = self.pages.keys().chain(other.pages.keys()).copied().collect();
@@ -163,7 +163,7 @@ pub(crate) fn pages_of(bytes: Range<u64>) -> Range<u64> {
     bytes.start / PAGE..bytes.end.div_ceil(PAGE)
 }
 
-/// An offset within a buffer.
+/// Converts an offset to a buffer index.
 pub(crate) fn index(offset: u64) -> usize {
     offset.try_into().expect("the buffer is in memory")
 }

@@ -1,11 +1,11 @@
 //! The states that a power failure can leave.
 //!
-//! A power failure makes one independent choice for each unsynced sector, for the length of each file, and for the
-//! names. A choice has the versions that its subject had since the last sync, and a *pick* of `n` keeps the first `n` of
-//! them. So all zeros lose everything, and a greater pick never loses more.
+//! A power failure makes one independent choice for each unsynced sector, for each file's length, and for the
+//! names. A choice lists the versions since the last sync, and a *pick* of `n` keeps the first `n` of them.
+//! Picking 0 everywhere loses all unsynced changes, and a higher pick never loses more.
 //!
-//! A journal holds names, permissions and truncations in one order. So its pick limits the picks of the lengths, and of
-//! the sectors that need a new block.
+//! A journal puts changes to names, permissions and truncations in a single order. The journal's pick
+//! therefore constrains the picks for file lengths, and for sectors that need a new block.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -50,7 +50,7 @@ pub enum Pattern {
     Mix,
 }
 
-/// What a power failure has left.
+/// The state after a power failure, and what was lost.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Outcome {
@@ -58,11 +58,11 @@ pub struct Outcome {
     pub image: Image,
     /// The numbers of the ops that were lost, wholly or in part.
     pub lost_ops: BTreeSet<u64>,
-    /// The writes among them of which a part has survived.
+    /// The writes in `lost_ops` that partly survived.
     pub torn_ops: BTreeSet<u64>,
-    /// The creations, links, removals, renames and changes of permissions that were undone, in words.
+    /// Descriptions of the creations, links, removals, renames and permission changes that were undone.
     pub lost_names: Vec<String>,
-    /// The files that are left, but not with their latest content.
+    /// The files that survived without their latest contents.
     pub lost_data: Vec<LostData>,
 }
 
@@ -105,19 +105,19 @@ impl<'a> Crash<'a> {
         Crash { before, choices }
     }
 
-    /// The greatest pick of each choice. Together, they lose nothing. Empty if everything is durable.
+    /// Returns the highest pick for each choice. These picks lose nothing. Empty if everything is durable.
     pub fn greatest_picks(&self) -> Vec<usize> {
         self.choices.iter().map(|(_, versions)| versions.len()).collect()
     }
 
-    /// Random picks of this pattern.
+    /// Generates picks that follow `pattern`.
     pub fn draw(&self, pattern: Pattern, rng: &mut impl Rng) -> Vec<usize> {
         let greatest = self.greatest_picks();
         match pattern {
             Pattern::Everything => vec![0; greatest.len()],
             Pattern::Nothing => greatest,
             Pattern::Suffixes => self.draw_suffixes(rng),
-            // Most of a write must arrive, or no program reads far enough to meet the hole.
+            // Keep most sectors. Otherwise a program wouldn't read far enough to reach the hole.
             Pattern::Mix => {
                 let pick = |greatest| match rng.random_range(0..4) {
                     0 => 0,
@@ -199,7 +199,7 @@ impl<'a> Crash<'a> {
             left
         });
 
-        // Of several lost permissions of a file, the earliest one decides.
+        // If several `chmod` calls on a file are lost, restore the mode from before the earliest.
         let modes: BTreeMap<Inode, u16> =
             lost_changes.iter().rev().filter_map(|change| change.former_mode).collect();
         for entry in &mut image.entries {
@@ -210,8 +210,8 @@ impl<'a> Crash<'a> {
     }
 }
 
-/// The length nearest to the picked one that a journal allows if it ends before the op `first_lost`. Earlier truncations
-/// are in it, and no later length is. None stands for the durable length.
+/// Clamps the picked length to those that are possible if the journal ends before the op `first_lost`.
+/// Earlier truncations survive, and later length changes don't. `None` means the durable length.
 fn length_in_journal(file: &File, picked: Option<Version>, first_lost: u64) -> Option<Version> {
     let earliest = file.resizes().take_while(|resize| resize.op < first_lost).last();
     let latest = file.lengths().into_iter().rfind(|length| length.op < first_lost);

@@ -14,9 +14,9 @@ pub(super) struct File {
     durable: Content,
     /// The changes since the last sync, each with the number of its op.
     edits: Vec<(u64, Edit)>,
-    /// The time of the first of them.
+    /// The time of the first edit.
     pub(super) dirty_since: Option<Duration>,
-    /// The memory that they take, in bytes.
+    /// The memory used by `edits`, in bytes.
     pub(super) unsynced: u64,
     /// The pages that a failed sync has marked as clean.
     dropped: BTreeSet<u64>,
@@ -31,7 +31,8 @@ enum Edit {
     Write(Write),
     Resize {
         len: u64,
-        /// If it cuts the file within a page, the rest of that page. The kernel fills it with zeros, as a write would.
+        /// The rest of the last page, if the file is truncated mid-page. The kernel zeroes it, which acts
+        /// like a write.
         cleared: Range<u64>,
     },
 }
@@ -40,7 +41,8 @@ enum Edit {
 struct Write {
     offset: u64,
     data: Arc<[u8]>,
-    /// The pages that had no block before it. The journal must record a block before its data can be found.
+    /// The pages that had no block before this write. Their data is unreachable until the journal records the
+    /// block.
     new_pages: Vec<u64>,
     is_store: bool,
 }
@@ -54,7 +56,7 @@ impl Write {
         &self.data[index(bytes.start - self.offset)..index(bytes.end - self.offset)]
     }
 
-    /// Its part within these limits, if there is one.
+    /// Returns the part of this write within `limits`, if any.
     fn within(&self, limits: Range<u64>) -> Option<Write> {
         let own = self.bytes();
         let part = own.start.max(limits.start)..own.end.min(limits.end);
@@ -68,7 +70,7 @@ impl Write {
     }
 }
 
-/// The memory that an edit takes beside its data, in bytes.
+/// The memory overhead of an edit, in bytes.
 const EDIT_OVERHEAD: u64 = 64;
 
 /// One of the states that a length or a sector had since the last sync. Later ones are greater.
@@ -92,7 +94,7 @@ impl File {
         self.current.write(offset, &data);
         self.zeroed.extend(pages.clone().filter(|page| self.current.is_blank(*page)));
 
-        // The kernel writes whole pages, so a dropped page returns as a whole.
+        // The kernel writes whole pages, so writing to a dropped page makes all of it dirty again.
         let revived = self.dropped.extract_if(pages.clone(), |_| true).count();
         let write = if revived == 0 {
             Write { offset, data, new_pages, is_store }
@@ -112,7 +114,7 @@ impl File {
         !self.current.is_blank(page) || self.zeroed.contains(&page)
     }
 
-    /// The pages below this length whose written zeros have their block after any power failure.
+    /// Returns the pages below `len` that were written with zeros and whose blocks survive any power failure.
     pub(super) fn durably_zeroed(&self, len: u64) -> BTreeSet<u64> {
         let new_pages: BTreeSet<u64> =
             self.writes().flat_map(|(_, write)| &write.new_pages).copied().collect();
@@ -172,7 +174,7 @@ impl File {
             written.extend(pages_of(inside.bytes()));
         }
 
-        // Durable pages take no memory of their own.
+        // Share the pages with the current contents to save memory.
         for page in written {
             self.durable.share_page(&self.current, page);
         }
@@ -191,7 +193,7 @@ impl File {
         self.writes().map(|(_, write)| write.data.len() as u64).sum()
     }
 
-    /// Rule 7.
+    /// Rule 7: a failed sync marks the dirty pages as clean without writing them.
     pub(super) fn fail_sync(&mut self, op: u64, now: Duration) {
         let pages: BTreeSet<u64> = self.writes().flat_map(|(_, write)| pages_of(write.bytes())).collect();
         self.edits.retain(|(_, edit)| matches!(edit, Edit::Resize { .. }));
@@ -211,7 +213,7 @@ impl File {
             self.durable.resize(resize.end);
         }
 
-        // Each earlier write is cut at the shortest length that has followed it.
+        // Clip each earlier write to the shortest truncation that followed it.
         let later = self.edits.split_off(self.edits.partition_point(|(op, _)| *op <= last.op));
         let mut limit = u64::MAX;
         let mut kept = Vec::new();
@@ -224,7 +226,7 @@ impl File {
         self.edits = kept.into_iter().rev().chain(later).collect();
     }
 
-    /// Inverts a bit, as a defect of the medium does.
+    /// Flips a bit, to simulate media corruption.
     pub(super) fn flip(&mut self, offset: u64, bit: u8) {
         for content in [&mut self.current, &mut self.durable] {
             if let [byte] = content.read(offset, 1)[..] {
@@ -260,13 +262,14 @@ impl File {
         lengths
     }
 
-    /// The lengths that a write can leave which makes the file longer than `len`. `written` has all unsynced pages.
+    /// Returns the lengths that a crash can leave when `write` extends the file beyond `len`. `written`
+    /// contains all unsynced pages.
     fn ends_within(&self, len: u64, write: &Write, written: &BTreeSet<u64>) -> BTreeSet<u64> {
         let Range { start, end } = write.bytes();
         let mut ends: BTreeSet<u64> = pieces(len.max(start)..end, PAGE).map(|piece| piece.end).collect();
         ends.extend(self.allocated_ends.range(len + 1..=end));
 
-        // If it leaves a gap, the file can end after any page in there that the kernel has to write.
+        // If the write leaves a gap, the file can also end after any dirty page in the gap.
         let gap = len / PAGE..start.max(len) / PAGE;
         ends.extend(written.range(gap.clone()).map(|page| (page + 1) * PAGE));
         if !gap.is_empty() && !len.is_multiple_of(PAGE) {
@@ -295,7 +298,8 @@ impl File {
             stores.extend(is_store.then_some(*op));
             for piece in pieces(changed, sector) {
                 let versions = sectors.entry(piece.start / sector).or_default();
-                // The stores may have come first, and then the sector has never had these writes without them.
+                // The store may predate the preceding writes, so the sector may never have held those writes
+                // without it.
                 while is_store && versions.last().is_some_and(|version| !stores.contains(&version.op)) {
                     versions.pop();
                 }
@@ -305,9 +309,11 @@ impl File {
         sectors
     }
 
-    /// The content after a power failure. It leaves this version of the length, the journal before the op `first_lost`,
-    /// and of each sector the version of the op that `last_op` returns. Adds the ops that are missing, wholly or in
-    /// part, to `lost`, and those of which a part is there to `arrived`.
+    /// Returns the contents after a power failure. `length` is the surviving length, the journal ends before
+    /// the op `first_lost`, and `last_op` returns the last surviving op of each sector.
+    ///
+    /// Adds ops that are at least partly lost to `lost`, and writes that at least partly survive to
+    /// `arrived`.
     pub(super) fn after_crash(
         &self,
         length: Option<Version>,

@@ -11,9 +11,10 @@ use super::op::{Inode, Kind};
 /// The files of a disk at one moment. It shares their pages with the file system that it was taken from.
 #[derive(Clone, Debug, Default)]
 pub struct Image {
-    /// Each folder comes before its entries.
+    /// Each directory comes before its entries.
     pub(crate) entries: Vec<Entry>,
-    /// If it was loaded from a folder: the pages of each file that hold only zeros, but are no hole.
+    /// The pages of each file that are all zeros but aren't holes. Only set for an image loaded from a
+    /// directory.
     pub(crate) zeroed: BTreeMap<Inode, BTreeSet<u64>>,
 }
 
@@ -30,7 +31,7 @@ pub(crate) struct Entry {
 }
 
 impl Image {
-    /// The paths of all files and folders, relative to the top.
+    /// The paths of all files and directories, relative to the root.
     pub fn paths(&self) -> impl Iterator<Item = &Path> {
         self.entries.iter().map(|entry| entry.path.as_path())
     }

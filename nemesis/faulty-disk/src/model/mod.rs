@@ -3,10 +3,11 @@
 //! A finding is only as good as this model, so it prefers missing a bug to producing a state that no disk leaves. The
 //! numbers of the rules are those in `docs/testing/disks.md`.
 //!
-//! Each file and each folder has a current state, a durable one, and the list of changes in between. A sync moves
+//! Each file and each directory has a current state, a durable one, and the list of changes in between. A sync moves
 //! changes into the durable state. A [`Crash`] lists what a power failure has to decide about the remaining ones.
 //!
-//! Not here: the simulator's disk. Its rules are harsher, which is fine for our own log but would accuse others falsely.
+//! The simulator has a separate disk model. Its harsher rules suit our own log, but would cause false alarms
+//! for third-party software.
 
 pub(crate) mod content;
 mod crash;
@@ -33,18 +34,19 @@ pub use self::image::Image;
 use self::names::{Change, Entries, Names, Tree};
 pub use self::op::{Inode, Kind, Name, Op, WHOLE_FILE};
 
-/// A write changes the time of its file only if the clock has ticked since the last one. This is far longer than a tick,
-/// since programs are slower here than on a real disk.
+/// An upper bound on the kernel's clock tick. A write only changes a file's modification time if the clock
+/// has ticked since the previous write. The bound is generous, because programs run more slowly here than on
+/// a real disk.
 const MAX_TICK: Duration = Duration::from_secs(1);
 
-/// The space that a file or folder takes beside its data, in bytes: about its memory in this model.
+/// The space charged for each inode, in bytes. This is roughly its memory use in the model.
 const INODE_SIZE: u64 = 1024;
 
 /// The parts of the model that a user can choose.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 #[non_exhaustive]
 pub struct Rules {
-    /// What a disk writes atomically.
+    /// The unit of atomic writes.
     pub sector: Sector,
     /// When names become durable.
     pub names: NameModel,
@@ -78,7 +80,7 @@ pub enum NameModel {
     /// As with ext4 and XFS: they survive in order, and a sync commits them up to the last one that concerns its file.
     #[default]
     Journal,
-    /// Only what POSIX promises: they survive independently, and only a sync of their folder commits them.
+    /// Only what POSIX promises: they survive independently, and only a sync of their directory commits them.
     Posix,
 }
 
@@ -108,7 +110,7 @@ pub struct FileSystem {
     stored: u64,
 }
 
-/// A file or folder.
+/// A file or directory.
 #[derive(Clone, Debug)]
 pub(crate) struct Node {
     pub(crate) kind: Kind,
@@ -122,7 +124,7 @@ pub(crate) struct Node {
     last_allocation: u64,
     /// The last op that changed its names, entries, permissions or time. `fdatasync` does not wait for that.
     last_change: u64,
-    /// Whether an op has set `modified`. If not, it is long ago.
+    /// Whether an op has set `modified`. Otherwise the last modification is assumed to be old.
     is_modified_here: bool,
 }
 
@@ -198,7 +200,7 @@ impl FileSystem {
         self.next_inode
     }
 
-    /// What a name refers to now.
+    /// Looks up the inode that a name currently refers to.
     pub fn find(&self, (folder, name): &Name) -> Option<Inode> {
         self.entries(*folder).get(name).copied()
     }
@@ -231,7 +233,7 @@ impl FileSystem {
         self.stored
     }
 
-    /// The same, with the space for the inodes below the top.
+    /// The space used by file data and by all inodes except the root, in bytes.
     pub(crate) fn used(&self) -> u64 {
         self.stored() + (self.nodes.len() as u64 - 1) * INODE_SIZE
     }
@@ -362,7 +364,7 @@ impl FileSystem {
         self.node(inode).file.unsynced_bytes()
     }
 
-    /// Inverts a bit, as a defect of the medium does.
+    /// Flips a bit, to simulate media corruption.
     pub(crate) fn flip(&mut self, inode: Inode, offset: u64, bit: u8) {
         if self.nodes.contains_key(&inode) {
             self.change_file(inode, |file| file.flip(offset, bit));
@@ -380,7 +382,7 @@ impl FileSystem {
         self.names.retain(&reachable);
     }
 
-    /// What a power failure at this moment has to decide.
+    /// Returns the choices that determine the outcome of a power failure at this moment.
     pub fn crash(&self) -> Crash<'_> {
         Crash::of(self)
     }
@@ -399,7 +401,7 @@ impl FileSystem {
                 let Node { kind, mode, modified, .. } = *self.node(inode);
                 let path = parent.join(name);
                 if kind == Kind::Folder {
-                    // Renames that survive independently could give a folder two names.
+                    // Renames that survive independently could give a directory two names.
                     if !seen.insert(inode) {
                         continue;
                     }

@@ -1,4 +1,4 @@
-//! The entries of folders: those that programs see, those that are durable, and the changes in between (rule 5).
+//! Directory entries: the current ones, the durable ones, and the pending changes between them (rule 5).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsString;
@@ -6,12 +6,12 @@ use std::time::Duration;
 
 use super::op::{Inode, Name};
 
-/// The entries of one folder.
+/// The entries of one directory.
 pub(crate) type Entries = BTreeMap<OsString, Inode>;
 
 static EMPTY: Entries = Entries::new();
 
-/// The entries of all folders that have some.
+/// The entries of each directory. Empty directories may be omitted.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Tree(BTreeMap<Inode, Entries>);
 
@@ -36,16 +36,17 @@ impl Tree {
     }
 }
 
-/// A creation, link, removal or rename. All of its names change, or none. In a journal, it can also be a `chmod`.
+/// An atomic creation, link, removal or rename. In the `journal` model, a `chmod` is a change too.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Change {
     pub(super) op: u64,
     pub(super) time: Duration,
     pub(super) description: String,
     pub(super) slots: Vec<(Name, Option<Inode>)>,
-    /// The folder that it removes or replaces, which earlier changes have emptied.
+    /// The directory that it removes or replaces, which earlier changes have emptied.
     pub(super) removed_folder: Option<Inode>,
-    /// If it moves a file to another folder, the names that lead there. Without them, the file would vanish.
+    /// For a move between directories, the path components of the destination. Losing one would make the file
+    /// vanish.
     pub(super) destination: Vec<Name>,
     /// For a `chmod`, the permissions before it.
     pub(super) former_mode: Option<(Inode, u16)>,
@@ -56,7 +57,7 @@ impl Change {
         self.slots.iter().map(|(name, _)| name)
     }
 
-    /// It builds on the earlier changes of these names.
+    /// Returns the names whose earlier changes this change depends on.
     fn needed_names(&self) -> impl Iterator<Item = &Name> {
         self.names().chain(&self.destination)
     }
@@ -80,7 +81,7 @@ impl Names {
         }
     }
 
-    /// Makes the changes in one folder durable, and the earlier ones that they build on.
+    /// Makes the changes in one directory durable, and the earlier ones that they build on.
     pub(super) fn commit_folder(&mut self, folder: Inode) {
         let mut needed = BTreeSet::new();
         let mut folders = BTreeSet::from([folder]);

@@ -5,16 +5,16 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The identity of a file or folder. Numbers are not reused.
+/// The identity of a file or directory. Numbers are not reused.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct Inode(pub(crate) u64);
 
 impl Inode {
-    /// The folder at the top.
+    /// The root directory.
     pub const ROOT: Inode = Inode(1);
 }
 
-/// What an inode is.
+/// The file type of an inode.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 #[non_exhaustive]
 pub enum Kind {
@@ -30,10 +30,10 @@ pub enum Kind {
     Fifo,
 }
 
-/// All bytes that a file can have.
+/// A byte range that covers any file.
 pub const WHOLE_FILE: Range<u64> = 0..i64::MAX as u64;
 
-/// A name in a folder.
+/// A name in a directory.
 pub type Name = (Inode, OsString);
 
 /// An operation that has succeeded. The same ops in the same order lead to the same state.
@@ -44,7 +44,7 @@ pub enum Op {
     Create {
         /// Its name; none for `O_TMPFILE`.
         name: Option<Name>,
-        /// What it is.
+        /// The file type.
         kind: Kind,
         /// Its permissions.
         mode: u16,
@@ -53,7 +53,7 @@ pub enum Op {
     },
     /// Gives a file another name.
     Link(Inode, Name),
-    /// Removes the name of a file or of an empty folder.
+    /// Removes the name of a file or of an empty directory.
     Remove(Name),
     /// Moves the first name to the second one, which it may replace.
     Rename(Name, Name),
@@ -61,17 +61,18 @@ pub enum Op {
     Exchange(Name, Name),
     /// Writes at least one byte at an offset.
     Write(Inode, u64, Arc<[u8]>),
-    /// The same, for pages of a mapped file. Their stores may be older than earlier writes to them.
+    /// Writes pages of a mapped file. The stores may predate writes to these pages that were recorded
+    /// earlier.
     Store(Inode, u64, Arc<[u8]>),
     /// Sets the length of a file.
     Resize(Inode, u64),
-    /// Sets permissions. In the model `posix`, they are durable at once.
+    /// Sets permissions. In the `posix` model, they are durable immediately.
     SetMode(Inode, u16),
-    /// Sets the time of the last modification, since the Unix epoch. It is durable at once.
+    /// Sets the modification time, measured from the Unix epoch. It is durable immediately.
     SetTime(Inode, Duration),
     /// `fallocate`: reserves or frees the blocks of these bytes. Other ops change the data and the length.
     Allocate(Inode, Range<u64>),
-    /// `fsync` of a file or folder.
+    /// `fsync` of a file or directory.
     Sync(Inode),
     /// `fdatasync` or `msync`, or the end of a write with `O_DSYNC` or `O_SYNC`.
     PartialSync {
@@ -84,12 +85,12 @@ pub enum Op {
     },
     /// `sync_file_range`, which makes nothing durable.
     StartWriteback(Inode, Range<u64>),
-    /// A sync of a file or folder that fails.
+    /// A sync of a file or directory that fails.
     FailedSync(Inode),
     /// `sync` or `syncfs`.
     SyncAll,
-    /// The same call, if a signal ended it before it reached the disk. Its program takes it for done, and may have made
-    /// other calls since then.
+    /// A `sync` or `syncfs` that a signal interrupted before the disk received it. The program assumes that
+    /// it completed, and may have made other calls since.
     LateSyncAll,
 }
 
@@ -99,7 +100,7 @@ impl Op {
         self.synced_inode().is_some() || matches!(self, Op::SyncAll | Op::LateSyncAll)
     }
 
-    /// The file or folder, if it syncs only one.
+    /// Returns the target of an op that syncs a single file or directory.
     pub fn synced_inode(&self) -> Option<Inode> {
         match self {
             Op::Sync(inode) | Op::PartialSync { inode, .. } => Some(*inode),

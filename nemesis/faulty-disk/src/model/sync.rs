@@ -1,23 +1,23 @@
 //! What becomes durable, and when (rules 2, 5 and 9).
 //!
-//! ext4 and XFS remember the last transaction of their journal that changed an inode, and a sync waits only for that one.
-//! Usually it is still open, and takes all later changes along. But the kernel may have committed it at any time, so
-//! nothing after the inode's last change is certain. An overwrite changes only the time of its inode, and within one tick
-//! of the clock not even that.
+//! ext4 and XFS remember the last journal transaction that changed an inode, and a sync waits only for that
+//! transaction. Usually it is still open, so it also commits all later changes. But the kernel may have
+//! committed it already, so nothing after the inode's last change is guaranteed. An overwrite only changes
+//! the inode's modification time, and doesn't change the inode at all within the same clock tick.
 
 use std::ops::Range;
 use std::time::Duration;
 
 use super::{FileSystem, Inode, Kind, NameModel, WHOLE_FILE};
 
-/// Rule 9: when Linux, with its usual settings, writes data and names without being asked.
+/// Rule 9: the ages at which Linux writes back data and names by default.
 const MAX_AGE_OF_DATA: Duration = Duration::from_secs(35);
 const MAX_AGE_OF_NAMES: Duration = Duration::from_secs(5);
 /// Rule 9: the memory for unsynced changes, in bytes. Linux also starts to write when too many pages are dirty.
 pub(super) const MAX_UNSYNCED: u64 = 64 << 20;
 
 impl FileSystem {
-    /// Syncs the pages of these bytes of a file, or the entries of a folder.
+    /// Syncs the pages of these bytes of a file, or the entries of a directory.
     pub(super) fn sync(&mut self, inode: Inode, bytes: Range<u64>, is_data_only: bool) {
         let node = self.node_mut(inode);
         let mut last_needed = node.file.sync(bytes).max(node.last_allocation);

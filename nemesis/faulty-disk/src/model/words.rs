@@ -1,14 +1,14 @@
-//! Paths and ops in words.
+//! Human-readable descriptions of paths and ops.
 
 use std::ops::Range;
 
 use super::{FileSystem, Inode, Kind, Name, Op, WHOLE_FILE};
 
-/// The longest chain of folders that a description follows.
+/// The longest chain of directories that a description follows.
 const MAX_DEPTH: usize = 256;
 
 impl FileSystem {
-    /// The last path of a file or folder, relative to the top.
+    /// The last path of a file or directory, relative to the root.
     pub fn path(&self, inode: Inode) -> String {
         match self.nodes.get(&inode).and_then(|node| node.name.as_ref()) {
             Some(name) => self.path_of(name),
@@ -17,24 +17,24 @@ impl FileSystem {
         }
     }
 
-    /// The path of a name, relative to the top.
+    /// The path of a name, relative to the root.
     pub fn path_of(&self, name: &Name) -> String {
         let mut parts: Vec<_> = self.upwards(name).map(|(_, name)| name.to_string_lossy()).collect();
         parts.reverse();
         parts.join("/")
     }
 
-    /// A name, and the names of the folders above it.
+    /// A name, and the names of the directories above it.
     pub(super) fn upwards<'a>(&'a self, name: &'a Name) -> impl Iterator<Item = &'a Name> {
         std::iter::successors(Some(name), |(folder, _)| self.nodes.get(folder)?.name.as_ref()).take(MAX_DEPTH)
     }
 
-    /// An op in words, such as `rename db.new to db`. Call it before the op is applied.
+    /// Describes an op, for example as `rename db.new to db`. Call this before applying the op.
     pub fn describe(&self, op: &Op) -> String {
         self.describe_as(op, None)
     }
 
-    /// The same, with another path for the file that it concerns.
+    /// Like `describe`, but shows `other_path`, if given, as the path of the op's inode.
     pub fn describe_as(&self, op: &Op, other_path: Option<&str>) -> String {
         let path = |inode: &Inode| other_path.map_or_else(|| self.path(*inode), str::to_owned);
         match op {

@@ -16,10 +16,11 @@ use rand_chacha::ChaCha8Rng;
 use super::stage::{Move, Stage};
 use super::toxic::{Direction, Toxic};
 
-/// The most memory for what is under way. Then nothing is read until some have left, which slows the sender down.
+/// The memory limit for data in flight. Reading pauses at this limit, which applies backpressure to the
+/// sender.
 const MOST_UNDER_WAY: usize = 1 << 20;
 
-/// Toxics with this number or a higher one stay as long as the link, and come first.
+/// Toxics with this ID or higher last as long as the link, and are applied first.
 pub(super) const PERMANENT: u64 = u64::MAX - 1;
 
 /// How it is decided which connections a toxic affects.
@@ -31,7 +32,7 @@ pub(super) enum Sampling {
     ByConnection,
 }
 
-/// What travels through a chain.
+/// Data or a connection event that passes through a chain.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) enum Item {
     Bytes(Bytes),
@@ -52,12 +53,12 @@ pub(super) struct Passing {
     pub(super) disturbed: bool,
 }
 
-/// What is next at the end of a chain.
+/// The result of polling a chain.
 #[derive(Debug)]
 pub(super) enum Next {
     /// This leaves the chain now.
     Out(Passing),
-    /// Nothing leaves before this time; with none, before something else happens.
+    /// Nothing is due before this time. `None` means to wait for new input or a change of toxics.
     Wait(Option<Duration>),
 }
 
@@ -68,7 +69,7 @@ pub(super) struct Chain {
     stages: Vec<(u64, Stage)>,
     out: VecDeque<Passing>,
     rng: ChaCha8Rng,
-    /// The sample of this connection, if it decides about all its toxics.
+    /// The random value shared by all toxics, when sampling once per connection.
     sample: Option<f32>,
 }
 
@@ -86,7 +87,7 @@ impl Chain {
         self.sample.unwrap_or_else(|| self.rng.random()) < toxic.toxicity
     }
 
-    /// Replaces the toxics. Those that stay keep what is on its way; what a removed one held back moves on.
+    /// Replaces the toxics. Remaining toxics keep their queues, and removed ones release theirs.
     pub(super) fn update(&mut self, now: Duration, toxics: &[(u64, Toxic)]) {
         let mut before = std::mem::take(&mut self.stages);
         // From the last stage to the first, so that everything stays in order.
@@ -118,12 +119,12 @@ impl Chain {
         }
     }
 
-    /// Whether bytes would pass unchanged and at once.
+    /// True if bytes would pass unchanged and without delay.
     pub(super) fn is_empty(&self) -> bool {
         self.stages.is_empty() && self.out.is_empty()
     }
 
-    /// Whether nothing may be added now.
+    /// True if the memory limit has been reached.
     pub(super) fn is_full(&self) -> bool {
         self.stages.iter().map(|(_, stage)| stage.memory()).sum::<usize>() >= MOST_UNDER_WAY
     }
@@ -133,7 +134,7 @@ impl Chain {
         self.stages.iter().filter(|(id, _)| *id < PERMANENT).map(|(_, stage)| stage.bytes()).sum()
     }
 
-    /// Adds what was received now.
+    /// Adds an item that was received at `now`.
     pub(super) fn push(&mut self, now: Duration, item: Item) {
         let passing = Passing { at: now, item, disturbed: false };
         match self.stages.first_mut() {
@@ -142,8 +143,8 @@ impl Chain {
         }
     }
 
-    /// Moves on what is due, and returns what is next at the end. Each toxic gets one item at a time: the one before it
-    /// may cut data into very many pieces, which must not all wait in memory.
+    /// Advances the items that are due, and returns the next output. Each stage gets one item at a time,
+    /// because the previous stage may slice data into too many pieces to queue.
     pub(super) fn next(&mut self, now: Duration) -> Next {
         if let Some(first) = self.out.pop_front() {
             return Next::Out(first);
@@ -156,7 +157,7 @@ impl Chain {
                 }
                 match self.stages[at].1.next(now, &mut self.rng) {
                     Move::On(passing) => {
-                        // The usual delay of a link disturbs nothing.
+                        // A link's base latency doesn't count as a disturbance.
                         let disturbed = passing.disturbed && self.stages[at].0 < PERMANENT;
                         let passing = Passing { disturbed, ..passing };
                         match self.stages.get_mut(at + 1) {

@@ -9,8 +9,7 @@ use super::toxic::{Direction, Effect, Toxic};
 /// How much the size of pieces varies: by up to half of the average.
 const VARIATION: usize = 2;
 
-/// The toxics for these conditions, each with a number of its own. Duplicates and reordering have none: a
-/// connection does not show them.
+/// Converts conditions to toxics with unique IDs. Ignores duplication and reordering, which TCP hides.
 pub fn toxics(conditions: &LinkConditions) -> Vec<(u64, Toxic)> {
     let LinkConditions { delay, jitter, loss, rate, slice, reset, close, connections, .. } = *conditions;
     // `jitter` adds to the delay, while a toxic varies it to both sides.

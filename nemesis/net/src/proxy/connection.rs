@@ -20,7 +20,7 @@ use super::chain::{Chain, Item, Next, Sampling};
 use super::gate::{Counters, GateState, HeldBytes, OpenConnection, State, Toxics, count};
 use super::toxic::{Direction, Effect};
 
-/// The most that is read at once.
+/// The size of the read buffer.
 const BUFFER: usize = 16 * 1024;
 
 /// Closes with RST instead of FIN: data in transit is lost, and the other side sees an error.
@@ -34,7 +34,7 @@ pub(super) fn reset(stream: &TcpStream) {
 enum Broken {
     /// With a reset: it was cut, one of its ends failed, or a toxic resets it.
     Reset,
-    /// As if both ends had closed it: by a toxic.
+    /// A toxic closed the connection without a reset.
     Closed,
 }
 
@@ -50,7 +50,7 @@ pub(super) struct Connection {
     pub(super) gate: watch::Receiver<GateState>,
     pub(super) toxics: watch::Receiver<Toxics>,
     pub(super) sampling: Sampling,
-    /// For everything random about toxics.
+    /// The random seed for toxics.
     pub(super) seed: u64,
     /// How many times the link had been cut when it was admitted.
     pub(super) cuts_before: u64,
@@ -66,8 +66,8 @@ impl Connection {
         }
     }
 
-    /// Resets both ends: at once if the link was cut, otherwise when it is open. The failure of one end is
-    /// information for the other, so a held link delays it.
+    /// Resets both ends, immediately if the link was cut, and otherwise once it is open. A reset tells one
+    /// end that the other has failed, so a held link must delay it.
     async fn reset_both(&mut self, client: TcpStream, server: TcpStream) {
         loop {
             let was_cut = self.open().await.is_err();
@@ -123,7 +123,7 @@ impl Connection {
         }
     }
 
-    /// How long bytes may usually be under way.
+    /// Returns the maximum total delay of the latency toxics.
     fn longest_delay(&self) -> Duration {
         let toxics = self.toxics.borrow();
         let delays = toxics.iter().filter_map(|(_, toxic)| match toxic.effect {
@@ -133,7 +133,7 @@ impl Connection {
         delays.fold(Duration::ZERO, Duration::saturating_add)
     }
 
-    /// Moves one direction up to the end of the stream. The end is forwarded after all data.
+    /// Forwards data in one direction, followed by the end of the stream.
     async fn pump(
         mut self,
         direction: Direction,
@@ -293,7 +293,7 @@ async fn next_change(mut toxics: watch::Receiver<Toxics>) -> Result<(), Broken> 
     toxics.changed().await.map_err(|_| Broken::Reset)
 }
 
-/// Returns at this time; never, if there is none.
+/// Sleeps until `wake`, or forever if it is `None`.
 async fn until(wake: Option<Instant>) {
     match wake {
         Some(wake) => sleep_until(wake).await,

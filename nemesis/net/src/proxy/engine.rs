@@ -25,8 +25,7 @@ use super::origin::Dispatcher;
 
 pub use super::gate::{Disturbed, LinkEntry, LinkGate, Traffic};
 
-/// The pause after a failed accept: the system has no free file descriptors, and retrying at once would not
-/// help.
+/// The delay after a failed accept. Retrying immediately wouldn't help if file descriptors have run out.
 const ACCEPT_RETRY: Duration = Duration::from_millis(20);
 
 /// How connections are assigned to links.
@@ -39,8 +38,8 @@ pub enum Routing {
 }
 
 impl Routing {
-    /// The most connections of such a listener: those of all links, and as many again as one link may have
-    /// whose link is not known yet.
+    /// Returns the listener's connection limit: one quota per link, plus one for connections that aren't
+    /// assigned yet.
     fn most(&self) -> u64 {
         let links = match self {
             Routing::One(_) => 1,
@@ -104,7 +103,7 @@ async fn accept(listener: TcpListener, upstream: Arc<str>, routing: Routing) {
     }
 }
 
-/// Finds the link of a connection. Nothing is read from it before.
+/// Assigns a connection to a link before reading from it, and then proxies it.
 async fn route(client: TcpStream, upstream: Arc<str>, routing: Routing) {
     let entry = match routing {
         Routing::One(entry) => entry,

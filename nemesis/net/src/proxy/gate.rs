@@ -1,4 +1,4 @@
-//! Whether a link carries traffic, in what condition, and what it has carried.
+//! The state, toxics and traffic counters of a link.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -13,7 +13,7 @@ use super::connection::{Connection, reset};
 use super::toxic::{Direction, Effect, Toxic};
 use super::ways::Ways;
 
-/// The most connections of one link, open or held. Peers need only a few.
+/// The maximum number of open or held connections per link. Peers need only a few.
 pub(super) const MOST_CONNECTIONS: u64 = 256;
 
 /// Toxics, each with a number that identifies it.
@@ -55,9 +55,9 @@ pub(super) struct Counters {
     pub(super) waiting: AtomicU64,
     /// How often toxics have delayed the end of a stream.
     pub(super) ended_late: AtomicU64,
-    /// Whether one sample decides about all toxics of a connection.
+    /// Whether toxicity is sampled once per connection instead of once per toxic.
     pub(super) samples_once: AtomicBool,
-    /// For everything random about toxics.
+    /// The random seed for toxics.
     pub(super) seed: AtomicU64,
     pub(super) ways: Ways,
 }
@@ -71,7 +71,7 @@ pub struct Traffic {
     pub sent: u64,
 }
 
-/// What the toxics of a link have done so far.
+/// Cumulative counts of the effects of a link's toxics.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Disturbed {
     /// Pieces of data that were delayed, or were cut from a larger one.
@@ -86,7 +86,7 @@ pub struct Disturbed {
     pub ended_late: u64,
 }
 
-/// What toxics hold back on one direction of a connection.
+/// Tracks the bytes that toxics are holding in one direction of a connection.
 pub(super) struct HeldBytes {
     counters: Arc<Counters>,
     counted: u64,
@@ -147,7 +147,7 @@ pub struct LinkGate {
 }
 
 impl LinkGate {
-    /// Creates an open one.
+    /// Creates an open gate.
     pub fn open() -> LinkGate {
         let (gate, _) = watch::channel(GateState { state: State::Open, cuts: 0 });
         let (toxics, _) = watch::channel(Arc::from([]));
@@ -177,17 +177,17 @@ impl LinkGate {
         self.toxics.send_replace(if delay.is_zero() { Arc::from([]) } else { Arc::from(both) });
     }
 
-    /// Where its connections lead.
+    /// Returns the link's routing overrides.
     pub fn ways(&self) -> &Ways {
         &self.counters.ways
     }
 
-    /// From now on, one sample decides about all toxics of a connection, in both directions.
+    /// Makes each future connection sample toxicity once, for all toxics and both directions.
     pub fn sample_once(&self) {
         self.counters.samples_once.store(true, Ordering::Relaxed);
     }
 
-    /// The seed for everything about toxics that is random, on connections from now on.
+    /// Seeds the toxics of future connections.
     pub fn seed(&self, seed: u64) {
         self.counters.seed.store(seed, Ordering::Relaxed);
     }
@@ -201,7 +201,7 @@ impl LinkGate {
         })
     }
 
-    /// What toxics have done so far.
+    /// Returns cumulative counts of the toxics' effects.
     pub fn disturbed(&self) -> Disturbed {
         let get = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
         let Counters { disturbed, disturbed_bytes, ended, ended_late, waiting, .. } = &*self.counters;
@@ -214,9 +214,8 @@ impl LinkGate {
         }
     }
 
-    /// Replaces the toxics on this link, also for connections that are open. They apply in this order. A toxic
-    /// is the same one as before if it has the same number; then it keeps its state, such as the bytes that it
-    /// has let pass.
+    /// Replaces the toxics for both new and existing connections. They apply in the given order. A toxic
+    /// whose ID is unchanged keeps its state, such as the number of bytes that have passed.
     pub fn set_toxics(&self, toxics: Vec<(u64, Toxic)>) {
         self.toxics.send_modify(|current| {
             let permanent = current.iter().copied().filter(|(id, _)| *id >= PERMANENT);

@@ -46,7 +46,7 @@ const TABLE_TIMEOUT: Duration = Duration::from_millis(50);
 /// The interval between checks.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
-/// The kernel's file system of processes.
+/// The mount point of procfs.
 const PROC: &str = "/proc";
 
 /// The process id of each node. Clones share one table.
@@ -100,7 +100,7 @@ impl Dispatcher {
         let (peer, entrance) = (client.peer_addr().ok()?, client.local_addr().ok()?);
         let began = Instant::now();
         loop {
-            // Before the look, so that it sees every process that was announced in time.
+            // Read the clock first, so that the last lookup sees every process that was announced in time.
             let waited = began.elapsed();
             let owners = self.owners.lock().clone();
             let look = move || origin(Path::new(PROC), peer, entrance, &owners);
@@ -124,10 +124,11 @@ impl Dispatcher {
     }
 }
 
-/// Finds the process that holds the socket bound to `peer` and connected to `entrance`. `proc` is the path of
-/// the kernel's file system of processes.
+/// Finds the process that owns the socket bound to `peer` and connected to `entrance`. `proc` is the mount
+/// point of procfs.
 ///
-/// If the files of a process cannot be read, it may be the one, so that is an error.
+/// Fails if no owner is found and some process's open files can't be read, because that process may be the
+/// owner.
 fn origin(
     proc: &Path,
     peer: SocketAddr,

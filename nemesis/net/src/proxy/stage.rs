@@ -1,4 +1,4 @@
-//! One toxic at work on one direction of a connection.
+//! Applies one toxic to one direction of a connection.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -8,16 +8,16 @@ use rand::{Rng, RngExt as _};
 use super::chain::{Item, Passing};
 use super::toxic::{Effect, Toxic};
 
-/// What an item takes beside its bytes.
+/// The memory overhead of a queued item, in bytes.
 const OVERHEAD: usize = 64;
 
 /// The time after which a lost segment is sent again, as in Linux. It doubles if that one is lost, too.
 const RETRANSMISSION: Duration = Duration::from_millis(200);
-/// How often a segment is sent again at most.
+/// The maximum number of retransmissions of a segment.
 const RETRANSMISSIONS: u32 = 6;
-/// A shorter delay disturbs nothing.
+/// The shortest delay that counts as a disturbance.
 const NOTICEABLE: Duration = Duration::from_millis(1);
-/// A slow link delivers little by little: at least this many pieces in a second, if there are so many bytes.
+/// The minimum number of chunks per second on a busy rate-limited link, so that data arrives gradually.
 const PIECES: u64 = 10;
 
 /// What a stage does with the first item in its queue.
@@ -30,7 +30,7 @@ pub(super) enum Move {
     Never,
 }
 
-/// A toxic with what it holds back.
+/// A toxic and its queue.
 #[derive(Debug)]
 pub(super) struct Stage {
     toxic: Toxic,
@@ -81,7 +81,7 @@ impl Stage {
         self.applies && matches!(self.toxic.effect, Effect::Timeout { .. })
     }
 
-    /// How much memory it takes, about.
+    /// Returns the approximate memory use, in bytes.
     pub(super) fn memory(&self) -> usize {
         self.bytes + OVERHEAD * self.queue.len()
     }
@@ -101,7 +101,8 @@ impl Stage {
         self.queue.push_back(passing);
     }
 
-    /// What the toxic held back, when it is removed. Where it has lost bytes, the connection cannot go on.
+    /// Returns the queued items when the toxic is removed. If the toxic drops bytes or has done so, closes
+    /// the connection instead.
     pub(super) fn release(self, now: Duration) -> VecDeque<Passing> {
         if self.loses() || self.has_lost {
             return [Passing { at: now, item: Item::Close, disturbed: true }].into();
@@ -109,7 +110,7 @@ impl Stage {
         self.queue.into_iter().map(|passing| Passing { at: now, ..passing }).collect()
     }
 
-    /// Decides about the first item in the queue.
+    /// Applies the toxic to the first item in the queue.
     pub(super) fn next(&mut self, now: Duration, rng: &mut impl Rng) -> Move {
         if self.has_lost && !self.loses() {
             return self.end(self.last, Item::Close);
@@ -141,7 +142,7 @@ impl Stage {
         }
     }
 
-    /// Lets the first item pass at once.
+    /// Forwards the first item immediately.
     fn pass(&mut self) -> Move {
         let Some(first) = self.queue.pop_front() else { return Move::Never };
         self.left(first)
@@ -260,7 +261,7 @@ fn size(item: &Item) -> usize {
     if let Item::Bytes(bytes) = item { bytes.len() } else { 0 }
 }
 
-/// How long it takes until a segment arrives that is lost with this probability each time that it is sent.
+/// Samples the retransmission delay of a segment, if each attempt is lost with this probability.
 fn retransmissions(percent: u8, rng: &mut impl Rng) -> Duration {
     let mut took = Duration::ZERO;
     for again in 0..RETRANSMISSIONS {

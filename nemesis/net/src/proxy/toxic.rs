@@ -1,4 +1,4 @@
-//! What can happen to the bytes on a connection, in the terms of Toxiproxy.
+//! Toxics, which is Toxiproxy's term for faults on a connection.
 
 use std::time::Duration;
 
@@ -22,35 +22,35 @@ pub struct Toxic {
     pub effect: Effect,
 }
 
-/// What happens to the bytes. They always arrive in order, as on any TCP connection.
+/// The effect of a toxic. Bytes always arrive in order, as on any TCP connection.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum Effect {
-    /// Bytes arrive later: by `latency`, and up to `jitter` more or less.
+    /// Delays bytes by `latency`, plus or minus up to `jitter`.
     Latency {
         /// The usual delay.
         latency: Duration,
         /// The greatest deviation from it.
         jitter: Duration,
     },
-    /// At most this many bytes pass in a second; with 0, none do, and they wait until the toxic is removed.
+    /// Limits the throughput. A rate of 0 holds all bytes until the toxic is removed.
     Bandwidth {
         /// Bytes per second.
         rate: u64,
     },
     /// The end of the stream arrives later.
     SlowClose {
-        /// By how much.
+        /// The length of the delay.
         delay: Duration,
     },
-    /// All bytes are lost. The connection is closed when one side ends it, or when no bytes came for this long; with
-    /// zero, when the toxic is removed.
+    /// Drops all bytes. Closes the connection when the stream ends, when the toxic is removed, or after
+    /// `timeout` without data. Zero disables the timeout.
     Timeout {
         /// The time without any bytes.
         timeout: Duration,
     },
     /// The connection is reset this long after its first bytes.
     ResetPeer {
-        /// The time until then.
+        /// The delay before the reset.
         timeout: Duration,
     },
     /// Bytes arrive in small pieces.
@@ -62,15 +62,15 @@ pub enum Effect {
         /// The pause after each piece.
         delay: Duration,
     },
-    /// Bytes arrive as late as if packets had been lost and sent again, and so do all after them. A connection
-    /// does not show more of a loss. Toxiproxy does not have this one.
+    /// Delays bytes, and all that follow them, as if packets were lost and retransmitted. That is the only
+    /// visible effect of packet loss on TCP. Toxiproxy has no such toxic.
     Loss {
         /// The percentage of reads that are affected.
         percent: u8,
     },
     /// The connection is closed after this many bytes.
     LimitData {
-        /// How many pass.
+        /// The number of bytes to forward.
         bytes: u64,
     },
 }

@@ -1,24 +1,24 @@
-//! Where the connections of a link lead: to the target, or on the way through another proxy.
+//! Routing overrides, which send a link's connections through another proxy.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-/// The detours of a link, by the address of the target. All addresses are `host:port`. Clones share them.
+/// A link's routing overrides, by target address. Addresses are `host:port`. Clones share the table.
 #[derive(Clone, Debug, Default)]
 pub struct Ways(Arc<Mutex<BTreeMap<String, Arc<str>>>>);
 
 impl Ways {
-    /// Leads connections to `target` to the address `via`, from now on.
+    /// Redirects future connections for `target` to `via`.
     pub fn route_via(&self, target: &str, via: &str) {
         self.lock().insert(target.to_owned(), via.into());
     }
 
-    /// Leads all connections straight to their target, from now on.
+    /// Removes all overrides, so that future connections go directly to their targets.
     pub fn straighten(&self) {
         self.lock().clear();
     }
 
-    /// Where a connection to `target` leads now.
+    /// Returns the address to connect to in order to reach `target`.
     pub(super) fn to(&self, target: &str) -> Arc<str> {
         self.lock().get(target).cloned().unwrap_or_else(|| target.into())
     }
