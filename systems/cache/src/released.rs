@@ -24,7 +24,7 @@ use crate::{Command, Millis, Store};
 /// The description of a command for clients.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Known {
-    /// Its name.
+    /// The command's name.
     pub name: &'static str,
     /// The number of words, including the name. A negative number is a minimum.
     pub arity: i64,

@@ -26,29 +26,29 @@ pub trait Sink {
         }
     }
 
-    /// Notes that a command has read a key, and whether the key exists.
+    /// Records a key lookup as a hit or a miss.
     fn looked_up(&mut self, _exists: bool) {}
 }
 
-/// How many commands were executed or refused, and how many keys they read.
+/// Command and key lookup statistics.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Counts {
-    /// The commands.
+    /// The number of commands that were executed or rejected.
     pub commands: u64,
-    /// The keys that they read and that exist.
+    /// The number of lookups that found a key.
     pub hits: u64,
-    /// The keys that they read and that do not exist.
+    /// The number of lookups of missing keys.
     pub misses: u64,
 }
 
-/// The replies to a client, in the version of the protocol that it speaks. The keys that it reads are counted.
+/// A sink that writes replies in the client's protocol version, and counts hits and misses.
 #[derive(Debug)]
 pub struct Counted<'a> {
     /// The replies.
     pub out: &'a mut Vec<u8>,
     /// Whether the client speaks RESP3.
     pub speaks_resp3: bool,
-    /// What is counted.
+    /// The statistics to update.
     pub counts: &'a mut Counts,
 }
 
@@ -164,7 +164,7 @@ pub(crate) fn cursor(out: &mut Vec<u8>, cursor: usize) {
     text(out, cursor.to_string().as_bytes());
 }
 
-/// The number in the first line of a reply, or 0, and what follows that line.
+/// Returns the number in a reply's first line (0 if there is none), and the bytes after that line.
 pub fn header(reply: &[u8]) -> (i64, &[u8]) {
     let end = reply.iter().position(|byte| *byte == b'\r').unwrap_or(reply.len());
     (
@@ -173,7 +173,8 @@ pub fn header(reply: &[u8]) -> (i64, &[u8]) {
     )
 }
 
-/// Writes a line with a length. The formatting of the standard library would take longer than all the rest of a `GET`.
+/// Writes a line with a number. Formats it by hand, because `std::fmt` would take longer than the rest of a
+/// `GET`.
 fn number(out: &mut Vec<u8>, kind: u8, mut number: usize) {
     let mut digits = [0; 20];
     let mut first = digits.len();

@@ -1,30 +1,32 @@
 //! Client requests, parsed from the bytes that have arrived so far.
 //!
-//! A request is an array of strings, each preceded by its length, or, for people who type in a terminal, a line of
-//! words. Lengths are checked before memory is reserved for them, so a client cannot claim more memory than it sends.
+//! A request is either an array of length-prefixed strings or an *inline* request, which is a line of words
+//! as typed in a terminal. Lengths are checked before memory is reserved, so a client can't claim more memory
+//! than it sends.
 
 use std::ops::Range;
 
 use bytes::{Buf as _, Bytes, BytesMut};
 
-/// The longest string, in bytes, that a process without a cluster accepts.
+/// The maximum string length on a standalone server, in bytes.
 pub const LONGEST: usize = 512 << 20;
-/// The longest string, in bytes, that a process of a cluster accepts: it has to send it to its replicas.
+/// The maximum string length in a cluster, in bytes. It is lower because strings must be sent to replicas.
 pub const LONGEST_IN_CLUSTER: usize = 32 << 20;
-/// The most strings in one request, as in Redis. The length of a request limits them, too.
+/// The maximum number of strings in a request, as in Redis. The request size limit also applies.
 const MOST: usize = i32::MAX as usize;
-/// The same in a cluster, where other nodes replace one that is busy for too long.
+/// The maximum number of strings in a request to a cluster, where a node that is busy for too long is
+/// replaced.
 const MOST_IN_CLUSTER: usize = 1 << 20;
-/// The longest line without a length before it, in bytes.
+/// The maximum length of an inline request, in bytes.
 const LONGEST_LINE: usize = 64 << 10;
 const UNBALANCED: Malformed = Malformed::new("unbalanced quotes in request");
 
-/// The client violates the protocol, and its connection has to be closed.
+/// A protocol error. The client's connection must be closed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("ERR Protocol error: {what}{}", got.map(|byte| format!(", got '{}'", char::from(byte))).unwrap_or_default())]
 pub struct Malformed {
     what: &'static str,
-    /// What is there instead.
+    /// The unexpected byte, if any.
     got: Option<u8>,
 }
 
@@ -34,12 +36,12 @@ impl Malformed {
     }
 }
 
-/// The received bytes of a client that were not parsed yet.
+/// A buffer of unparsed input from a client.
 #[derive(Debug, Default)]
 pub struct Requests {
-    /// What has arrived.
+    /// The received bytes.
     pub bytes: BytesMut,
-    /// The next request has at least this many bytes. Fewer are not parsed again.
+    /// The minimum length of the next request. Parsing isn't retried until this many bytes have arrived.
     least: usize,
     /// The words of the next request that were found so far.
     words: Vec<Range<usize>>,
@@ -84,7 +86,7 @@ impl Requests {
     }
 }
 
-/// What was found at the beginning of some bytes.
+/// The result of looking for a request at the start of a buffer.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Found {
     /// A complete request of this length.
@@ -96,10 +98,10 @@ pub enum Found {
 /// Finds the request at the beginning of `bytes`, and the positions of its words. No word may be longer than `longest`,
 /// and the whole request no longer than two such words. Nothing is copied.
 ///
-/// `words` is empty at first. When more bytes have arrived, pass the words that were found before: the search continues
-/// behind them.
+/// `words` must be empty on the first call. When more bytes arrive, pass the same `words` to resume parsing.
 ///
-/// Words with escapes have no position in a typed line, so this refuses them: see [`typed`].
+/// Inline requests with escapes are rejected, because an unescaped word isn't a slice of the input. Use
+/// [`typed`] for those.
 ///
 /// # Errors
 /// The bytes do not begin with a valid request.
@@ -169,12 +171,13 @@ fn long_number(rest: &[u8], from: usize, what: &'static str) -> Result<Option<(i
     number.map(|number| Some((number, from + end + 2))).ok_or(Malformed::new(what))
 }
 
-/// Whether a request that begins with these bytes is a typed line.
+/// True if the bytes start an inline request.
 pub fn is_typed(bytes: &[u8]) -> bool {
     bytes.first().is_some_and(|first| *first != b'*')
 }
 
-/// The words of the typed line at the beginning of `bytes`, and its length. `None` until its end has arrived.
+/// Parses the inline request at the start of `bytes`. Returns its words and length, or `None` if it is
+/// incomplete.
 ///
 /// # Errors
 /// The line is too long, its quotes do not match, or it belongs to an HTTP request.
@@ -194,7 +197,7 @@ fn line(bytes: &[u8], words: &mut Vec<Range<usize>>) -> Result<Found, Malformed>
     Ok(Found::Whole(end + 1))
 }
 
-/// Where the line at the beginning of `bytes` ends.
+/// Returns the position of the first newline.
 fn line_end(bytes: &[u8]) -> Result<Option<usize>, Malformed> {
     match bytes.iter().position(|byte| *byte == b'\n') {
         None if bytes.len() > LONGEST_LINE => Err(Malformed::new("too big inline request")),
@@ -202,11 +205,11 @@ fn line_end(bytes: &[u8]) -> Result<Option<usize>, Malformed> {
     }
 }
 
-/// A word of a typed line.
+/// A word of an inline request.
 struct Typed {
     /// The word without its quotes and escapes.
     text: Vec<u8>,
-    /// Where it is in the line, with them.
+    /// The word's position in the line, including quotes and escapes.
     place: Range<usize>,
 }
 
@@ -217,7 +220,8 @@ fn split(line: &[u8]) -> Result<Vec<Typed>, Malformed> {
         words.push(Typed { text, place: from..end });
         at = end;
     }
-    // Any web page can have a browser send a request here, and its body would be a list of commands.
+    // Reject HTTP. Any web page can make a browser send a request here, and its body would be executed as
+    // commands.
     let is_http = |word: &[u8]| [&b"POST"[..], b"Host:"].iter().any(|http| word.eq_ignore_ascii_case(http));
     if words.first().is_some_and(|word| is_http(&word.text)) {
         return Err(Malformed::new("this is not an HTTP server"));
@@ -225,8 +229,8 @@ fn split(line: &[u8]) -> Result<Vec<Typed>, Malformed> {
     Ok(words)
 }
 
-/// The word that begins at `at`, and where it ends. `None` if a quote is missing. The rules are those of Redis: double
-/// quotes know more escapes than single ones, and a closing quote ends the word.
+/// Parses the word at `at`, and returns it with its end position, or `None` if its quotes are unbalanced. As
+/// in Redis, double quotes support more escapes than single quotes, and a closing quote ends the word.
 fn word(line: &[u8], mut at: usize) -> Option<(Vec<u8>, usize)> {
     let hex = |digit: u8| char::from(digit).to_digit(16).and_then(|digit| u8::try_from(digit).ok());
     let (mut text, mut quote) = (Vec::new(), None);

@@ -55,7 +55,7 @@ pub struct Millis(pub u64);
 pub struct Store {
     /// Database 0, the only one in a sharded cluster.
     keys: Table,
-    /// The next databases, as far as they were used.
+    /// The databases from 1 up to the highest that has been used.
     others: Vec<Table>,
     eviction: Eviction,
     recorder: Recorder,
@@ -75,7 +75,7 @@ impl Default for Store {
     }
 }
 
-/// How many keys one command removes at most to free memory.
+/// The maximum number of keys that one command evicts.
 const EVICTED: usize = 10_000;
 
 impl Store {
@@ -127,12 +127,12 @@ impl Store {
         self.eviction.limit
     }
 
-    /// The memory for keys, values and their indexes, in bytes. The allocator needs some more.
+    /// Returns the bytes used by keys, values and their indexes, excluding allocator overhead.
     pub fn used_memory(&self) -> usize {
         self.tables().map(Table::bytes).sum()
     }
 
-    /// How many keys were removed because of the memory limit.
+    /// Returns the number of evicted keys.
     pub fn evicted(&self) -> u64 {
         self.eviction.count
     }
@@ -158,7 +158,7 @@ impl Store {
         self.has_expired_keys(now)
     }
 
-    /// Removes up to `most` expired keys, and notes each of them in the journal.
+    /// Removes up to `most` expired keys, and records each removal in the journal.
     pub fn expire_noting(&mut self, now: Millis, most: usize, journal: &mut impl Journal) {
         let mut left = most;
         for (database, keys) in once(&mut self.keys).chain(&mut self.others).enumerate() {
@@ -174,7 +174,7 @@ impl Store {
         }
     }
 
-    /// The value of a key, also if it has expired and is not removed yet.
+    /// Returns a key's value, even if the key has expired and is waiting to be removed.
     pub fn value(&self, key: &[u8]) -> Option<&[u8]> {
         Some(self.keys.get(self.keys.find(key)?).value())
     }
@@ -225,12 +225,14 @@ impl Store {
         command.as_call(now, out, |spec, words, context| self.run(spec, words, context, None));
     }
 
-    /// Removes keys until the memory limit is kept, or as many as one command may remove, and notes them in the journal.
+    /// Evicts keys until the store is within its memory limit or the per-command maximum is reached. Records
+    /// each removal in the journal.
     pub fn shrink(&mut self, now: Millis, journal: &mut impl Journal) {
         self.make_room(now, journal);
     }
 
-    /// The same. Returns whether the limit is kept, or will be soon.
+    /// Evicts keys like [`shrink`](Store::shrink). Returns false if the store is over its limit and no key
+    /// can be evicted.
     pub fn make_room(&mut self, now: Millis, journal: &mut impl Journal) -> bool {
         for _ in 0..EVICTED {
             if !self.is_over() {

@@ -1,4 +1,4 @@
-//! Whole clusters without sockets or clocks: what clients see when a node fails, cannot receive, is stopped or
+//! Simulates whole clusters, to test what clients see when a node crashes, stops receiving, pauses or
 //! restarts.
 
 mod async_mode;
@@ -26,7 +26,7 @@ struct Process {
     policy: Policy,
     /// Messages from each node: when they arrive, from which process, and the message.
     arriving: BTreeMap<NodeId, VecDeque<(u64, Incarnation, Message)>>,
-    /// For each shard, the command whose reply waits: when it was executed, and what the reply waits for.
+    /// The pending command of each shard, with its execution time and the wait for its reply.
     asked: BTreeMap<usize, (u64, Wait)>,
     is_paused: bool,
 }
@@ -57,7 +57,7 @@ struct TestCluster {
 }
 
 impl TestCluster {
-    /// Three nodes, after one second and `phase` more milliseconds.
+    /// Starts three nodes, and runs them for one second plus `phase` milliseconds.
     fn new(phase: u64) -> TestCluster {
         TestCluster::of(3, phase)
     }
@@ -152,7 +152,7 @@ impl TestCluster {
             }
         }
         process.ask(now, &self.keys, self.only_reads, &mut self.answered);
-        // The ticks of the nodes are at different times.
+        // Stagger the nodes' ticks.
         let phase = now + 7 * u64::from(id.0);
         let mut proposals = Vec::new();
         if phase % 25 < self.step_millis || process.node.is_changing() {
@@ -198,7 +198,7 @@ impl TestCluster {
         self.run(100);
     }
 
-    /// Ends the process of a node, and starts another.
+    /// Replaces a node's process with a new one.
     fn restart(&mut self, id: NodeId) {
         for process in self.processes.values_mut() {
             process.arriving.remove(&id);
@@ -208,7 +208,7 @@ impl TestCluster {
 }
 
 impl Process {
-    /// Sends commands to every shard that it leads, one command after the other.
+    /// Sends commands to each shard that this process leads, one at a time.
     fn ask(&mut self, now: u64, keys: &[Bytes], only_reads: bool, answered: &mut [u64]) {
         for (shard, answered) in answered.iter_mut().enumerate() {
             if let Some((_, wait)) = self.asked.get(&shard) {
@@ -285,9 +285,9 @@ fn copy_waits_longer_for_a_piece_that_cannot_be_split() {
     assert!(!is_copying(&cluster));
 }
 
-/// The node cannot know that it is itself the reason for the silence of its peers. A peer that becomes silent a moment
-/// before the others must not be removed: only the node itself and one other member would be left, and they could not
-/// continue without each other.
+/// The node can't tell that its peers only seem silent because of its own fault. It must not remove the peer
+/// that happens to go silent first. That would leave just the faulty node and one other member, and neither
+/// could continue alone.
 ///
 /// The fault starts at an offset of 0 to 49 ms. CI tests every seventh offset, and nightly CI tests all 50.
 #[test]
@@ -336,7 +336,7 @@ fn returned_node_leads_again_while_another_is_down() {
     assert_eq!((cluster.leader(0), cluster.leader(2), cluster.map.losses), (1, 3, 0));
 }
 
-/// One member alone is too few for a smaller set. The node that returns takes the place of the one that is still down.
+/// A shard can't shrink to a single member, so the returning node has to replace the node that is still down.
 #[test]
 fn shards_are_served_when_one_of_two_failed_nodes_returns() {
     let mut cluster = TestCluster::new(0);
@@ -391,7 +391,7 @@ fn rolling_restart_loses_no_data() {
     assert!((0..SHARDS).all(|shard| usize::from(cluster.leader(shard)) == shard % 3 + 1));
 }
 
-/// All shards are where they belong, and clients did not wait long.
+/// True if the placement is up to date, and every shard is on its home nodes with its preferred primary.
 fn is_settled(cluster: &TestCluster) -> bool {
     let placement = &cluster.map.placement;
     let is_home = |(shard, known): (usize, &Shard)| {
@@ -435,7 +435,8 @@ fn last_member_takes_over_by_force() {
     assert!(cluster.answered.iter().all(|at| cluster.now - at < 50));
 }
 
-/// Two undecided changes of one shard take turns. Each waits before it is repeated, or they would fill a slow Raft log.
+/// Two pending changes to a shard alternate. Each needs its own retry delay, or they would flood a slow Raft
+/// log.
 #[test]
 fn proposals_that_alternate_are_not_repeated_at_once() {
     let mut policy = Policy::new(String::new(), 3);

@@ -28,8 +28,8 @@ const MAX_WRITES_AHEAD: usize = 32 << 20;
 const COPY_ON_WRITE_BYTES: usize = 32 << 10;
 
 impl Node {
-    /// Starts to copy a shard to a node that is not a member (D4). The copy has the content at the end of the pass in
-    /// which its first piece is sent.
+    /// Starts copying a shard to a non-member (D4). The snapshot is taken at the end of the pass that sends
+    /// the first piece.
     pub fn copy_to(&mut self, shard: usize, node: NodeId) {
         let Some(incarnation) = self.map.incarnation(node) else { return };
         let is_member = self.map.shards[shard].members.contains(&node);

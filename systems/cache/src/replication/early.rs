@@ -1,18 +1,20 @@
-//! Async mode: answers that leave before the replicas have acknowledged them, and how many of them are lost.
+//! Async mode: replies early, before the replicas have acknowledged a batch, and counts the writes that are
+//! lost.
 //!
-//! An answer need not wait while the oldest batch for which it would wait is younger than the *window* of the cluster.
-//! Otherwise rule D3 applies. So a primary that is cut off stops answering by itself, and what it can lose is younger than the
-//! window. The caller takes the time after the requests of a pass were read: a request that arrives after a pause of the
-//! process then counts as late.
+//! A reply may be sent early if the oldest batch that it would wait for is younger than the cluster's
+//! *window*. Otherwise, rule D3 applies. A partitioned primary therefore stops replying on its own, and loses
+//! at most one window of writes. The caller reads the clock after reading a pass's requests, so that a
+//! request that arrives after a process pause counts as late.
 //!
-//! * **E1** Nothing else changes: batches are confirmed, and replicas apply records, as in a cluster that replicates
-//!   synchronously. So a new primary has all records up to some number, and no member has applied others.
-//! * **E2** A new primary executes nothing until all members have its takeover (D5), and the map says so. Otherwise a later
-//!   primary could have more records of the one before and none of its own, and numbers would mean two things. This does
-//!   not apply after a planned handover: everything is confirmed then.
-//! * **E3** A primary remembers which answers left early, by record, until all members have them. When it is replaced,
-//!   those after the last record of the next primary are lost, and it reports how many. The
-//!   [map](crate::map::AsyncMode) makes sure that they count once.
+//! * **E1** Batches are confirmed and records are applied as in a synchronous cluster. A new primary
+//!   therefore has all records up to some number, and no member has applied any others.
+//! * **E2** A new primary executes nothing until all members have its takeover (D5) and the map has recorded
+//!   that. Otherwise, a later primary could have extra records from the old primary and none from the new
+//!   one, which would make record numbers ambiguous. A planned handover is exempt, because all records are
+//!   already confirmed.
+//! * **E3** A primary counts its early replies per record, until all members have that record. After a
+//!   failover, it reports the writes beyond its successor's last record as lost. The
+//!   [map](crate::map::AsyncMode) ensures that they are counted only once.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -24,13 +26,13 @@ use super::{Node, Peer};
 use crate::bug::Bug;
 use crate::map::TermCount;
 
-/// Batches that are sent within this time count as one, with the time of the first.
+/// Batches sent within this interval share the first batch's timestamp.
 const GRAIN: Duration = Duration::from_millis(1);
 
-/// The writes that were answered early, by shard, primary term and record.
+/// The writes that were acknowledged early, by shard, primary term and record.
 pub(super) type Answered = BTreeMap<(usize, Index), BTreeMap<u64, Writes>>;
 
-/// Answered writes of one record.
+/// The acknowledged writes in one record.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub(super) struct Writes {
     /// The batch with the record.
@@ -38,7 +40,7 @@ pub(super) struct Writes {
     count: u64,
 }
 
-/// Writes whose answer waits.
+/// Writes whose reply hasn't been sent yet.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(super) struct Pending {
     pub(super) shard: usize,
@@ -46,20 +48,21 @@ pub(super) struct Pending {
     pub(super) count: u64,
 }
 
-/// What a client was answered, so that it can wait until replicas have it: for each shard, the last batch.
+/// The last batch of each shard that a client's replies depend on, so that the client can wait for
+/// replication.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Asked(BTreeMap<usize, u64>);
 
 impl Asked {
-    /// Adds what this reply depends on.
+    /// Adds a reply's dependencies.
     pub fn add(&mut self, wait: &Wait) {
         self.0.extend(wait.shards().map(|shard| (shard, wait.batch())));
     }
 }
 
 impl Node {
-    /// How many replicas have everything on which these replies depend. `None` if that cannot change any more: another
-    /// process has become the primary, and may lack something.
+    /// Returns the number of replicas that have all batches in `asked`. Returns `None` if waiting is futile,
+    /// because another process has become the primary and may lack some of them.
     pub fn replicas_with(&self, asked: &Asked) -> Option<usize> {
         let mut fewest = self.replicas();
         for (&shard, &batch) in &asked.0 {
@@ -76,8 +79,8 @@ impl Node {
         Some(fewest)
     }
 
-    /// Whether a reply may be sent at this time. In async mode it may be sent earlier than [`progress`](Node::progress)
-    /// says; then this process remembers that it was sent.
+    /// Decides whether a reply may be sent now. In async mode, this can be earlier than
+    /// [`progress`](Node::progress) allows, in which case the reply's writes are recorded as acknowledged.
     pub fn release(&mut self, wait: &Wait, now: Duration) -> Progress {
         let progress = self.progress(wait);
         let Some(window) = self.map.async_mode.window else { return progress };
@@ -108,13 +111,13 @@ impl Node {
         })
     }
 
-    /// This process stood still, and may have been replaced meanwhile. Until the others have acknowledged the batch of this pass,
-    /// no answer leaves early.
+    /// Disables early replies until the peers acknowledge this pass's batch. Call this after a stall, during
+    /// which this process may have been replaced as primary.
     pub fn distrust(&mut self) {
         self.trusted = self.number + 1;
     }
 
-    /// For each shard that this process has taken over, the last record that all members have, if that has to be reported
+    /// Returns the last record number of each unreported shard whose takeover all members have acknowledged
     /// (E2).
     pub fn reports(&self) -> Vec<TermCount> {
         let unreported = self.map.async_mode.unreported.iter().copied();
@@ -128,8 +131,8 @@ impl Node {
         unreported.filter_map(report).collect()
     }
 
-    /// For each primary term of this process that others have ended, the number of answered writes that are lost, if it is
-    /// known and not counted yet (E3).
+    /// Returns the number of acknowledged writes that this process lost in each primary term that ended in a
+    /// failover (E3). Skips terms whose losses are still unknown or already counted.
     pub fn lost_writes(&self) -> Vec<TermCount> {
         let replaced = self.map.async_mode.replaced.iter();
         let own = replaced.filter(|(_, replaced)| replaced.process == self.incarnation);
@@ -142,7 +145,7 @@ impl Node {
         lost.collect()
     }
 
-    /// Forgets the answers of primary terms that have ended and are counted.
+    /// Discards the early reply counts of primary terms that have ended and have no losses left to report.
     pub(super) fn forget_answered(&mut self) {
         let (shards, replaced) = (&self.shards, &self.map.async_mode.replaced);
         let leads = |shard: usize, since| shards[shard].lead.as_ref().is_some_and(|lead| lead.since == since);
@@ -151,7 +154,7 @@ impl Node {
 }
 
 impl Peer {
-    /// A batch was sent to it.
+    /// Records that a batch was sent to this peer.
     pub(super) fn wait_for(&mut self, number: u64, now: Duration) {
         match self.unacked.back_mut() {
             Some((last, since)) if now.saturating_sub(*since) < GRAIN => *last = number,

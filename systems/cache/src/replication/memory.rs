@@ -1,12 +1,13 @@
 //! The memory limit of a process that holds copies of many shards.
 //!
-//! Only the primary of a shard may remove keys: otherwise the copies would differ. So a process that needs more than its
-//! limit asks the primaries of all that it holds to shrink their shards by the same *share*, and does so itself with those
-//! that it leads. It asks at intervals, so that the removals have arrived before it looks again, and a primary follows each
-//! request once: a process that is silent, or far behind, must not cause removals again and again.
+//! Only a shard's primary may evict keys, or the copies would diverge. A process that exceeds its limit
+//! therefore asks the primaries of all its shards to shrink them by the same fraction, or *share*. It also
+//! shrinks the shards that it leads. Requests are spaced out, so that the evictions arrive before the next
+//! check. A primary acts on each request only once, so that a silent or lagging process can't cause endless
+//! evictions.
 //!
-//! If no key may be removed ([`Policy::NoEviction`]), commands that need memory are refused as long as any member of the
-//! shard is above its limit.
+//! With [`Policy::NoEviction`], commands that need memory are rejected while any member of the shard is above
+//! its limit.
 //!
 //! Expired keys don't count toward the limit, because they are about to be removed. A replica can't remove them itself,
 //! and would otherwise cause rejections or evictions until the primary's removals arrive.
@@ -22,13 +23,13 @@ use crate::store::{Limit, Millis, Policy};
 
 /// Shares are in millionths.
 const WHOLE: usize = 1_000_000;
-/// A process asks the others for memory at every second heartbeat.
+/// The number of heartbeats between eviction requests.
 const INTERVAL: u32 = 2;
 /// The maximum number of expired keys whose memory is added up. This bounds the time that it takes, and the amount by
 /// which a replica with a fast clock can exceed its limit.
 const MAX_DISCOUNTED_KEYS: usize = 10_000;
 
-/// How a process keeps its memory limit.
+/// The state for enforcing a process's memory limit.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(super) struct Memory {
     limit: Limit,
@@ -38,11 +39,11 @@ pub(super) struct Memory {
     is_full: bool,
     /// The time at which the memory was last compared with the limits.
     checked: Millis,
-    /// Heartbeats since it last asked.
+    /// The number of heartbeats since the last eviction request.
     beats: u32,
-    /// By which share everything that it holds has to shrink, when it last asked.
+    /// The share by which the last request asked all shards to shrink.
     share: u32,
-    /// How many bytes the others will remove because of that.
+    /// The number of bytes that peers are expected to evict for that request.
     expected: usize,
     /// While an eviction takes several ticks, the lowest memory usage that it has reached.
     low_mark: Option<usize>,
@@ -67,20 +68,20 @@ impl Node {
         held.map(|data| data.store.used_memory()).sum()
     }
 
-    /// How many keys this process has removed because of memory limits, in the shards that it holds.
+    /// Returns the number of keys that this process has evicted from the shards that it holds.
     pub fn evicted(&self) -> u64 {
         let held = self.shards.iter().filter_map(|holding| holding.data.as_ref());
         held.map(|data| data.store.evicted()).sum()
     }
 
-    /// Removes keys of the shards that this process leads, as far as it or other nodes with copies need memory, except
-    /// while commands for the shard have to wait (D7, E2).
+    /// Evicts keys from the shards that this process leads, if it or a replica needs memory. Skips paused
+    /// shards (D7, E2).
     pub fn evict(&mut self, now: Millis) {
         let Limit { bytes, policy } = self.memory.limit;
         let low_mark = self.memory.low_mark.take().unwrap_or(usize::MAX);
         self.memory.throttles_writes = false;
         let is_asked = self.peers.values().any(|peer| peer.share > 0);
-        // One more round after the last limit has gone lifts those of the shards.
+        // Run once more after the last limit is removed, to clear the per-shard limits.
         let was_limited = std::mem::replace(&mut self.memory.is_limited, bytes > 0 || is_asked);
         if !was_limited && !self.memory.is_limited {
             return;
@@ -103,7 +104,7 @@ impl Node {
             if lead.is_paused() {
                 continue;
             }
-            // Between two removals, the limit only says that the store has to know when keys were used.
+            // Between evictions, an unreachable limit keeps the store tracking when keys are used.
             let calm = Limit { bytes: usize::MAX, policy };
             if share > 0 {
                 let used = data.store.used_memory();
@@ -189,7 +190,7 @@ impl Node {
         }
     }
 
-    /// At a heartbeat: computes by how much the others have to shrink what this process holds. Returns whether they are told.
+    /// Computes the next eviction request on a heartbeat. Returns true if it should be sent to the peers.
     pub(super) fn asks_for_memory(&mut self) -> bool {
         let Limit { bytes, .. } = self.memory.limit;
         self.memory.beats += 1;
@@ -205,7 +206,7 @@ impl Node {
         true
     }
 
-    /// What a peer is told about the memory of this process. A peer that was told of no need is not told so again.
+    /// Returns the eviction request for a peer, or `None` if both it and the previous request are zero.
     pub(super) fn request_for_memory(&mut self, node: NodeId) -> Option<Update> {
         let share = self.memory.share;
         let told = std::mem::replace(&mut self.peers.get_mut(&node)?.told, share);
@@ -214,7 +215,7 @@ impl Node {
     }
 }
 
-/// Which share `part` is of `all`.
+/// Returns `part / all` in parts per million, rounded up.
 fn share(part: usize, all: usize) -> u32 {
     u32::try_from((part.saturating_mul(WHOLE)).div_ceil(all.max(1))).unwrap_or(u32::MAX)
 }

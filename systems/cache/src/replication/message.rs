@@ -29,7 +29,7 @@ pub struct Hello {
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum Frame {
-    /// What one pass of the sender's event loop did.
+    /// The updates from one pass of the sender's event loop.
     Batch(Parcel),
     /// All batches up to this one have arrived.
     Ack {
@@ -40,13 +40,13 @@ pub enum Frame {
     },
 }
 
-/// What one pass of the sender's event loop did, as far as it concerns the receiver.
+/// A batch: the updates for one receiver from one pass of the sender's event loop.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Parcel {
-    /// The number that the sender gave it.
+    /// The batch number, assigned by the sender.
     pub number: u64,
-    /// The number of the batch that was sent to this receiver before.
+    /// The number of the previous batch sent to this receiver.
     pub previous: u64,
     /// The version of the sender's map.
     pub map: Index,
@@ -56,7 +56,7 @@ pub struct Parcel {
     pub parts: Vec<Update>,
 }
 
-/// What a primary did with one shard.
+/// A primary's update for one shard.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Update {
@@ -64,29 +64,29 @@ pub struct Update {
     pub shard: u16,
     /// The primary term of the sender: the log entry with which it began.
     pub since: Index,
-    /// What the primary did.
+    /// The update's payload.
     pub what: Action,
 }
 
-/// What a primary did.
+/// The payload of an update.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum Action {
-    /// It executed commands.
+    /// The primary executed commands.
     Record {
-        /// The number of this record in its shard: one more than that of the record before.
+        /// The record's sequence number. A shard's records are numbered consecutively.
         seq: u64,
-        /// What the commands changed.
+        /// The changes that the commands made.
         effects: Vec<Mutation>,
     },
-    /// It became the primary (D5).
+    /// The sender became the primary (D5).
     Takeover {
-        /// The last record that it had applied before.
+        /// The last record that the sender had applied before the takeover.
         base: u64,
-        /// All records after that: its tail.
+        /// The sender's tail, which holds all records after `base`.
         tail: Vec<Vec<Mutation>>,
     },
-    /// It copies the shard to the receiver, to add it as a member (D4). This is one piece of the copy.
+    /// One piece of a shard copy, which is sent to add the receiver as a member (D4).
     Copy {
         /// The last record that the copy contains.
         seq: u64,
@@ -97,8 +97,8 @@ pub enum Action {
         /// Whether it is the last piece.
         last: bool,
     },
-    /// This is about no shard: everything that the sender holds has to shrink by this many millionths, or its memory is
-    /// used up. Only sent if there is a memory limit.
+    /// An eviction request. All shards that the sender holds must shrink by this many parts per million to
+    /// fit in its memory. Only sent if there is a memory limit.
     Shrink(u32),
     /// A message for the receiver's subscribers. It concerns no shard, and needs feature level 2.
     Publish {
@@ -110,7 +110,7 @@ pub enum Action {
 }
 
 impl Hello {
-    /// Encodes it: the length of the rest in four bytes, and then the handshake.
+    /// Encodes the handshake with a four-byte length prefix.
     pub fn frame(&self) -> Vec<u8> {
         frame(self)
     }
@@ -133,7 +133,7 @@ impl Frame {
         }
     }
 
-    /// Encodes it: the length of the rest in four bytes, and then the message.
+    /// Encodes the message with a four-byte length prefix.
     pub fn encode(&self) -> Vec<u8> {
         frame(self)
     }
@@ -148,7 +148,8 @@ impl Frame {
 }
 
 pub(crate) fn frame(value: &impl Serialize) -> Vec<u8> {
-    // Encoded together with room for the length: to insert the length later would move the message, which can be long.
+    // Reserve space for the length up front, because inserting it later would move a potentially large
+    // message.
     let mut bytes = postcard::to_stdvec(&([0_u8; 4], value)).expect("it has nothing that cannot be written");
     let length = u32::try_from(bytes.len() - 4).expect("what one pass reads from clients is less");
     bytes[..4].copy_from_slice(&length.to_le_bytes());

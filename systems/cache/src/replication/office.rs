@@ -1,4 +1,4 @@
-//! How a process adopts a new map: the shards that it leads, keeps or drops (D5, D6, D8).
+//! Adopts a new map, and decides which shards this process leads, keeps or drops (D5, D6, D8).
 
 use std::mem;
 use std::sync::Arc;
@@ -14,10 +14,10 @@ impl Node {
     /// Adopts a map, if it is newer. Versions may be skipped, so the primary terms are compared, and not only the
     /// primaries.
     ///
-    /// The current pass must have been flushed: what it did belongs to the old map.
+    /// The current pass must be flushed first, because its changes were made under the old map.
     ///
     /// # Errors
-    /// This process cannot continue.
+    /// Fails if the map contradicts this process's state. The process must then restart.
     pub fn learn(&mut self, map: &Arc<Map>) -> Result<(), Fault> {
         assert!(self.touched.is_empty(), "the pass is flushed");
         if map.version <= self.map.version {
@@ -32,8 +32,8 @@ impl Node {
         }
         if !self.is_registered() {
             if map.forgotten.contains(&self.id) {
-                // It holds nothing any more, and remains a member of the Raft cluster until that removes it: the others may
-                // need its vote for that.
+                // The node holds no shards now, but it keeps running until Raft removes it. Its vote may be
+                // needed for that removal.
                 self.peers.clear();
                 self.joining.clear();
                 for holding in &mut self.shards {
@@ -92,7 +92,7 @@ impl Node {
         Ok(())
     }
 
-    /// This process is still the primary, in the same primary term. The members may have changed.
+    /// Updates a shard that this process still leads in the same primary term. The members may have changed.
     fn go_on(&mut self, shard: usize, known: &Shard, was: &Shard) {
         let Some(lead) = &mut self.shards[shard].lead else { return };
         lead.since = known.since;
@@ -107,7 +107,8 @@ impl Node {
         if has_failed && !is_void && self.bugs.has(Bug::ReuseCopy) {
             (joining.is_proposed, joining.is_required) = (false, false);
         } else if is_void || has_failed {
-            // A proposal to add a process that has ended is void, although the epoch of the shard is unchanged (D9).
+            // A proposal to add a process that has exited is invalid, even if the shard's epoch is unchanged
+            // (D9).
             (lead.joining, lead.proposed) = (None, None);
             self.joining.remove(&shard);
         }
@@ -138,7 +139,7 @@ impl Node {
             if registered.is_none_or(|registered| known.generation < registered) {
                 return Err(Fault::NoData(shard));
             }
-            // The shard began empty when this process had already registered: there is nothing to copy.
+            // The shard started out empty after this process registered, so there is nothing to copy.
             *data = Some(Data { store: self.empty.clone(), ..Data::default() });
         }
         Ok(())
@@ -150,7 +151,7 @@ impl Node {
         let limit = Limit { bytes: usize::MAX, ..self.limit() };
         let holding = &mut self.shards[shard];
         if let Some(data) = &mut holding.data {
-            // It may have one from an earlier time as the primary.
+            // Clear any memory limit that is left over from an earlier primary term.
             data.store.set_limit(limit);
         }
         let Some(data) = &mut holding.data else { return };
@@ -175,7 +176,7 @@ impl Node {
         self.touched.insert(shard);
     }
 
-    /// The members of a shard, by the newest map that this process has read.
+    /// Returns a shard's members, according to this process's latest map.
     pub fn members(&self, shard: usize) -> impl Iterator<Item = NodeId> {
         self.map.shards[shard].members.iter().copied()
     }

@@ -18,34 +18,34 @@ use crate::store;
 /// The outcome of a command.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Outcome {
-    /// The reply is written. It may be sent when this wait is over, or at once if there is none.
+    /// The reply has been written. It may be sent when the wait is over, or immediately if there is no wait.
     Replied(Option<Wait>),
     /// The command was not executed, since its shard is being handed over. Retry it when the map has changed.
     Later(Command),
 }
 
-/// What a reply waits for.
+/// The condition that must hold before a reply is sent.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Wait {
-    /// The batch in which it was computed.
+    /// The batch in which the reply was computed.
     batch: u64,
-    /// The shards that it concerns, one bit each.
+    /// A bitset of the shards that the reply depends on.
     shards: [u64; 4],
-    /// Whether it is the reply to a write: then the shards must have enough members (D3).
+    /// True for a reply to a write, which also requires the shards to have enough members (D3).
     writes: bool,
-    /// In async mode: the writes that it answers.
+    /// In async mode, the writes that the reply acknowledges.
     pub(super) pending: Vec<Pending>,
 }
 
 /// Whether a reply may be sent.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum Progress {
-    /// It may be sent.
+    /// The reply may be sent.
     Free,
-    /// It has to wait.
+    /// The reply must wait.
     Waiting,
-    /// It is never sent: this process was replaced as the primary, and cannot know whether the command took effect
-    /// (D6).
+    /// The reply must be dropped. This process was replaced as primary, and can't know whether the command
+    /// took effect (D6).
     Void,
 }
 
@@ -60,7 +60,8 @@ impl Wait {
         self.batch
     }
 
-    /// The same wait for something that follows from the reply. The writes behind it count only once.
+    /// Copies the wait for a message that results from the same command. Omits the pending writes, so that
+    /// they are only counted once.
     #[must_use]
     pub fn for_another(&self) -> Wait {
         Wait { pending: Vec::new(), ..self.clone() }
@@ -75,7 +76,7 @@ impl Wait {
         }
     }
 
-    /// Waits for both: the replies to one client are sent in order.
+    /// Extends this wait to cover `other` too, because a client's replies are sent in order.
     pub fn join(&mut self, other: &Wait) {
         self.batch = self.batch.max(other.batch);
         self.writes |= other.writes;
@@ -94,8 +95,8 @@ impl Wait {
 }
 
 impl Node {
-    /// Reads the memory for the next requests of a pipeline into the caches of the processor. Returns how many requests that
-    /// were, or 0 if the next one is unusual.
+    /// Prefetches the data for the next pipelined requests into the CPU cache. Returns the number of requests
+    /// covered, or 0 if the next request isn't suitable for prefetching.
     pub fn read_ahead(&self, bytes: &[u8]) -> usize {
         store::read_ahead(bytes, |key| Some(&self.shards[self.shard_of(key)].data.as_ref()?.store))
     }
@@ -135,7 +136,7 @@ impl Node {
         !wait.writes || self.map.shards[shard].members.len() >= self.map.min_in_sync
     }
 
-    /// Whether a majority has a batch, counted among this process and the nodes that replies wait for.
+    /// True if a majority of this process and its required peers have the batch.
     fn most_have(&self, shard: usize, batch: u64) -> bool {
         let acked: Vec<bool> =
             self.required(shard).map(|node| batch <= self.acked_by([node].into_iter())).collect();
@@ -187,12 +188,13 @@ impl Node {
         true
     }
 
-    /// The changes that were proposed and are not decided yet. They have to be repeated until they are (D9).
+    /// Returns the pending map changes, which must be retried until they are decided (D9).
     pub fn proposals(&self) -> impl Iterator<Item = &Change> {
         self.shards.iter().filter_map(|holding| holding.lead.as_ref()?.proposed.as_ref())
     }
 
-    /// Refuses new commands for the shards whose replies would wait for a `silent` node, until that acknowledges again.
+    /// Rejects new commands for shards whose replies would wait for a `silent` node, until that node responds
+    /// again.
     pub fn stall(&mut self, silent: impl Fn(NodeId) -> bool) {
         for shard in 0..self.shards.len() {
             if self.leads(shard) {
@@ -204,9 +206,9 @@ impl Node {
         }
     }
 
-    /// Ends a pass: sends what it did to the nodes that it concerns, and acknowledges the received batches. With
-    /// `beat`, a peer to which nothing else is sent gets an empty batch as a heartbeat, unless it has yet to
-    /// acknowledge another one.
+    /// Ends a pass by sending its updates to the affected peers and acknowledging received batches. If `beat`
+    /// is true, a peer with no updates gets an empty batch as a heartbeat, unless it has an unacknowledged
+    /// batch.
     ///
     /// `now` must come from the same clock as the time that [`release`](Node::release) gets.
     pub fn flush_frames(&mut self, now: Duration, beat: bool, out: &mut Vec<(NodeId, Frame)>) {
@@ -288,7 +290,7 @@ impl Node {
         }
     }
 
-    /// A peer has acknowledged all batches up to this one.
+    /// Records that a peer has acknowledged all batches up to `number`.
     pub(super) fn acked(&mut self, from: NodeId, number: u64) {
         let Some(peer) = self.peers.get_mut(&from) else { return };
         peer.acked = peer.acked.max(number.min(peer.sent));

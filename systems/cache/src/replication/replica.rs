@@ -1,4 +1,4 @@
-//! How messages of other processes are processed: records wait in a tail until they are confirmed (D1, D2, D5).
+//! Handles messages from peers. Records are buffered in a tail until they are confirmed (D1, D2, D5).
 
 use std::collections::VecDeque;
 
@@ -17,7 +17,7 @@ const MIN_RECORDS_PER_BATCH: usize = 2;
 /// long copy wait in the tail, and applying them in one pass would make this node look unresponsive.
 pub(super) const MAX_BACKLOG_PER_BATCH: usize = 256 << 10;
 
-/// Why a message is refused.
+/// The reason why a message was rejected.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum Refused {
     /// The stream has to be restarted.
@@ -29,12 +29,13 @@ pub enum Refused {
 }
 
 impl Node {
-    /// Whether a message has to wait until this process has read a newer map (D1). The messages behind it wait, too.
+    /// True if a message must wait until this process has a newer map (D1). Later messages on its stream must
+    /// wait too.
     pub fn must_hold(&self, message: &Frame) -> bool {
         message.map() > self.map.version && !self.has(Bug::IgnoreMapVersion)
     }
 
-    /// The last batch that was received from this process. The handshake of a new stream reports it.
+    /// Returns the last batch received from the given peer, for the handshake of a new stream.
     pub fn taken_from(&self, node: NodeId, incarnation: Incarnation) -> u64 {
         self.peers.get(&node).filter(|peer| peer.incarnation == incarnation).map_or(0, |peer| peer.taken)
     }
@@ -49,7 +50,7 @@ impl Node {
         incarnation: Incarnation,
         message: Frame,
     ) -> Result<(), Refused> {
-        // Messages of a process that has ended are ignored.
+        // Ignore messages unless both the sender and this process are currently registered.
         if !self.is_registered() || self.map.incarnation(from) != Some(incarnation) {
             return Ok(());
         }

@@ -1,7 +1,7 @@
-//! Leads each command to its shard, or to all that this process leads, or says why it cannot be executed here (D3).
+//! Routes each command to its shard or to all shards that this process leads, or rejects it (D3).
 //!
-//! All changes of a shard in one pass are one record. So commands that are executed without a flush between them, as
-//! those of a transaction or a script, reach every copy together or not at all.
+//! All changes to a shard in one pass form one record. Commands with no flush between them, such as those in
+//! a transaction or script, are therefore replicated atomically.
 
 use super::{Joining, Node, Outcome, Wait};
 use crate::bug::{AddedBug, Bug};
@@ -22,7 +22,7 @@ const MOST_CHANGED: usize = 1 << 30;
 /// The error for a write to a collection while some replica may be unable to decode it.
 const NOT_ENABLED: &str = "TRYAGAIN lists, sets and sorted sets are not enabled in this cluster yet";
 
-/// Why a command is not executed. It has changed nothing, and no reply is written.
+/// The reason why a command wasn't executed. Nothing was changed, and no reply was written.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Refusal {
     /// The client gets this error.
@@ -31,7 +31,7 @@ pub enum Refusal {
     Later,
 }
 
-/// The slot of all these keys, which must be the `known` one if there is one.
+/// Returns the slot that all keys share. Fails if their slots differ from each other or from `known`.
 pub fn common_slot<'a>(
     known: Option<u16>,
     mut keys: impl Iterator<Item = &'a [u8]>,
@@ -92,7 +92,7 @@ impl Node {
             }
             return Ok(self.wait(shard, spec.writes(), has_changed));
         }
-        // An empty store finds what is wrong with the arguments, and answers commands that concern no shard.
+        // Use an empty store to validate the arguments, and to execute commands that need no shard.
         let from = context.out.out.len();
         Store::default().call_within(LONGEST_IN_CLUSTER, spec, words, context, None);
         let Some(combine) = spec.combine.filter(|_| context.out.out[from] != b'-') else { return Ok(None) };
@@ -100,7 +100,7 @@ impl Node {
         self.call_all(combine, spec, words, context)
     }
 
-    /// The same for a parsed command. An error is written as its reply.
+    /// Executes a parsed command like [`call`](Node::call), but writes an error as the reply.
     pub fn execute(&mut self, command: Command, now: Millis, out: &mut impl Sink) -> Outcome {
         match command.as_call(now, out, |spec, words, context| self.call(spec, words, context)) {
             None => Outcome::Replied(None),
@@ -113,7 +113,7 @@ impl Node {
         }
     }
 
-    /// Whether commands for this slot are executed in this pass.
+    /// Checks that commands for this slot can be executed in this pass.
     pub fn admit(&self, slot: u16, writes: bool) -> Result<(), Refusal> {
         self.refusal(self.shard_of_slot(slot), slot, writes).map_or(Ok(()), Err)
     }
@@ -123,14 +123,14 @@ impl Node {
         self.shards[self.shard_of_slot(slot)].data.as_ref().is_some_and(|data| !data.store.is_over())
     }
 
-    /// With [`Bug::RepeatScript`]: the content of a slot's shard, before a script is run.
+    /// For [`Bug::RepeatScript`], returns a copy of a slot's shard before a script runs.
     pub fn before_script(&self, slot: u16) -> Option<Store> {
         let data =
             self.shards[self.shard_of_slot(slot)].data.as_ref().filter(|_| self.has(Bug::RepeatScript))?;
         Some(data.store.clone())
     }
 
-    /// With [`Bug::RepeatScript`]: exchanges the content of a slot's shard, and tells no replica.
+    /// For [`Bug::RepeatScript`], swaps a slot's shard with `store` without replicating the change.
     pub fn exchange(&mut self, slot: u16, store: &mut Store) {
         let (shard, is_on) = (self.shard_of_slot(slot), self.has(Bug::RepeatScript));
         if let Some(data) = self.shards[shard].data.as_mut().filter(|_| is_on) {
@@ -207,7 +207,7 @@ impl Node {
         shards.iter().find_map(|shard| self.refusal(*shard, 0, spec.writes())).map_or(Ok(()), Err)?;
         let (from, mut replies, mut all) = (context.out.out.len(), Vec::new(), None::<Wait>);
         for shard in shards {
-            // A command that is lost counts once.
+            // If the command is lost, it should count as one write, not one per shard.
             let has_changed = self.carry_out(shard, spec, &words, context) && all.is_none();
             replies.push(context.out.out.split_off(from));
             Wait::add(&mut all, self.wait(shard, spec.writes(), has_changed));
@@ -238,7 +238,7 @@ impl Node {
         self.refusal(shard, 0, writes).is_none()
     }
 
-    /// Why this process does not execute a command for this shard now. `None` if it does.
+    /// Returns the reason why this process can't execute a command for the shard now, if any.
     fn refusal(&self, shard: usize, slot: u16, writes: bool) -> Option<Refusal> {
         let known = &self.map.shards[shard];
         let is_unsharded = self.map.is_unsharded();
@@ -276,7 +276,7 @@ impl Node {
     }
 }
 
-/// Writes one list with the elements of all these.
+/// Concatenates encoded RESP arrays into one array.
 fn concatenate<'a>(lists: impl Iterator<Item = &'a [u8]>, out: &mut Vec<u8>) {
     let (counts, elements): (Vec<i64>, Vec<&[u8]>) = lists.map(reply::header).unzip();
     reply::list(out, counts.iter().sum::<i64>().try_into().unwrap_or(0));

@@ -32,7 +32,7 @@ impl TestCluster {
         TestCluster::with_window(None)
     }
 
-    /// The same in async mode, if there is a window.
+    /// Creates a three-process cluster, which is in async mode if `window` is set.
     fn with_window(window: Option<Duration>) -> TestCluster {
         TestCluster::from_map(Map::new(1), 1, window)
     }
@@ -101,7 +101,7 @@ impl TestCluster {
         }
     }
 
-    /// Delivers the messages that need not wait for a newer map. Returns how many that were.
+    /// Delivers the messages that needn't wait for a newer map, and returns their count.
     fn deliver(&mut self, from: u16, to: u16) -> usize {
         let receiver = self.nodes.get_mut(&to).unwrap();
         let way = self.on_the_way.entry((from, to)).or_default();

@@ -8,7 +8,7 @@ use super::table::Table;
 use crate::command::Expires;
 use crate::effect::Effect;
 
-/// All that a key holds, on its way to another key.
+/// The value and expiry time of a key that is being copied or moved.
 pub(super) struct Content {
     kind: Kind,
     value: Vec<u8>,
@@ -50,7 +50,7 @@ impl Table {
         }
     }
 
-    /// The content of an entry. If it `moves`, the entry is removed, and a large value is not copied.
+    /// Returns an entry's content. If `moves` is true, removes the entry, which avoids copying a large value.
     pub(super) fn content(&mut self, place: Place, moves: bool) -> Content {
         let entry = self.get(place);
         let (key, kind, value, expires) =
@@ -68,7 +68,7 @@ impl Table {
         Content { kind, value, expires, large, collection }
     }
 
-    /// Creates a key, which does not exist.
+    /// Creates a key. The key must not exist yet.
     pub(super) fn insert(&mut self, key: &[u8], content: Content) {
         let Content { kind, mut value, expires, large, collection } = content;
         if let Some(collection) = collection {
@@ -91,7 +91,8 @@ impl Table {
         }
     }
 
-    /// Sets fields of a hash, and removes those without a value. Returns how many of them it had.
+    /// Sets hash fields, or removes them if the value is `None`. Returns how many of the fields existed
+    /// before.
     pub(super) fn change_fields<'a>(
         &mut self,
         key: &[u8],

@@ -1,7 +1,7 @@
-//! Async mode in whole clusters: what is lost when nodes pause, are cut off or restart, and whether it is counted.
+//! Tests that an async cluster counts the writes that it loses to pauses, partitions and restarts.
 //!
-//! Clients append numbers to one key of each shard. At the end, the numbers that were answered and are missing are compared
-//! with those that the cluster has counted.
+//! Clients append numbers to one key per shard. At the end, the acknowledged numbers that are missing are
+//! compared with the cluster's count of lost writes.
 
 use std::collections::BTreeSet;
 
@@ -21,10 +21,10 @@ struct Server {
     /// Messages by sender: when they arrive, for which process, from which process, and the message.
     arriving: BTreeMap<NodeId, VecDeque<(u64, Incarnation, Incarnation, Message)>>,
     waiting: Vec<(Append, Wait)>,
-    /// It neither runs nor communicates before these times.
+    /// The times until which the process is paused, and until which it is partitioned.
     paused: u64,
     cut: u64,
-    /// It reads the next map at this time.
+    /// The earliest time at which the process reads a new map.
     reads: u64,
 }
 
@@ -35,7 +35,7 @@ struct Append {
     shard: usize,
     /// The process and its primary term.
     term: (Incarnation, Index),
-    /// When it was answered.
+    /// The time at which the write was acknowledged.
     at: u64,
 }
 
@@ -58,7 +58,7 @@ struct Cluster {
     is_writing: bool,
     answered: Vec<Append>,
     ended: BTreeSet<Incarnation>,
-    /// Whether each proposal reaches the log twice, the second time late.
+    /// True if each proposal is followed by a delayed duplicate.
     repeats: bool,
     bugs: Bugs,
 }
@@ -107,7 +107,7 @@ impl Cluster {
     fn fail(&mut self, node: u16, failure: Failure, millis: u64) {
         let until = self.now + millis;
         let server = self.servers.get_mut(&NodeId(node)).unwrap();
-        // It continues before it reads the map.
+        // The process resumes with a stale map.
         server.reads = until + millis % 40;
         match failure {
             Failure::Pause => server.paused = until,
@@ -124,14 +124,14 @@ impl Cluster {
             }
             for node in 1..=NODES {
                 if !self.pass(NodeId(node)) {
-                    // It has to restart.
+                    // The process hit a fatal error and must restart.
                     self.start(NodeId(node));
                 }
             }
         }
     }
 
-    /// One pass of a process. Returns whether it can continue.
+    /// Runs one event loop pass of a process. Returns false after a fatal error.
     fn pass(&mut self, id: NodeId) -> bool {
         let (now, time) = (self.now, Duration::from_millis(self.now));
         let cut: BTreeSet<NodeId> =
@@ -193,7 +193,7 @@ impl Cluster {
         true
     }
 
-    /// Waits until all is calm, and returns the appended numbers of each shard.
+    /// Lets the cluster settle, and returns the appended numbers of each shard.
     fn read(&mut self) -> Vec<BTreeSet<u64>> {
         self.run(9_000);
         self.is_writing = false;
@@ -210,13 +210,13 @@ impl Cluster {
         self.keys.iter().enumerate().map(read).collect()
     }
 
-    /// Checks what was lost, and returns how many answered numbers that were.
+    /// Checks the losses, and returns the number of acknowledged writes that were lost.
     fn check(&mut self) -> Result<usize, String> {
         let read = self.read();
         let is_lost = |append: &&Append| !read[append.shard].contains(&append.number);
         let lost: Vec<&Append> = self.answered.iter().filter(is_lost).collect();
         if self.map.losses > 0 {
-            // Shards have lost their last copies, which is counted by itself.
+            // Shards that lose their last copy are counted separately.
             return Ok(lost.len());
         }
         for append in &lost {
@@ -235,7 +235,7 @@ impl Cluster {
         let state = &self.map.async_mode;
         let running = lost.iter().filter(|append| !self.ended.contains(&append.term.0)).count() as u64;
         let all = lost.len() as u64;
-        // A process can end after it has said what was lost.
+        // A process may have reported its losses before it exited.
         let is_exact = (running..=all).contains(&state.lost_writes) && state.replaced.is_empty();
         let is_known = self.ended.is_empty() && state.unknown_losses() == 0 || state.lost_writes == all;
         if is_exact && (is_known || state.unknown_losses() > 0) {
@@ -250,7 +250,7 @@ fn isolated_primary_loses_what_it_answered_within_the_window() {
     let mut cluster = Cluster::new(false, Bugs::none());
     cluster.fail(1, Failure::Cut, 2_000);
     let lost = cluster.check().unwrap();
-    // It leads two shards, and each gets a write every 4 ms.
+    // The node leads two shards, and each gets a write every 4 ms.
     assert!((40..=52).contains(&lost), "{lost}");
 }
 
@@ -304,8 +304,8 @@ fn failure() -> impl Strategy<Value = (u64, u16, Failure, u64)> {
 proptest! {
     #![proptest_config(ProptestConfig { cases: 10, ..ProptestConfig::default() })]
 
-    /// Primaries that are replaced several times, also before they have reported anything, and proposals that arrive late
-    /// or twice.
+    /// Covers repeated failovers, including failovers before a primary has reported, and delayed or duplicate
+    /// proposals.
     #[test]
     fn lost_writes_are_counted_once(failures in prop::collection::vec(failure(), 1..12), repeats: bool) {
         let mut cluster = Cluster::new(repeats, Bugs::none());

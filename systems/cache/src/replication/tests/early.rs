@@ -1,4 +1,4 @@
-//! Answers that leave before their acknowledgement, in async mode.
+//! Tests early replies in async mode.
 
 use super::*;
 
@@ -13,7 +13,7 @@ impl TestCluster {
         self.nodes.get_mut(&node).unwrap().release(wait.expect("it concerns data"), self.now)
     }
 
-    /// The next primary reports what it has, and all processes read the new map.
+    /// Applies the new primary's report, and gives the updated map to all processes.
     fn report(&mut self, node: u16) {
         let process = &self.nodes[&node];
         let report = Proposal::Report { by: process.incarnation(), shards: process.reports() };

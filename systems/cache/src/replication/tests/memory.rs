@@ -10,7 +10,7 @@ impl TestCluster {
         }
     }
 
-    /// What each process does from time to time.
+    /// Runs eviction and sends heartbeats on every process.
     fn tick(&mut self) {
         for node in 1..=3 {
             self.nodes.get_mut(&node).unwrap().evict(self.time);
@@ -66,7 +66,7 @@ fn silent_node_is_followed_once() {
     cluster.fill(400);
     let held = |cluster: &TestCluster| cluster.nodes[&1].used_memory();
     assert!((45_000..=50_000).contains(&held(&cluster)), "{}", held(&cluster));
-    // Node 2 asks for a twentieth, and is silent from then on.
+    // Node 2 asks for 5% of the data to be evicted, and then goes silent.
     cluster.limit([1 << 30, 45_000, 1 << 30], Policy::AllKeysLru);
     for _ in 0..2 {
         cluster.flush_with(2, true);

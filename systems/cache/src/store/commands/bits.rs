@@ -1,4 +1,5 @@
-//! Commands for the bits of a string. Bit 0 is the highest of the first byte, and a string continues with zeros.
+//! Bit-level string commands. Bit 0 is the first byte's most significant bit, and bits past the end read as
+//! zero.
 
 use super::{Call, Done, copy};
 use crate::command::{Refused, integer, number};
@@ -19,7 +20,7 @@ struct Field {
     is_signed: bool,
 }
 
-/// What becomes of a number that does not fit into its field.
+/// The behavior when a number doesn't fit in its field.
 #[derive(Clone, Copy)]
 enum Overflow {
     Wrap,
@@ -39,7 +40,8 @@ impl Field {
         Field { first: 0, bits: 1, is_signed: false }.at(call, offset, 1)
     }
 
-    /// A type such as `i16`, at an offset in bits or, behind `#`, in fields.
+    /// Parses a type such as `i16` and an offset. The offset is in bits, or in field widths if it starts with
+    /// `#`.
     fn parse(call: &Call<'_, '_>, kind: &[u8], offset: &[u8]) -> Result<Field, Refused> {
         let (is_signed, bits) = match kind.split_first().and_then(|(sign, bits)| Some((sign, integer(bits)?)))
         {
@@ -59,12 +61,13 @@ impl Field {
         Ok(Field { first: first.ok_or(OFFSET)?, ..self })
     }
 
-    /// The length of a string that contains it.
+    /// Returns the minimum length of a string that contains the field.
     fn end(self) -> usize {
         (self.first + self.bits).div_ceil(8)
     }
 
-    /// The bytes that contain it as one number, and how many bits of that lie behind it.
+    /// Returns the bytes that overlap the field as one integer, and the number of its bits that follow the
+    /// field.
     fn around(self, string: &[u8]) -> (i128, usize) {
         let bytes = (self.first / 8..self.end()).map(|place| string.get(place).copied().unwrap_or(0));
         (bytes.fold(0, |all, byte| all << 8 | i128::from(byte)), 8 * self.end() - self.first - self.bits)
@@ -167,7 +170,7 @@ pub(crate) fn bitfield(call: &mut Call<'_, '_>, arguments: &[&[u8]]) -> Done {
                 call.integer(old)?;
                 continue;
             }
-            // Redis takes a negative number for an unsigned field as a very large one.
+            // For an unsigned field, Redis treats a negative number as a very large one.
             Action::Set(new) => {
                 let new = field
                     .fit(if field.is_signed { new.into() } else { new.cast_unsigned().into() }, overflow);

@@ -25,7 +25,7 @@ fn max_removals(call: &Call<'_, '_>) -> usize {
     if call.store.is_unsharded { 10_000 } else { usize::MAX }
 }
 
-/// The database with this number.
+/// Validates a database number.
 pub(super) fn database(call: &Call<'_, '_>, number: i64) -> Result<usize, Refused> {
     if number != 0 && call.longest == request::LONGEST_IN_CLUSTER && !call.store.is_unsharded {
         return Err(Refused::Other(ONLY_DATABASE_0));

@@ -32,7 +32,8 @@ fn change(call: &mut Call<'_, '_>, arguments: &[&[u8]], clock: Clock<'_>) -> Don
     call.integer(changes)
 }
 
-/// Whether the conditions allow to change the expiry time `expires` to `at`. `None` is a key that never expires.
+/// True if `when` allows changing the expiry time from `expires` to `at`. `None` means that the key never
+/// expires.
 fn allows(when: When, expires: Option<Millis>, at: Millis) -> bool {
     !(when.has_none && expires.is_some()
         || when.has_one && expires.is_none()

@@ -15,7 +15,7 @@ use crate::store::entries::Place;
 use crate::store::fields::Fields;
 
 impl<'b> Call<'_, 'b> {
-    /// The fields of a hash that this function finds, and the replies. A missing key has no fields.
+    /// Looks up a hash with `find`, and returns its fields and the reply sink. A missing key has no fields.
     fn hash(
         &mut self,
         find: impl FnOnce(&mut Self, &[u8]) -> Option<Place>,

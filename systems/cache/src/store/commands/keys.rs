@@ -138,7 +138,7 @@ pub(crate) fn object(call: &mut Call<'_, '_>, arguments: &[&[u8]]) -> Done {
     let table = call.table();
     let (now, entry) = (table.now, table.get(place));
     let idleness = u64::from(now.idleness(entry.accessed()));
-    // The names that Redis gives to values of this form.
+    // Use the encoding names that Redis reports for such values.
     let encoding = match entry.kind() {
         Kind::Collection => match table.collection(entry).map(|view| (view.kind, view.has_index())) {
             Some((Type::Set, true)) => "hashtable",
@@ -177,7 +177,7 @@ pub(crate) fn memory(call: &mut Call<'_, '_>, arguments: &[&[u8]]) -> Done {
     }
 }
 
-/// Answers any other subcommand.
+/// Handles `HELP`, and rejects any other subcommand.
 fn help(call: &mut Call<'_, '_>, name: &'static str, what: &[u8]) -> Done {
     let help = table::help(name.as_bytes()).filter(|_| what.eq_ignore_ascii_case(b"help"));
     help.map(|help| help.write(call.out().out)).ok_or_else(|| Refused::Subcommand(shown(what), name))

@@ -1,7 +1,9 @@
-//! The functions that execute commands on a store. The [table](crate::command::table) says which belongs to a name.
+//! The functions that execute commands on a store. The [table](crate::command::table) maps command names to
+//! them.
 //!
-//! Each gets the arguments behind the name, as many as the table allows. It either returns an error, and has changed
-//! nothing, or writes one reply. It changes keys only through its [`Call`], which tells replicas and watchers.
+//! Each function receives the arguments after the name, with the arity already checked. It either writes one
+//! reply, or returns an error and changes nothing. All changes go through its [`Call`], which notifies
+//! replicas and watchers.
 
 pub(crate) mod bitmaps;
 pub(crate) mod bits;
@@ -34,28 +36,28 @@ pub(crate) type Done = Result<(), Refused>;
 const WRONG_TYPE: Refused =
     Refused::Other("WRONGTYPE Operation against a key holding the wrong kind of value");
 
-/// What a command needs beside the store.
+/// The state that a command needs in addition to the store.
 #[derive(Debug)]
 pub struct Context<'a> {
-    /// The time.
+    /// The current time.
     pub now: Millis,
     /// The database that the client has selected.
     pub database: usize,
-    /// Its replies.
+    /// The sink for the client's replies.
     pub out: Counted<'a>,
     /// The keys that clients watch.
     pub watches: &'a mut Watches,
-    /// Up to which size hashes are packed.
+    /// The size limits for packed hashes.
     pub packing: Packing,
     /// Whether the command may use more memory, if that was decided for its transaction or script as a whole.
     pub has_room: Option<bool>,
 }
 
 impl Context<'_> {
-    /// Does some work in database 0, where no client watches a key.
+    /// Calls `work` with a default context, which uses database 0 and has no watched keys.
     pub(crate) fn plain<T>(now: Millis, sink: &mut impl Sink, work: impl FnOnce(&mut Context<'_>) -> T) -> T {
         let (counts, watches) = (&mut Counts::default(), &mut Watches::default());
-        // The null value shows which version of the protocol a sink speaks.
+        // Detect the sink's protocol version from how it encodes null.
         let end = sink.bytes().len();
         sink.nil();
         let speaks_resp3 = sink.bytes().drain(end..).as_slice() == b"_\r\n";
@@ -79,7 +81,7 @@ pub(crate) struct Call<'a, 'b> {
     context: &'a mut Context<'b>,
     effects: Log<'a>,
     spec: &'a Spec,
-    /// The longest value.
+    /// The maximum length of a value, in bytes.
     longest: usize,
 }
 
@@ -121,7 +123,7 @@ impl Store {
 }
 
 impl<'b> Call<'_, 'b> {
-    /// Continues in this database.
+    /// Switches to another database.
     fn select(&mut self, database: usize) {
         self.effects.leave(self.context.database);
         self.enter(database);
@@ -137,7 +139,7 @@ impl<'b> Call<'_, 'b> {
         self.store.table_mut(self.context.database)
     }
 
-    /// The table and the replies, to copy from one to the other.
+    /// Borrows the table and the reply sink together, so that values can be copied straight into a reply.
     fn both(&mut self) -> (&Table, &mut Counted<'b>) {
         (self.store.table_mut(self.context.database), &mut self.context.out)
     }
@@ -150,7 +152,8 @@ impl<'b> Call<'_, 'b> {
         self.table().get(place)
     }
 
-    /// Where a key is, until the next change or search: an expired key is removed.
+    /// Returns a key's location, or removes the key if it has expired. The location is therefore only valid
+    /// until the next change or lookup.
     fn peek(&mut self, key: &[u8]) -> Option<Place> {
         let (now, table) = (self.context.now, self.table());
         let place = table.find(key)?;
@@ -163,12 +166,12 @@ impl<'b> Call<'_, 'b> {
         Some(place)
     }
 
-    /// The same, and the key counts as used.
+    /// Looks up a key like `peek`, and marks it as used.
     fn find(&mut self, key: &[u8]) -> Option<Place> {
         self.peek(key).inspect(|place| self.table().touch(*place))
     }
 
-    /// The same, and it counts as a hit or a miss.
+    /// Looks up a key like `find`, and counts a hit or a miss.
     fn read(&mut self, key: &[u8]) -> Option<Place> {
         let found = self.find(key);
         self.out().looked_up(found.is_some());
@@ -178,7 +181,7 @@ impl<'b> Call<'_, 'b> {
         found
     }
 
-    /// The value of a string that this function finds, and the replies.
+    /// Looks up a string with `find`, and returns its value and the reply sink.
     fn string(
         &mut self,
         find: impl FnOnce(&mut Self, &[u8]) -> Option<Place>,
@@ -191,7 +194,7 @@ impl<'b> Call<'_, 'b> {
         }
     }
 
-    /// Notes a change that was made to the table.
+    /// Reports a change to the watchers and the journal.
     fn changed(&mut self, key: &[u8], effect: impl FnOnce() -> Effect) {
         self.context.watches.touch(self.context.database, key);
         self.effects.note(effect);
