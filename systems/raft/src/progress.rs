@@ -1,4 +1,4 @@
-//! What a leader knows of one follower.
+//! The leader's replication state and flow control for one follower.
 //!
 //! After an election the leader does not know where the follower's log matches its own. It *probes*: one
 //! append at a time, going back until one is accepted. Then it *replicates*: appends are pipelined, without
@@ -23,7 +23,8 @@ pub struct Progress {
     answered: bool,
     /// Whether it was heard from since the last check-quorum, and in the period before that.
     present: (bool, bool),
-    /// Whether it has ever sent anything. A new follower counts as present until it has had time to.
+    /// True once the follower has sent a message. A new follower counts as present until it has had time to
+    /// respond.
     known: bool,
     flow: Flow,
 }
@@ -62,13 +63,13 @@ impl Progress {
         }
     }
 
-    /// The follower sent something.
+    /// Records that a message arrived from the follower.
     pub fn seen(&mut self) {
         self.present.0 = true;
         self.known = true;
     }
 
-    /// Whether it was present in the period that ends now. Starts the next one.
+    /// Starts a new check-quorum period. Returns true if the follower was present in the previous period.
     pub fn look(&mut self) -> bool {
         self.present = (false, self.present.0);
         self.present.1
@@ -85,8 +86,8 @@ impl Progress {
         self.known && self.present()
     }
 
-    /// The follower needs compacted entries and has to fetch the snapshot that ends at `upto`. Whether the
-    /// offer has to be sent.
+    /// Switches to snapshot mode, because the follower needs compacted entries. The snapshot ends at `upto`.
+    /// Returns true if the leader needs to send the offer.
     pub fn fetches(&mut self, upto: Index) -> bool {
         let (upto, offered) = match self.flow {
             Flow::Snapshot { upto, offered } => (upto, offered),
@@ -96,7 +97,8 @@ impl Progress {
         !offered
     }
 
-    /// The end of the snapshot that it was first offered, while it fetches one.
+    /// While the follower is fetching a snapshot, returns the last index of the first snapshot that it was
+    /// offered.
     pub fn fetching(&self) -> Option<Index> {
         match self.flow {
             Flow::Snapshot { upto, .. } => Some(upto),
@@ -121,7 +123,7 @@ impl Progress {
         matches!(self.flow, Flow::Replicate { .. })
     }
 
-    /// An append that ends at `last` was sent.
+    /// Records that the leader sent an append that ends at `last`.
     pub fn sent(&mut self, last: Index, bytes: usize) {
         match &mut self.flow {
             Flow::Probe { waiting } => *waiting = true,
@@ -135,7 +137,7 @@ impl Progress {
         }
     }
 
-    /// The follower has acknowledged `upto`. The leader's log begins after `base`.
+    /// Records that the follower acknowledged `upto`. The leader's log begins after `base`.
     pub fn matched(&mut self, upto: Index, base: Index) {
         self.answered = true;
         self.matched = self.matched.max(upto);
@@ -170,12 +172,12 @@ impl Progress {
         true
     }
 
-    /// Whether it has acknowledged nothing since the last call: appends may be lost.
+    /// True if the follower has acknowledged nothing since the last call, so appends may have been lost.
     pub fn silent(&mut self) -> bool {
         !std::mem::take(&mut self.answered)
     }
 
-    /// A heartbeat was answered: a probe or an offer that may be lost can be sent again.
+    /// Allows a probe or snapshot offer to be resent, in case it was lost. Called on a heartbeat reply.
     pub fn retry(&mut self) {
         match &mut self.flow {
             Flow::Probe { waiting } => *waiting = false,

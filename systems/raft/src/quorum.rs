@@ -22,13 +22,13 @@ impl Default for Voters {
 }
 
 impl Voters {
-    /// These nodes as voters.
+    /// Creates a voter set whose quorum is a majority of `nodes`.
     pub fn new(nodes: impl IntoIterator<Item = NodeId>) -> Voters {
         let nodes: BTreeSet<NodeId> = nodes.into_iter().collect();
         Voters { quorum: nodes.len() / 2 + 1, nodes }
     }
 
-    /// The same voters with a quorum of half of them: `Bug::CountHalf`.
+    /// Lowers the quorum to half of the voters, for `Bug::CountHalf`.
     pub(crate) fn miscounted(self) -> Voters {
         Voters { quorum: (self.nodes.len() / 2).max(1), ..self }
     }

@@ -1,8 +1,8 @@
 //! The state of a node, and `step`, the one function that changes it.
 //!
-//! `step` branches on the input; `election.rs`, `leader.rs`, `follower.rs` and the other modules say what
-//! each role does with it. This file has what every step has in common: a greater term makes any node a
-//! follower (§5.1), and writes are numbered and handed over once, at the end of the step.
+//! `step` dispatches each input to a handler in `election.rs`, `leader.rs`, `follower.rs` or another module.
+//! This file has the logic that all steps share. A higher term turns any node into a follower (§5.1). A
+//! step's disk writes are combined into one numbered write, which is output at the end of the step.
 
 mod canonical;
 
@@ -35,19 +35,19 @@ pub struct Config {
     /// The shortest election timeout. A node that heard from a leader within this time grants no votes
     /// (dissertation §4.2.3).
     pub election_min: Duration,
-    /// The most bytes of entries in one append. An append has at least one entry, however large.
+    /// The maximum size of the entries in one append, in bytes. A single entry may exceed this limit.
     pub append_bytes: usize,
-    /// The most bytes in one entry.
+    /// The maximum size of an entry, in bytes.
     pub entry_bytes: usize,
     /// How much may be in flight to one follower.
     pub window: Window,
-    /// A leader refuses proposals while it has this many uncommitted bytes.
+    /// A leader rejects proposals while it has at least this many uncommitted bytes.
     pub uncommitted_bytes: usize,
-    /// How many entries behind the leader a learner may be and still be made a voter.
+    /// The maximum number of entries by which a learner may lag and still be promoted.
     pub catch_up: u64,
-    /// How many entries that the latest snapshot covers stay in the log, for slow followers.
+    /// The number of entries to keep in the log for slow followers, even though a snapshot covers them.
     pub tail: Tail,
-    /// The same limit in bytes. The smaller of the two applies.
+    /// Like `tail`, but in bytes. The stricter limit applies.
     pub tail_bytes: Tail,
     /// The assumed clock drift, if the leader may answer reads by a lease.
     pub lease: Option<Lease>,
@@ -117,8 +117,8 @@ pub struct Raft {
     /// When this node last heard from a leader. It grants no votes for one shortest election timeout after
     /// that.
     pub(crate) leader_heard_at: Option<Mono>,
-    /// After a restart, no votes before this time: the node may have heard from a leader just before, and has
-    /// forgotten it.
+    /// After a restart, the node grants no votes until this time, because it may have heard from a leader
+    /// just before it stopped.
     no_vote_until: Option<Mono>,
     /// The latest snapshot, to offer to followers.
     pub(crate) snapshot: Checkpoint,
@@ -146,7 +146,7 @@ pub(crate) enum Standing {
 /// The writes of this step, and earlier ones that are not yet reported done.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 struct Writes {
-    /// Term and vote as last handed over.
+    /// The term and vote that were last output for persisting.
     handed: HardState,
     /// The checkpoint to which this step resets the log.
     base: Option<Checkpoint>,
@@ -201,7 +201,7 @@ impl Raft {
         Rules(self.config.bugs)
     }
 
-    /// Takes over the membership after a change of the log.
+    /// Reloads the membership from the log after the log has changed.
     fn update_membership(&mut self) {
         self.membership = self.rules().electorate(self.log.membership());
     }
@@ -275,9 +275,12 @@ impl Raft {
         }
     }
 
-    /// Whether a message must be ignored, together with its term: a vote request while this node hears from a
-    /// leader, unless the leader itself started the election (dissertation §4.2.3); or any other message of a
-    /// removed node with a greater term, which no member may know.
+    /// True if the node must ignore a message and not adopt its term. There are two cases:
+    ///
+    /// - A vote or pre-vote request arrives while the leader is alive, and isn't part of a leadership
+    ///   transfer (dissertation §4.2.3).
+    /// - A removed node sends a higher term, which possibly no member has reached. Messages from a leader are
+    ///   exempt.
     fn must_ignore(&self, from: NodeId, term: Term, message: &Message) -> bool {
         match message {
             Message::RequestVote { called: false, .. } | Message::RequestPreVote { .. } => {
@@ -334,8 +337,8 @@ impl Raft {
         }
     }
 
-    /// The last index up to which this node's own log is on disk: everything below the lowest index that a
-    /// pending write changes. Entry IDs could not tell, as 7@t1 may be written, truncated and written again.
+    /// Returns the last durable index, which is just below the lowest index that a pending write changes.
+    /// Tracking entry IDs wouldn't work, because 7@t1 may be written, truncated and written again.
     pub(crate) fn durable(&self) -> Index {
         let touched = self.writes.outstanding.iter().filter_map(|write| write.first).min();
         touched.map_or(self.log.last().index, Index::previous)
@@ -396,7 +399,7 @@ impl Raft {
         self.commit = self.commit.max(index);
     }
 
-    /// Sends a message that promises nothing which is not on disk.
+    /// Sends a message immediately. The message must not depend on a pending write.
     pub(crate) fn send_now(&self, to: NodeId, message: Message, out: &mut Output) {
         out.send_now.push(self.envelope(to, message));
     }
@@ -416,8 +419,8 @@ impl Raft {
         }
     }
 
-    /// Sends a message that only requires the current term to be on disk: at once if it is, otherwise after
-    /// it is.
+    /// Sends a message that only requires the current term to be durable. It waits for the disk only if a
+    /// change to the term or vote is pending.
     pub(crate) fn send_in_term(&self, to: NodeId, message: Message, out: &mut Output) {
         let hard_under_way = self.writes.outstanding.iter().any(|write| write.has_hard_state);
         if hard_under_way || self.hard != self.writes.handed {
@@ -431,7 +434,7 @@ impl Raft {
         Envelope { from: self.config.id, to, term: self.hard.term, message }
     }
 
-    /// Reports a contradiction, so that the caller fences this node.
+    /// Reports an inconsistency, so that the caller fences this node.
     pub(crate) fn halt(why: Diverged, out: &mut Output) {
         out.halt.get_or_insert(why);
     }
@@ -499,8 +502,8 @@ impl Raft {
     }
 }
 
-/// For example `n2@t3 follower(n1) vote=n1 log=7@t3 commit=6`. Values that are still at their start are left
-/// out.
+/// Formats the node as in `n2@t3 follower(n1) vote=n1 log=7@t3 commit=6`, omitting fields that have their
+/// initial value.
 impl fmt::Display for Raft {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}@{} ", self.config.id, self.hard.term)?;
