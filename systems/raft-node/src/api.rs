@@ -1,9 +1,9 @@
 //! The etcd v3 API: a request becomes a command or a query for the replica, and its outcome becomes the
 //! response.
 //!
-//! Requests that only read are not written to the log. A read is linearizable unless the client allows this
-//! node's own state, which may be old (`serializable`). Every other request becomes one command. A request that
-//! may have had an effect is never retried here: only the client knows whether that is safe.
+//! Reads bypass the log. They are linearizable unless the client sets `serializable`, which allows a possibly
+//! stale read of local state. Every other request becomes one command. The server never retries a request
+//! that may have taken effect, because only the client knows whether that is safe.
 
 use std::sync::Arc;
 
@@ -34,12 +34,12 @@ pub(crate) struct Api<M: Backend = AuthStore> {
     handle: node::Handle<M>,
     operators: Operators<M>,
     auth: Arc<Authenticator>,
-    /// The two ids in the header of every response, hashed once.
+    /// The cluster and member IDs for response headers, cached to avoid rehashing them.
     cluster_id: u64,
     member_id: u64,
     outgoing: Budget,
     latest: Arc<Latest>,
-    /// The size of the store at which writes are refused; 0 for none.
+    /// The storage quota in bytes, or 0 for no limit.
     quota: u64,
 }
 
@@ -73,7 +73,7 @@ impl<M: Backend> Api<M> {
         }
     }
 
-    /// The same for a node that notes the size of its store in `latest`, and has this quota.
+    /// Sets the storage quota. The node must keep the store's size up to date in `latest`.
     pub(crate) fn with_quota(self, latest: Arc<Latest>, quota: u64) -> Api<M> {
         Api { latest, quota, ..self }
     }
@@ -92,7 +92,7 @@ impl<M: Backend> Api<M> {
         &self.latest
     }
 
-    /// The most bytes that the store may have.
+    /// Returns the storage quota in bytes, or 0 if there is no limit.
     pub(crate) fn quota(&self) -> u64 {
         self.quota
     }
@@ -210,7 +210,8 @@ impl<M: Backend> Api<M> {
         Self::reply(written)
     }
 
-    /// Raises the alarm, so that all nodes refuse to grow.
+    /// Raises the `NOSPACE` alarm, so that all nodes reject writes that grow the store. Returns the client's
+    /// error.
     async fn out_of_space(&self, caller: Caller, command: Command) -> Status {
         // The alarm stops all writers, so a command that isn't even allowed must not raise it.
         if let Some(Err(error)) = self.handle.inspect(move |state| state.authorize(&caller, &command)).await {
@@ -268,14 +269,15 @@ fn bounded(command: Bytes) -> Result<Bytes, Rejected> {
     if command.len() > MAX_REQUEST { Err(Rejected::TooLarge) } else { Ok(command) }
 }
 
-/// An answer of the store, and the header for the response.
+/// A result from the store, with its response header.
 pub(crate) struct Done {
     pub(crate) header: pb::ResponseHeader,
     pub(crate) answer: Answer,
 }
 
 impl Done {
-    /// The error for an answer that does not match the request: a bug, but no reason to stop the node.
+    /// Returns the error for a result of the wrong type. This is a bug, but doesn't justify stopping the
+    /// node.
     pub(crate) fn mismatch(&self) -> Status {
         Status::internal(format!("the store returned an unexpected response: {:?}", self.answer))
     }
@@ -351,7 +353,8 @@ impl<M: Backend> Kv for Api<M> {
         &self,
         request: Request<pb::CompactionRequest>,
     ) -> Result<Response<pb::CompactionResponse>, Status> {
-        // `physical` asks to wait until the space is free. It always is: the store frees it at once.
+        // Ignore `physical`, which asks to wait until the space is freed. The store always frees it
+        // immediately.
         let caller = auth::caller(request.extensions());
         let (metadata, _, request) = request.into_parts();
         let done = self.write(&caller, &metadata, Command::Compact(Revision(request.revision))).await?;

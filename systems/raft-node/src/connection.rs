@@ -1,7 +1,7 @@
-//! A client's connection, between the socket and the HTTP library.
+//! A wrapper around a client's socket, below the HTTP library.
 //!
-//! A client that stops reading its responses is disconnected here ([`Unsent`]): HTTP/2 allows it to stall each
-//! response for as long as it answers pings, and no layer above the connection notices.
+//! This layer disconnects clients that stop reading their responses (see [`Unsent`]). HTTP/2 lets a client
+//! stall a response indefinitely as long as it replies to pings, and the higher layers wouldn't notice.
 
 use std::io;
 use std::pin::Pin;
@@ -18,9 +18,9 @@ use crate::auth::Client;
 use crate::calls::Calls;
 use crate::outgoing::Unsent;
 
-/// How long a client may take to read [`LEAST`] bytes of what is waiting for it.
+/// The time within which a client must read [`LEAST`] bytes of its pending responses.
 const CHECK_EVERY: Duration = Duration::from_secs(10);
-/// How many bytes a client must read in that time; less if less was waiting.
+/// The minimum number of bytes that a client must read between checks, unless fewer were pending.
 const LEAST: usize = 1 << 20;
 
 /// A client's connection. Its bytes are counted, and a client that does not read its responses is disconnected.
@@ -154,7 +154,7 @@ mod tests {
     use super::*;
     use crate::outgoing::{self, Budget};
 
-    /// Gives a long answer to every request.
+    /// A service that returns a large response to every request.
     struct LongAnswers(Budget);
 
     #[tonic::async_trait]
@@ -169,9 +169,9 @@ mod tests {
         }
     }
 
-    /// The size of an answer in bytes.
+    /// The response size in bytes.
     const ANSWER_SIZE: usize = 4 << 20;
-    /// How much a client receives before it reads.
+    /// The client's flow control window in bytes.
     const WINDOW: u32 = 64 << 10;
 
     fn serve(budget: Budget, socket: DuplexStream) {

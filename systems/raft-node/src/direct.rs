@@ -1,11 +1,11 @@
-//! A short path for the most frequent calls: puts, ranges, deletions and transactions.
+//! A fast path for the most frequent calls: puts, ranges, deletes and transactions.
 //!
 //! The gRPC library treats every call as a pair of streams. It looks up a route, allocates a buffer for each
-//! direction and copies the message into it. Nearly every request
-//! arrives as one frame with one whole message, so it can be decoded in place and passed to the same method.
+//! direction and copies the message into it. However, nearly every request arrives as a single frame that
+//! holds a complete message. The fast path decodes that frame in place and calls the same handler.
 //!
-//! Anything else goes to the library, which therefore still decides on all limits and errors: a message that is
-//! long, split, compressed or malformed.
+//! Large, split, compressed and malformed messages fall back to the library, so it still enforces the limits
+//! and reports the errors.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -31,7 +31,7 @@ type Request = http::Request<Body>;
 type Response = http::Response<Body>;
 type Method<Q, R> = fn(&Api, tonic::Request<Q>) -> BoxFuture<'_, Result<tonic::Response<R>, Status>>;
 
-/// A gRPC message follows a flag for compression and its length.
+/// The size of a gRPC message's prefix, which holds a compression flag and the length.
 const PREFIX: usize = 5;
 /// The longest frame that takes this path, in bytes: HTTP/2's default, and far below the limit for messages.
 const MAX_FRAME: usize = 16 << 10;
@@ -81,12 +81,12 @@ where
         let first = request.body_mut().frame().await;
         let data = first.as_ref().and_then(|frame| frame.as_ref().ok()?.data_ref());
         let Some(message) = data.and_then(whole_message) else {
-            // The library must see the frame that was taken.
+            // Put back the frame that was already read, so that the library sees the whole request.
             let restore = |rest| Body::new(StreamBody::new(stream::iter(first).chain(BodyStream::new(rest))));
             return self.library.oneshot(request.map(restore)).boxed().await;
         };
         drop(first);
-        // As in the library, a call counts only once its request has ended.
+        // Like the library, execute the call only after the request stream has ended.
         while let Some(frame) = request.body_mut().frame().await {
             if let Err(status) = frame {
                 return Ok(status.into_http());
@@ -98,7 +98,7 @@ where
     }
 }
 
-/// The message in a frame, if the frame holds exactly one that is valid and not compressed.
+/// Decodes a frame that holds exactly one small, valid, uncompressed message. Returns `None` otherwise.
 fn whole_message<Q: Message + Default>(frame: &Bytes) -> Option<Q> {
     let mut rest = frame.clone();
     let is_compressed = rest.try_get_u8().ok()? != 0;
@@ -109,7 +109,8 @@ fn whole_message<Q: Message + Default>(frame: &Bytes) -> Option<Q> {
     Q::decode(rest).ok()
 }
 
-/// A successful response. Its extensions hold its part of the [budget](crate::outgoing).
+/// Encodes a successful response. Keeps its extensions, which hold its share of the
+/// [budget](crate::outgoing).
 fn encode<R: Message>(response: tonic::Response<R>) -> Response {
     let (metadata, message, extensions) = response.into_parts();
     let length = message.encoded_len();

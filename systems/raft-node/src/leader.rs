@@ -1,7 +1,8 @@
-//! The metadata `hasleader: true`: a node that knows no leader refuses the request.
+//! Rejects requests with the metadata `hasleader: true` while this node has no leader.
 //!
-//! Clients of etcd set it to notice that their node is cut off (`clientv3.WithRequireLeader`). It counts for every call,
-//! also for reads that the node could answer from its own state. Streams end when their node has lost its leader.
+//! etcd clients set this metadata to detect that their node is partitioned (`clientv3.WithRequireLeader`). It
+//! applies to every call, including reads that the node could serve from local state. Streams that set it end
+//! when the node loses its leader.
 
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -19,7 +20,7 @@ use crate::services::Services;
 
 /// The metadata key.
 const KEY: &str = "hasleader";
-/// The methods that wait for the first leader after a start.
+/// The streaming methods, which wait for the first leader after startup instead of failing.
 const STREAMS: [&str; 3] = ["/Watch", "/LeaseKeepAlive", "/Observe"];
 
 /// Whether a request with these headers needs a leader.
@@ -27,7 +28,7 @@ pub(crate) fn is_required(headers: &http::HeaderMap) -> bool {
     headers.get(KEY).is_some_and(|value| value == "true")
 }
 
-/// Waits until the node has had no leader for longer than an `election` takes, and returns the error for that.
+/// Returns a "no leader" error once three consecutive checks, `election` apart, have found no leader.
 pub(crate) async fn lost(api: &Api, election: Duration) -> Status {
     let mut misses = 0;
     while misses < 3 {
@@ -37,7 +38,7 @@ pub(crate) async fn lost(api: &Api, election: Duration) -> Status {
     refusal::failed(Failed::NoLeader)
 }
 
-/// Services that refuse requests that need a leader while there is none.
+/// Middleware that rejects requests that require a leader while there is none.
 #[derive(Clone)]
 pub(crate) struct Led<S>(pub(crate) S, pub(crate) Arc<Services>);
 

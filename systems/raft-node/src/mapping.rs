@@ -1,9 +1,9 @@
 //! Conversion between etcd's messages and our types.
 //!
-//! Messages can be contradictory or invalid: a value together with "keep the value", an unknown enum value,
-//! an empty step. They are rejected here, with etcd's texts where etcd has some, so that every converted
-//! value is well formed. Checks that concern several parts of a request (empty keys, duplicate keys, too many
-//! ops) are in [`kv::check`].
+//! A message can be invalid. For example, it may set both a value and `ignore_value`, use an unknown enum
+//! value or contain an empty transaction step. Conversion rejects these, with etcd's error message where
+//! there is one, so every converted value is well formed. Checks that span a request (empty keys, duplicate
+//! keys, too many ops) are in [`kv::check`].
 
 use bytes::Bytes;
 use kv::watch::Event;
@@ -73,7 +73,7 @@ pub fn delete_range(request: pb::DeleteRangeRequest) -> DeleteRange {
     DeleteRange { keys: Keys::new(request.key, request.range_end), previous: request.prev_kv }
 }
 
-/// Converts a transaction. The message library limits its depth.
+/// Converts a transaction. The protobuf decoder limits its nesting depth.
 pub fn txn(request: pb::TxnRequest) -> Result<Txn, Rejected> {
     Ok(Txn {
         conditions: request.compare.into_iter().map(condition).collect::<Result<_, _>>()?,
@@ -82,7 +82,7 @@ pub fn txn(request: pb::TxnRequest) -> Result<Txn, Rejected> {
     })
 }
 
-/// Whether all reads of the transaction allow a stale answer.
+/// True if the transaction contains only reads that allow stale results.
 pub fn is_serializable(request: &pb::TxnRequest) -> bool {
     use pb::request_op::Request;
     request.success.iter().chain(&request.failure).all(|op| match &op.request {
@@ -136,7 +136,7 @@ fn operand(target: i32, given: Option<pb::compare::TargetUnion>) -> Result<Opera
 
 // --- responses ----------------------------------------------------------------------------------
 
-/// Converts the answer to a range request.
+/// Converts the result of a range request.
 pub fn range_response(header: pb::ResponseHeader, kvs: Kvs) -> pb::RangeResponse {
     pb::RangeResponse {
         header: Some(header),
@@ -146,12 +146,12 @@ pub fn range_response(header: pb::ResponseHeader, kvs: Kvs) -> pb::RangeResponse
     }
 }
 
-/// Converts the answer to a put request.
+/// Converts the result of a put request.
 pub fn put_response(header: pb::ResponseHeader, replaced: Replaced) -> pb::PutResponse {
     pb::PutResponse { header: Some(header), prev_kv: replaced.previous.map(key_value) }
 }
 
-/// Converts the answer to a delete request.
+/// Converts the result of a delete request.
 pub fn delete_range_response(header: pb::ResponseHeader, deleted: Deleted) -> pb::DeleteRangeResponse {
     pb::DeleteRangeResponse {
         header: Some(header),
@@ -160,7 +160,7 @@ pub fn delete_range_response(header: pb::ResponseHeader, deleted: Deleted) -> pb
     }
 }
 
-/// Converts the answer to a transaction.
+/// Converts the result of a transaction.
 pub fn txn_response(header: pb::ResponseHeader, answer: TxnAnswer) -> pb::TxnResponse {
     pb::TxnResponse {
         header: Some(header),
@@ -173,7 +173,8 @@ pub fn txn_response(header: pb::ResponseHeader, answer: TxnAnswer) -> pb::TxnRes
     }
 }
 
-/// The header of a step has only the revision, and that of a nested transaction is empty, as in etcd.
+/// Converts the result of a step. As in etcd, its header has only the revision, or is empty for a nested
+/// transaction.
 fn step_response(revision: Revision, answer: Answer) -> pb::ResponseOp {
     use pb::response_op::Response;
     let header = pb::ResponseHeader { revision: revision.0, ..pb::ResponseHeader::default() };

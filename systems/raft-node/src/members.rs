@@ -1,3 +1,3 @@
-//! The first members of a cluster, as `--initial-cluster` lists them.
+//! The initial members of a cluster, from `--initial-cluster`.
 
 pub use node::members::{BadMembers, Member, Members};

@@ -1,4 +1,4 @@
-//! The figures of the store and of the node, under the names of etcd's metrics.
+//! Store and node metrics, exported under etcd's metric names.
 
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicUsize};
@@ -8,7 +8,7 @@ use node::{Figure, MetricsPage};
 
 use crate::services::Services;
 
-/// What the store had when entries were last applied.
+/// Store statistics as of the last applied entry.
 #[derive(Debug, Default)]
 pub(crate) struct Latest {
     revision: AtomicI64,
@@ -25,7 +25,7 @@ impl Latest {
         self.has_alarms.store(store.has_alarms(), Relaxed);
     }
 
-    /// Says so if the store has an alarm, which makes its node unhealthy.
+    /// Returns a message if the store has an active alarm, which makes the node unhealthy.
     pub(crate) fn alarm_notice(&self) -> Option<String> {
         self.has_alarms.load(Relaxed).then(|| "ALARM: see `etcdctl alarm list`".to_owned())
     }

@@ -1,17 +1,18 @@
 //! Limits the memory for responses that clients do not read.
 //!
-//! A response is encoded completely before its first byte is sent. A client that requests much and then stops
-//! reading leaves it in memory: twenty such clients with forty megabytes each would cost the node almost a
-//! gigabyte. So all responses but the smallest share a budget. A response that does not fit is replaced by an
-//! error that guarantees that the request had no effect. Only reads can be refused like that, so responses to
-//! writes are always sent. A response that is larger than the whole budget needs all of it. A client that reads too slowly is disconnected
-//! ([`Connection`](crate::connection::Connection)) with everything that was waiting for it, so that it cannot
-//! hold the budget for ever. The price: a client that reads less than a megabyte in ten seconds cannot
-//! receive a response that is larger than that.
+//! A response is fully encoded before it is sent, so it stays in memory if the client stops reading. Twenty
+//! such clients with 40 MB each would cost the node almost a gigabyte. All but the smallest responses
+//! therefore share a memory budget. A read whose response doesn't fit fails with an error that guarantees
+//! that it had no effect. A write has already taken effect, so its response is sent regardless. A response
+//! that is larger than the whole budget must reserve all of it.
 //!
-//! The bytes themselves hold their part of the budget and release it when the last of them is dropped: after
-//! they were sent, or with the connection. The response cannot hold it, because the transport keeps the bytes
-//! for longer. A long response goes to the transport in pieces, each with its own part.
+//! To keep a slow client from holding the budget forever, [`Connection`](crate::connection::Connection)
+//! disconnects it and drops its pending responses. As a result, a client that reads less than a megabyte in
+//! ten seconds can't receive a larger response.
+//!
+//! The reservation is attached to the encoded bytes, because the transport keeps them after the response
+//! object is dropped. It is released when the bytes have been sent or the connection closes. A large response
+//! is passed to the transport in chunks, each with its own share of the reservation.
 
 use std::pin::Pin;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -30,8 +31,8 @@ use crate::auth::Client;
 use crate::refusal;
 use crate::services::LongCalls;
 
-/// Responses up to this size are not counted. A connection has at most a thousand streams, and so two
-/// megabytes of them.
+/// Responses up to this size are exempt from the budget. With about a thousand streams per connection, they
+/// use at most 2 MiB per connection.
 const SMALL: usize = 2 << 10;
 /// The total size of all other responses, in bytes.
 const BUDGET: usize = 512 << 20;
@@ -39,7 +40,7 @@ const BUDGET: usize = 512 << 20;
 pub(crate) const MAX_ANSWER: usize = i32::MAX as usize;
 /// The budget is counted in units of this size.
 const UNIT: usize = 1 << 10;
-/// How much of a response goes to the transport at once.
+/// The maximum size of a chunk that is passed to the transport.
 const PIECE: usize = 256 << 10;
 
 /// The budget that is left for responses.
@@ -59,7 +60,7 @@ impl Budget {
         Budget { left: Arc::new(Semaphore::new(bytes / UNIT)), whole: bytes / UNIT }
     }
 
-    /// A response with its part of the budget, or an error if there is not enough left.
+    /// Reserves budget for a response. Fails if too little is left, or if the response is too large to send.
     pub(crate) fn answer<M: Message>(&self, unsent: &Arc<Unsent>, message: M) -> Result<Response<M>, Status> {
         let size = message.encoded_len();
         if size <= SMALL {
@@ -105,7 +106,7 @@ fn held<M>(message: M, part: Part) -> Response<M> {
 pub(crate) struct Unsent {
     waiting: AtomicUsize,
     taken: AtomicUsize,
-    /// The calls whose responses may take any time.
+    /// The limit on this connection's long-running calls.
     pub(crate) long_calls: LongCalls,
     /// The other end of the connection. It is kept here because each request carries only one value from its connection.
     pub(crate) client: Client,
@@ -116,8 +117,8 @@ impl Unsent {
         Unsent { client, ..Unsent::default() }
     }
 
-    /// The counters of the connection that a request came on. Call this early, so that the other extensions
-    /// can be dropped: kept until the response, they would have to be loaded into the cache again.
+    /// Returns the counters of a request's connection. Call this early, so that the other extensions can be
+    /// dropped while they are still in the CPU cache.
     pub(crate) fn of(request: &Extensions) -> Arc<Unsent> {
         request.get::<Arc<Unsent>>().cloned().unwrap_or_default()
     }
@@ -126,13 +127,13 @@ impl Unsent {
         self.waiting.load(Ordering::Relaxed)
     }
 
-    /// Wraps around on overflow.
+    /// Returns the number of bytes that the client has read. Wraps around on overflow.
     pub(crate) fn taken(&self) -> usize {
         self.taken.load(Ordering::Relaxed)
     }
 }
 
-/// A part of the budget, for this many bytes. A response that was sent without budget has no permit.
+/// A reservation for `bytes` bytes. It has no permit if the response was sent despite an exhausted budget.
 #[derive(Debug)]
 struct Part {
     permit: Option<OwnedSemaphorePermit>,
@@ -146,7 +147,7 @@ impl Part {
         Part { permit, bytes, unsent }
     }
 
-    /// Splits off the part for this many bytes, or all of it if there are fewer.
+    /// Splits off a reservation for up to `bytes` bytes.
     fn split(&mut self, bytes: usize) -> Part {
         let bytes = bytes.min(self.bytes);
         self.bytes -= bytes;

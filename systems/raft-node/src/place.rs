@@ -5,7 +5,7 @@ pub use node::place::{Misplaced, Place};
 
 use crate::args::{ClusterState, Plan};
 
-/// Finds the place of this node.
+/// Determines this node's cluster and member identity.
 ///
 /// # Errors
 /// See [`Misplaced`].

@@ -1,4 +1,4 @@
-//! etcd's health endpoints, which the probes of Kubernetes call: `/livez`, `/readyz` and `/health`.
+//! etcd's health endpoints for Kubernetes probes: `/livez`, `/readyz` and `/health`.
 //!
 //! A node is *live* if it answers from its own state; otherwise a restart may help. It is *ready* if it can serve
 //! clients. A store at its quota is ready, since clients must be able to delete keys.
@@ -71,7 +71,7 @@ fn values<'a>(uri: &'a Uri, name: &str) -> Vec<&'a str> {
     pairs.filter(|(key, _)| *key == name).map(|(_, value)| value).collect()
 }
 
-/// The response to a probe, or `None` if the path is not that of a probe.
+/// Serves a probe. Returns `None` if the path isn't a health endpoint.
 pub(crate) async fn page(api: &Api, uri: &Uri) -> Option<Page> {
     let path = uri.path().strip_prefix('/')?;
     let (endpoint, only) =
@@ -109,7 +109,7 @@ async fn run_all(api: &Api, checks: &[Check], uri: &Uri) -> Page {
     (StatusCode::OK, TEXT, report + "ok\n")
 }
 
-/// `exclude` names alarms to ignore. With `serializable=true`, a node needs no leader.
+/// Serves `/health`. `exclude` lists alarms to ignore. With `serializable=true`, the node needs no leader.
 async fn health(api: &Api, uri: &Uri) -> Page {
     let excluded = values(uri, "exclude");
     let counts = |trouble: &Trouble| {

@@ -1,8 +1,8 @@
-//! The errors that clients get: gRPC codes and texts.
+//! The gRPC status codes and error messages that clients receive.
 //!
-//! The texts are exactly etcd's: its clients compare them to decide whether to retry. The harness also relies
-//! on them to record an op as failed or unknown. Each text either guarantees that the request had no effect,
-//! or leaves that open; no text is used for both:
+//! The messages match etcd's exactly, because its clients compare them to decide whether to retry. The
+//! harness also uses them to record an op as failed or unknown. A message that guarantees that the request
+//! had no effect is never used for a request that may have taken effect:
 //!
 //! | Text | Code | The request |
 //! |---|---|---|
@@ -20,7 +20,7 @@
 //! | `raft-node: executed, but the answer is too long …` | `Unknown` | was executed |
 //! | `raft-node-request-id: not remembered …` | `Unknown` | may have been executed: its session is no longer remembered |
 //!
-//! Any other error, such as a broken connection, leaves it open as well.
+//! After any other error, such as a broken connection, the outcome is unknown.
 
 pub use node::operators::refusal::{failed, stopped, unknown};
 use tonic::body::Body;
@@ -32,10 +32,10 @@ pub const MAX_REQUEST: usize = 1536 * 1024;
 /// Why a request is rejected before it reaches the replica. It had no effect.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum Rejected {
-    /// It says "keep the value" and has one.
+    /// The request sets both `ignore_value` and a value.
     #[error("etcdserver: value is provided")]
     ValueProvided,
-    /// It says "keep the lease" and has one.
+    /// The request sets both `ignore_lease` and a lease.
     #[error("etcdserver: lease is provided")]
     LeaseProvided,
     /// The sort order or target is unknown.
@@ -44,16 +44,16 @@ pub enum Rejected {
     /// The comparison is unknown. etcd treats it as true.
     #[error("etcdserver: invalid compare")]
     InvalidCompare,
-    /// A step is empty. The text is etcd's.
+    /// A transaction step is empty. The message matches etcd's.
     #[error("etcdserver: key not found")]
     EmptyStep,
-    /// It is larger than [`MAX_REQUEST`].
+    /// The request is larger than [`MAX_REQUEST`].
     #[error("etcdserver: request is too large")]
     TooLarge,
-    /// It requests a token, and authentication is not enabled.
+    /// The client requested a token, but authentication is not enabled.
     #[error("etcdserver: authentication is not enabled")]
     NoUsers,
-    /// Its request id is malformed.
+    /// The request ID is malformed.
     #[error("raft-node-request-id: {0:?} is not of the form <session, hexadecimal>-<number, from 1>")]
     RequestId(String),
 }
@@ -69,7 +69,8 @@ impl From<Rejected> for Status {
     }
 }
 
-/// The error for a request that the store refused. Every node refuses it alike, and it had no effect.
+/// Returns the error for a request that the store rejected. All nodes reject it identically, so it had no
+/// effect.
 pub fn refused(why: &kv::Refusal) -> Status {
     use kv::Refusal as R;
     let code = match why {
@@ -84,17 +85,18 @@ pub fn refused(why: &kv::Refusal) -> Status {
     Status::new(code, why.to_string())
 }
 
-/// The error for a read whose answer is larger than any client accepts.
+/// Returns the error for a read whose response is too large for any client.
 pub(crate) fn unsendable(size: usize, most: usize) -> Status {
     Status::resource_exhausted(format!("grpc: trying to send message larger than max ({size} vs. {most})"))
 }
 
-/// The error for a write whose answer is larger than any client accepts.
+/// Returns the error for an executed write whose response is too large for any client.
 pub(crate) fn executed(size: usize, most: usize) -> Status {
     Status::unknown(format!("raft-node: executed, but the answer is too long to send ({size} vs. {most})"))
 }
 
-/// Replaces the library's error for a request that is too long by that of etcd. All other responses stay as they are.
+/// Replaces the gRPC library's error for an oversized request with etcd's error. Other responses are
+/// unchanged.
 pub(crate) fn too_long(response: http::Response<Body>) -> http::Response<Body> {
     let headers = response.headers();
     if headers.get(Status::GRPC_STATUS).is_none_or(|code| code != "11") {

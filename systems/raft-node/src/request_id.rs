@@ -1,14 +1,15 @@
-//! The id of a write, which makes it safe to repeat the write.
+//! Request IDs, which make writes safe to retry.
 //!
-//! etcd's API has no such id: a client that repeats a write after a timeout may write twice. Here a client
-//! may send the metadata `raft-node-request-id: <session>-<number>` with each write. The session is a random
-//! number in hexadecimal, and its writes are numbered from 1; number 1 opens the session. A repeated write
-//! with the same id is answered, but not executed again; see [`replica::sessions`].
+//! etcd's API has no request IDs, so a client that retries after a timeout may write twice. This server
+//! accepts the metadata `raft-node-request-id: <session>-<number>` on each write. The session is a random
+//! hexadecimal number. Its writes are numbered from 1, and the first write opens the session. A retry with
+//! the same ID gets a response but isn't executed again. See [`replica::sessions`].
 //!
-//! Earlier builds used the metadata `request-id`, which proxies and tracing libraries use for ids of their own. Such
-//! an id may belong to several writes, and none of them may be dropped. So under the old name an id counts only if
-//! it has the form above and its session is open already; it never opens one, and is never refused. Whether the session
-//! is open is decided as for a linearizable read, since a node that has just started has not executed all of its log.
+//! Earlier builds used the key `request-id`, which proxies and tracing libraries also set. Their IDs may be
+//! shared by several writes, which must not be deduplicated. An ID under the old key is therefore only used
+//! if it has the format above and its session is already open. It never opens a session and is never
+//! rejected. The session lookup is linearizable, because a node that has just started may not have applied
+//! its whole log.
 
 use raft::{RequestId, SessionId};
 use sha2::{Digest as _, Sha256};
@@ -26,9 +27,9 @@ pub const OLD_KEY: &str = "request-id";
 pub enum Given {
     /// There is no id.
     Nothing,
-    /// This is the id.
+    /// An ID under the current key.
     Id(RequestId),
-    /// This is the id if its session is open; otherwise another program set it.
+    /// An ID under the old key. Unless its session is open, it is assumed to come from another program.
     IdIfOpen(RequestId),
 }
 

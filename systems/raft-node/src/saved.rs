@@ -7,8 +7,8 @@
 //! SHA-256               of all before it; etcdctl asks for it to be there, by the file's length
 //! ```
 //!
-//! This is not etcd's format, which is a file of its storage engine. The file contains the store and its
-//! users: members and sessions are not part of it, as in etcd.
+//! This differs from etcd's format, which is a database file from its storage engine. The file contains the
+//! store and its users. As in etcd, members and sessions aren't included.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use kv::{Frozen, Store};
@@ -27,14 +27,14 @@ const SUM: usize = 32;
 pub struct Piece {
     /// Its bytes.
     pub blob: Bytes,
-    /// How many bytes follow, as far as that is known: 0 after the last part, 1 after all others.
+    /// 0 for the last chunk and 1 for all others, because the total size isn't known in advance.
     pub remaining_bytes: u64,
 }
 
-/// Produces a file, piece by piece.
+/// An iterator over the chunks of a snapshot file.
 #[derive(Debug)]
 pub struct Image {
-    /// The beginning: the kind of file, and the cluster's name.
+    /// The header, which holds the magic string and the cluster name.
     first: Option<BytesMut>,
     store: Frozen,
     sum: Sha256,
@@ -43,7 +43,7 @@ pub struct Image {
 }
 
 impl Image {
-    /// Starts a file with this store, of the cluster with this name.
+    /// Starts a snapshot file of `store`, for the cluster named `cluster`.
     pub fn new(cluster: &str, store: &Store) -> Image {
         Image::from_frozen(cluster, store.freeze())
     }
@@ -98,7 +98,7 @@ impl Iterator for Image {
 /// Why a file cannot be read.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum BadFile {
-    /// It is not a file of `raft-node`.
+    /// The file wasn't written by `raft-node`.
     #[error("not a snapshot saved from a raft-node with `etcdctl snapshot save`")]
     Foreign,
     /// It is incomplete or damaged.
@@ -133,7 +133,7 @@ pub(crate) fn read_into<M: StateMachine>(file: &Bytes, mut store: M) -> Result<(
     Ok((cluster, store))
 }
 
-/// The pieces between the lengths, up to the first length of 0.
+/// An iterator over length-prefixed chunks. It stops at the first zero length.
 struct Pieces(Bytes);
 
 impl Iterator for Pieces {

@@ -1,5 +1,5 @@
-//! Runs a node: opens the ports, finds the place in the cluster, starts the node and the API, and stops them
-//! in order.
+//! Runs a node: binds its ports, determines its cluster identity, starts the node and the API, and shuts them
+//! down in order.
 
 use std::io;
 use std::net::TcpListener;
@@ -43,20 +43,20 @@ use crate::tls::{self, Ports};
 use crate::upkeep;
 use crate::watches::Watches;
 
-/// The largest message that is read. As in etcd, it is half a MiB more than a command may have, so that most
-/// requests that are too large get etcd's error and not the library's.
+/// The maximum size of an incoming message. As in etcd, it is 512 KiB above the command limit, so that most
+/// oversized requests get etcd's error instead of the gRPC library's.
 const MAX_MESSAGE: usize = MAX_REQUEST + 512 * 1024;
-/// How many requests of one connection are processed at the same time; the others wait in the client.
+/// The maximum number of concurrent requests per connection. The client queues any others.
 pub(crate) const MAX_STREAMS: u32 = 1024;
-/// How many requests of one connection may be cancelled before this node has looked at them, as during a pause. With
-/// more, the connection ends, and all its other calls with it.
+/// The maximum number of requests per connection that may be cancelled before the node accepts them, for
+/// example while it is paused. Exceeding this closes the connection and fails its other calls.
 const MAX_CANCELLED: usize = 16 * MAX_STREAMS as usize;
 /// A client that sends nothing for this long is pinged, and must answer within the same time.
 const KEEPALIVE: Duration = Duration::from_secs(10);
 /// How long requests may take to finish after the node was asked to stop.
 const GRACE: Duration = Duration::from_secs(1);
 
-/// Why the program does not start, or has ended.
+/// An error that prevents the server from starting, or stops it.
 #[derive(Debug, thiserror::Error)]
 pub enum ServeError {
     /// A port is in use, or must not be used.
@@ -67,16 +67,16 @@ pub enum ServeError {
         /// The system's error.
         source: io::Error,
     },
-    /// The node's place in its cluster cannot be determined.
+    /// The node's cluster and member identity can't be determined.
     #[error(transparent)]
     Place(#[from] Misplaced),
-    /// The data folder cannot be opened.
+    /// The data directory can't be opened.
     #[error(transparent)]
     Folder(wal::FolderError),
     /// The node cannot start.
     #[error("{folder}: {source}")]
     Start {
-        /// Its data folder.
+        /// The node's data directory.
         folder: String,
         /// The reason.
         source: StartError,
@@ -84,12 +84,12 @@ pub enum ServeError {
     /// The system failed to create a runtime, signal handler or listener.
     #[error(transparent)]
     System(#[from] io::Error),
-    /// The API server has ended by itself.
+    /// The API server exited unexpectedly.
     #[error("the client listener failed: {0}")]
     Api(#[from] tonic::transport::Error),
 }
 
-/// Runs a node without TLS until it is asked to stop, or ends by itself.
+/// Runs a node without TLS until it is asked to stop or exits.
 pub async fn serve(plan: Plan) -> Result<End, ServeError> {
     tls::refuse_https(&plan).map_err(io::Error::other)?;
     serve_secured(plan, Ports::default(), AuthSettings::default(), wal::Options::default()).await
@@ -106,13 +106,14 @@ pub(crate) async fn serve_secured(
     let admin = plan.metrics_listen.as_ref().map(bind).transpose()?;
     let folder = plan.data_dir.display().to_string();
     let place = place::find_secured(&plan, &ports.node).await?;
-    // The port opens only now: other nodes that start at the same time ask this one for members, and get a
-    // quick refusal while it is not listening.
+    // Bind the peer port only now. Nodes that start concurrently ask this node for the member list, and a
+    // closed port makes those requests fail fast.
     let listeners = Listeners { peers: bind(&plan.peer_listen)?, admin };
     let own = place.identity.node;
     let ids = Ids::of(&place.identity.cluster[..]);
 
-    // Start the node. Its hooks share these with the services, which can exist only once it runs.
+    // Start the node. Its hooks share this state with the services, which can only be created once it is
+    // running.
     let watches = Arc::<Watches>::default();
     let latest = Arc::<Latest>::default();
     let shrinkage = Arc::<Shrinkage>::default();
@@ -136,7 +137,7 @@ pub(crate) async fn serve_secured(
     tracing::info!(node = %own, name = plan.name, clients = ?plan.client_urls, "ready");
     ports.warn_of_open(&plan, authenticator.is_enabled());
 
-    // Serve clients, until the node is asked to stop or ends by itself.
+    // Serve clients until the node is asked to stop or exits.
     let closing = CancellationToken::new();
     let services = Services {
         api: Api::new(handle.clone(), own, ids)
@@ -179,7 +180,8 @@ pub(crate) async fn serve_secured(
     })
 }
 
-/// Waits until authentication is on although this node's peer port is open, which would let anyone bypass it.
+/// Returns an error once authentication is enabled while the peer port is unprotected, since anyone could
+/// bypass authentication through that port.
 async fn peer_port_exposed(plan: &Plan, ports: &Ports, authenticator: &Authenticator) -> ServeError {
     let Err(error) = ports.node.check_peer_port(plan.peer_listen.address) else {
         return std::future::pending().await;
@@ -251,7 +253,7 @@ fn config(plan: &Plan, place: Place, log: wal::Options) -> node::Config {
 
 type Open = JoinSet<Result<(), tonic::transport::Error>>;
 
-/// Takes over the listeners for clients, each with TLS if its address asks for that.
+/// Wraps the client listeners, enabling TLS on those whose URL requires it.
 fn accept(clients: Vec<TcpListener>, plan: &Plan, ports: &Ports) -> io::Result<Vec<Accept>> {
     let share = Share::of_clients(ports.node.descriptors());
     let accept =

@@ -1,4 +1,4 @@
-//! What the leader does as time passes: it ends leases, and compacts the history.
+//! The leader's periodic tasks: expiring leases and compacting the history.
 
 use std::sync::{Arc, PoisonError};
 use std::time::Duration;
@@ -9,7 +9,7 @@ use replica::Outcome;
 
 use crate::services::Services;
 
-/// A lease ends at most twice this time late.
+/// The interval between checks. A lease expires at most two ticks late.
 const TICK: Duration = Duration::from_millis(100);
 
 /// Waits until the node has caught up with a leader, and then runs until the node ends.
@@ -39,7 +39,7 @@ pub(crate) async fn run(
         let Some((commands, after)) = node.inspect(tick).await else { return };
         compactor = after;
         for command in commands.iter().flatten() {
-            // If it is lost, a later tick has one like it.
+            // If this command is lost, a later tick issues an equivalent command.
             api.write_as_system(command).await;
         }
     }

@@ -1,7 +1,7 @@
-//! Connects the tasks of clients to the [watches](kv::watch) of this node.
+//! Connects client tasks to this node's [watches](kv::watch).
 //!
-//! The event loop wakes a task when its stream has events. The task asks for them only when its client has taken the
-//! previous ones, so a slow client holds one page.
+//! The event loop wakes a task when its stream has events. The task only fetches them once the client has
+//! consumed the previous batch, so a slow client holds just one batch in memory.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -31,7 +31,7 @@ impl Watches {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// To be called when entries were applied.
+    /// Advances the watches and wakes their tasks. Call this after applying entries.
     pub(crate) fn applied(&self, store: &Store) {
         let State { watchers, open, .. } = &mut *self.state();
         watchers.advance(store);
@@ -62,12 +62,12 @@ pub(crate) struct WatchStream {
 }
 
 impl WatchStream {
-    /// Does something that needs no store.
+    /// Runs `work` on the watchers directly, without access to the store.
     pub(crate) fn with<T>(&self, work: impl FnOnce(&mut Watchers, StreamId) -> T) -> T {
         work(&mut self.watches.state().watchers, self.id)
     }
 
-    /// Does something in the event loop. Returns the store's revision, too.
+    /// Runs `work` in the event loop, with access to the store. Returns its result and the store's revision.
     async fn with_store<T: Send + 'static>(
         &self,
         work: impl FnOnce(&mut Watchers, &AuthStore, StreamId) -> T + Send + 'static,
@@ -76,7 +76,7 @@ impl WatchStream {
         let work = move |machine: &AuthStore| {
             let revision = machine.store().revision();
             let mut state = watches.state();
-            // The client may have gone meanwhile.
+            // The client may have disconnected in the meantime.
             state.open.contains_key(&id).then(|| (work(&mut state.watchers, machine, id), revision))
         };
         self.node.inspect(work).await.flatten().ok_or_else(refusal::stopped)
@@ -91,7 +91,7 @@ impl WatchStream {
             .await
     }
 
-    /// Waits until there is something to take. Nothing is lost if this is cancelled.
+    /// Waits until the stream is ready for `take`. This method is cancel safe.
     pub(crate) async fn due(&self) {
         while !self.with(|watchers, stream| watchers.is_due(stream)) {
             self.woken.notified().await;

@@ -1,7 +1,7 @@
-//! Translates JSON to the binary form of protobuf and back, by the [schema](wire::schema).
+//! Converts between JSON and binary protobuf, using the [schema](wire::schema).
 //!
-//! As in etcd, bytes are base64, numbers of 64 bits are written as strings, fields with their default value are left out,
-//! and unknown fields are ignored.
+//! As in etcd, bytes are base64, 64-bit integers are written as strings, fields with default values are
+//! omitted, and unknown fields are ignored.
 
 use base64::Engine as _;
 use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
@@ -14,7 +14,7 @@ const BASE64: GeneralPurpose = GeneralPurpose::new(
     GeneralPurposeConfig::new().with_decode_padding_mode(DecodePaddingMode::Indifferent),
 );
 
-/// A message of this kind. The parser of JSON limits its depth.
+/// Encodes a JSON object as a protobuf message of type `kind`. The JSON parser bounds the recursion depth.
 pub(super) fn encode(kind: usize, object: &Value) -> Result<Vec<u8>, String> {
     let mut out = Vec::new();
     for (name, value) in object.as_object().ok_or("a message must be a JSON object")? {
@@ -34,7 +34,7 @@ pub(super) fn encode(kind: usize, object: &Value) -> Result<Vec<u8>, String> {
     Ok(out)
 }
 
-/// What counts of a name: clients write `range_end` or `rangeEnd`.
+/// Normalizes a field name, because clients may write either `range_end` or `rangeEnd`.
 fn letters(name: &str) -> impl Iterator<Item = u8> {
     name.bytes().filter(|letter| *letter != b'_').map(|letter| letter.to_ascii_lowercase())
 }
@@ -63,7 +63,8 @@ fn encode_field(field: &Field, value: &Value, out: &mut Vec<u8>) -> Result<(), S
     Ok(())
 }
 
-/// A response of this kind as JSON. No response has a list of numbers.
+/// Decodes a response of type `kind` to JSON. Repeated numeric fields aren't supported, since no response has
+/// any.
 pub(super) fn decode(kind: usize, mut bytes: &[u8]) -> Option<Value> {
     let mut object = Map::new();
     while !bytes.is_empty() {

@@ -1,11 +1,13 @@
 //! HTTP on the client port: etcd's JSON gateway at `/v3/…`, and `/version`, `/metrics` and the [probes].
 //!
-//! A request in JSON is translated into a call of the gRPC service behind this layer, and the response back. So both
-//! protocols have the same behaviour and limits. A stream has one JSON object a line.
+//! The gateway translates a JSON request into a call to the inner gRPC service, and translates the response
+//! back. Both protocols therefore have the same behavior and limits. Streams use one JSON object per line.
 //!
-//! Browsers let any page send a POST to this machine, and always name its origin. Such requests are refused.
+//! Any web page can make a browser send a POST to this port. Browsers always add an `Origin` header to such
+//! requests, so the gateway rejects requests that have it.
 //!
-//! Left out: a request is read to its end before it is executed, so all requests of a stream must be sent at once.
+//! The gateway reads the whole request body before executing it, so a client must send all of a stream's
+//! requests up front.
 
 mod json;
 
@@ -34,12 +36,12 @@ use crate::{metrics, probes};
 type Request = http::Request<Body>;
 type Response = http::Response<Body>;
 
-/// The longest request in JSON, in bytes: the longest message, in base64 and with names.
+/// The maximum size of a JSON request in bytes. It fits the largest message, with base64 and field names.
 const LONGEST: usize = 4 << 20;
-/// A gRPC message follows a flag and its length.
+/// The size of a gRPC message's prefix, which holds a compression flag and the length.
 const HEAD: usize = 5;
 
-/// The paths behind `/v3/`, and the ends of those of their methods.
+/// Maps each path under `/v3/` to a suffix of its gRPC method's path.
 const ROUTES: [(&str, &str); 50] = [
     ("kv/range", "KV/Range"),
     ("kv/put", "KV/Put"),
@@ -140,7 +142,7 @@ fn with_json(code: StatusCode, text: String) -> Response {
     respond(code, "application/json", Body::new(text))
 }
 
-/// The response to a request that is no call.
+/// Serves `/version` and `/metrics`, and rejects requests from web pages. Returns `None` for other requests.
 fn page(services: &Services, request: &Request) -> Option<Response> {
     Some(match request.uri().path() {
         _ if request.headers().contains_key(ORIGIN) => {
@@ -208,7 +210,7 @@ async fn translate(
     let (head, body) = response.into_parts();
     error_in(&head.headers)?;
     let mut results = Results { kind: method.response, body, bytes: BytesMut::new() };
-    // An error before the first response is one of the call, with its status.
+    // An error before the first response fails the whole call, with the matching HTTP status.
     let first = results.next().await?.unwrap_or_default();
     let body = if method.streams {
         let later = stream::unfold(results, |mut results| async {
@@ -222,12 +224,12 @@ async fn translate(
         Body::new(first)
     };
     let mut response = respond(StatusCode::OK, "application/json", body);
-    // With them, the response keeps its part of the memory for responses.
+    // Keep the extensions, because they hold the response's share of the memory budget.
     *response.extensions_mut() = head.extensions;
     Ok(response)
 }
 
-/// A line of a stream.
+/// Formats a result or error as one line of a streaming response.
 fn line(result: Result<String, Status>) -> String {
     match result {
         Ok(result) => format!("{{\"result\":{result}}}\n"),
@@ -241,7 +243,8 @@ fn line(result: Result<String, Status>) -> String {
     }
 }
 
-/// Translates so many bytes; many on another thread, since this one also sends the heartbeats.
+/// Runs `work`, which converts `bytes` bytes. Large conversions run on a blocking thread, because this thread
+/// also sends the heartbeats.
 async fn compute<T: Send + 'static>(
     bytes: usize,
     work: impl FnOnce() -> Result<T, Status> + Send + 'static,
@@ -252,7 +255,8 @@ async fn compute<T: Send + 'static>(
     tokio::task::spawn_blocking(work).await.map_err(|_| crate::refusal::stopped())?
 }
 
-/// The JSON objects in a text as gRPC messages of this kind. An empty text is an empty message.
+/// Converts a sequence of JSON objects to gRPC messages of type `kind`. Empty input becomes one empty
+/// message.
 fn messages(kind: usize, text: &[u8]) -> Result<Bytes, Status> {
     let (text, mut out) = (if text.trim_ascii().is_empty() { b"{}" } else { text }, Vec::new());
     for object in serde_json::Deserializer::from_slice(text).into_iter::<Value>() {

@@ -1,8 +1,9 @@
 //! etcd's `Lock` and `Election` services. A lock is an election without a value.
 //!
-//! Each candidate puts the key `NAME/LEASE`, which belongs to its lease. The one whose key was created first leads. Each
-//! other one watches the key before its own, so a change of leader wakes one candidate. etcd's client libraries do the same
-//! with the same keys, so they can compete with clients of these services.
+//! Each candidate writes the key `NAME/LEASE`, attached to its lease. The candidate with the oldest key is
+//! the leader. Every other candidate watches its predecessor's key, so a leader change wakes only one
+//! candidate. etcd's client libraries use the same algorithm and keys, so they interoperate with these
+//! services.
 //!
 //! The keys are accessed as the caller, who therefore needs read and write permission for the prefix `NAME/`.
 
@@ -26,10 +27,11 @@ use super::{Responses, Services, long_calls};
 use crate::api::Api;
 use crate::{auth, mapping};
 
-/// How long the lease of a candidate without one lasts, in seconds.
+/// The TTL in seconds of the lease that is granted to a candidate that didn't supply a lease.
 const OWN_LEASE: i64 = 60;
 
-/// How long a node tries to delete the key of a call that has ended. After that, the key goes with its lease.
+/// How long a node keeps trying to delete an abandoned call's key. After that, the key expires with its
+/// lease.
 const WITHDRAW_FOR: Duration = Duration::from_secs(30);
 
 /// A revision, and the key of the leader at that time.
@@ -39,12 +41,12 @@ fn candidates(name: &[u8]) -> Keys {
     Keys::with_prefix([name, b"/"].concat().into())
 }
 
-/// The first of the candidates in this order of their age.
+/// Builds a query for the first candidate when sorted by creation revision in `order`.
 fn first(name: &[u8], order: Order) -> Range {
     Range { sort: Some(Sort { by: SortBy::Create, order }), limit: 1, ..Range::of(candidates(name)) }
 }
 
-/// A step, if a property of the key has this value.
+/// Builds a transaction that executes `step` only if the key matches `operand`.
 fn only_if(key: &Bytes, operand: Operand, step: Step) -> Txn {
     let conditions = vec![Condition { keys: Keys::One(key.clone()), comparison: Comparison::Equal, operand }];
     Txn { conditions, success: vec![step], failure: Vec::new() }
@@ -98,14 +100,15 @@ impl Api {
     }
 }
 
-/// The transaction that deletes the key of a call that has ended without a response. `own` is what the call has put.
+/// Builds the transaction that deletes an abandoned call's key. `own` is the key as that call wrote it.
 ///
-/// Each call puts the key, also one that repeats an earlier call with the same lease. So if the key has changed, a later
-/// call relies on it, perhaps on another node, and it stays.
+/// Every call writes the key, including a retry with the same lease. If the key has been modified since, a
+/// later call depends on it, possibly on another node. The transaction then leaves it in place.
 fn withdrawal(name: &[u8], own: &KeyValue) -> Txn {
     let mut step = Step::DeleteRange(delete(own.key.clone()));
     if own.version > 1 {
-        // An earlier call may have told its client that it leads. So the key only goes while an older one exists.
+        // An earlier call may have told its client that it is the leader, so only delete the key if an older
+        // key exists.
         let none_is_older = Condition {
             keys: candidates(name),
             comparison: Comparison::Greater,
@@ -116,7 +119,7 @@ fn withdrawal(name: &[u8], own: &KeyValue) -> Txn {
     only_if(&own.key, Operand::Mod(own.modified), step)
 }
 
-/// Executes the [`withdrawal`] of a call that ends before it leads.
+/// A guard that executes the [`withdrawal`] if the call ends before its candidate becomes leader.
 struct Waiting(Option<(Services, Txn)>);
 
 impl Drop for Waiting {
@@ -132,7 +135,7 @@ impl Drop for Waiting {
 }
 
 impl Services {
-    /// Waits until the lease leads.
+    /// Registers a candidate and waits until it becomes leader.
     async fn lead(
         &self,
         metadata: &MetadataMap,
@@ -141,7 +144,7 @@ impl Services {
     ) -> Result<(ResponseHeader, LeaderKey), Status> {
         let permit = long_calls::admit(extensions);
         let caller = auth::caller(extensions);
-        // In a task of its own, so that a key is not left behind if the client goes while it is being put.
+        // Use a separate task, so that the key is cleaned up even if the client disconnects during the write.
         let entering =
             tokio::spawn(self.clone().enter(caller.clone(), request, permit.as_ref().err().cloned()));
         let (candidate, mut waiting) = entering.await.map_err(|_| crate::refusal::stopped())??;
@@ -154,8 +157,8 @@ impl Services {
         Ok((header, candidate))
     }
 
-    /// Puts the candidate's key. If it has one, it keeps its place. If the call must not wait, `refusal` is its error
-    /// in case there is any candidate.
+    /// Writes the candidate's key. An existing key keeps its position in the queue. If `refusal` is set, the
+    /// call isn't allowed to wait, and fails with that error if any candidate exists.
     async fn enter(
         self,
         caller: Caller,
@@ -188,7 +191,8 @@ impl Services {
             let before =
                 Range { max_create: Revision(created.0 - 1), ..first(&candidate.name, Order::Descending) };
             let (header, before) = self.api.one(caller, before).await?;
-            // Read second: if the key exists now, it did when there was none before it.
+            // Read the candidate's own key last. If it still exists, it also existed when the predecessor was
+            // looked up.
             if self
                 .api
                 .one(caller, Range::of(own.clone()))
@@ -208,8 +212,8 @@ impl Services {
         }
     }
 
-    /// Waits for the next revision that may have changed the leader or its value. If that is compacted, or no state is
-    /// `known`, returns the present one.
+    /// Waits for the next revision that may have changed the leader or its value, and returns the state at
+    /// that revision. Returns the current state if that revision is compacted or `known` is `None`.
     async fn state_after(
         &self,
         caller: &Caller,

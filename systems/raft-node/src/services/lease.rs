@@ -1,6 +1,7 @@
 //! etcd's `Lease` service. Any node serves it: grants, renewals and revocations are commands like any other.
 //!
-//! Only the leader knows how much time a lease has left, since its clock ends the lease. Other nodes ask it.
+//! Only the leader knows a lease's remaining TTL, because leases expire by its clock. Other nodes query the
+//! leader.
 
 use std::sync::PoisonError;
 
@@ -20,10 +21,11 @@ use super::{Responses, Services};
 use crate::api::Done;
 use crate::{auth, refusal};
 
-/// The topic of a follower's question to the leader. It has the messages of the method with this name.
+/// The topic of a follower's TTL request to the leader. It uses the messages of the gRPC method of the same
+/// name.
 pub(super) const TIME_TO_LIVE: &str = "LeaseTimeToLive";
 
-/// How many renewals of one stream are under way at a time.
+/// The maximum number of concurrent renewals per stream.
 const RENEWALS: usize = 256;
 
 /// The header of a response, and a lease with its keys if it exists.
@@ -57,8 +59,8 @@ impl Services {
         }
     }
 
-    /// An error would end the stream, and clients give up its leases. So a renewal, which is safe to repeat, waits for an
-    /// election, as in etcd.
+    /// Renews a lease. An error would end the stream and make the client abandon its leases. Renewals are
+    /// safe to repeat, so this retries during an election, as etcd does.
     async fn renew(self, caller: Caller, id: i64) -> Result<pb::LeaseKeepAliveResponse, Status> {
         let renew = || async {
             let renewal = Command::Lease(LeaseCommand::Renew(LeaseId(id)));
@@ -72,7 +74,8 @@ impl Services {
         })
     }
 
-    /// Describes a lease, with the time left by this node's count. A follower that has restarted or lagged counts too much.
+    /// Looks up a lease, using this node's timer for the TTL. A follower that restarted or lagged
+    /// overestimates it.
     async fn own_time_to_live(
         &self,
         caller: &Caller,
@@ -89,10 +92,10 @@ impl Services {
         Ok(pb::LeaseTimeToLiveResponse { header, id, ttl, granted_ttl, keys })
     }
 
-    /// Answers the question of a follower, if this node leads.
+    /// Handles a follower's TTL request. Fails if this node isn't the leader.
     pub(super) async fn answer_time_to_live(&self, question: Bytes) -> Result<Bytes, Status> {
         let request = pb::LeaseTimeToLiveRequest::decode(question).map_err(|why| invalid(&why))?;
-        // The follower has checked its client.
+        // The follower has already authorized the client.
         let response = self.own_time_to_live(&Caller::System, request).await?;
         let status = self.api.handle().status().replica;
         if status.leader != Some(status.id) {
@@ -170,7 +173,7 @@ impl lease_server::Lease for Services {
                     response.keys.clear();
                 }
             }
-            // During an upgrade, a leader of an earlier release cannot be asked.
+            // During an upgrade, an older leader may not support this request. Keep the local estimate.
             Err(error) if error.code() == Code::Unimplemented => {}
             Err(_) => return Err(refusal::unknown(replica::Unknown::LeaderChanged)),
         }

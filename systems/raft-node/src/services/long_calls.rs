@@ -1,7 +1,8 @@
-//! Limits the calls of one connection that may last for ever: streams, and calls that wait for a lock.
+//! Limits the long-running calls on a connection: streams, and calls that wait for a lock.
 //!
-//! A client holds back its calls while [`MAX_STREAMS`] are open on the connection. If all of those waited for a lock, the
-//! holder's `Unlock` would never be sent. So some streams are reserved for short calls, and further long ones are refused.
+//! A client queues new calls while [`MAX_STREAMS`] calls are open on the connection. If all of them were
+//! waiting for a lock, the holder's `Unlock` would never be sent. To prevent this deadlock, some streams are
+//! reserved for short calls, and excess long-running calls are rejected.
 
 use std::sync::Arc;
 

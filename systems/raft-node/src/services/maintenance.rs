@@ -19,8 +19,8 @@ use crate::refusal;
 use crate::saved;
 use crate::space;
 
-/// The version of etcd's API that clients see. They choose features by it: Kubernetes relies on
-/// progress requests of watches only from 3.5.13 on.
+/// The etcd version reported to clients, which use it for feature detection. For example, Kubernetes only
+/// relies on watch progress requests with 3.5.13 or later.
 pub const VERSION: &str = "3.6.0";
 
 impl<M: Backend> Api<M> {
@@ -34,7 +34,7 @@ impl<M: Backend> Api<M> {
     }
 }
 
-/// The hash of an image. Computed on another thread, because it takes long if the store is large.
+/// Hashes an image on a blocking thread, because hashing a large store is slow.
 async fn hashed(image: &Image, at: Revision) -> Result<u32, Status> {
     let image = image.clone();
     let hash = tokio::task::spawn_blocking(move || image.store().hash(at)).await;

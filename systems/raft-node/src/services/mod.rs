@@ -1,4 +1,5 @@
-//! The services of etcd beside `KV`, which is in [`api`](crate::api), and `Cluster`, which all our servers share.
+//! etcd's services, except for `KV`, which is in [`api`](crate::api), and `Cluster`, which all our servers
+//! share.
 
 mod auth;
 mod election;
@@ -29,16 +30,16 @@ pub use maintenance::VERSION;
 /// The responses of a stream.
 type Responses<T> = BoxStream<'static, Result<T, Status>>;
 
-/// What the services for watches, leases and locks share.
+/// The state shared by the watch, lease and lock services.
 #[derive(Clone)]
 pub(crate) struct Services {
     pub(crate) api: Api,
     pub(crate) watches: Arc<Watches>,
     pub(crate) calls: Arc<crate::calls::Calls>,
     pub(crate) timers: Arc<Mutex<LeaseTimers>>,
-    /// The longest time between two elections.
+    /// The maximum election timeout.
     pub(crate) election: Duration,
-    /// The time between two progress notes.
+    /// The interval between watch progress notifications.
     pub(crate) progress_every: Duration,
     /// Cancelled when the node has caught up with a leader for the first time.
     pub(crate) started: CancellationToken,
@@ -69,7 +70,8 @@ impl Services {
         }
     }
 
-    /// Waits until a long call with this metadata has to end, and returns its error.
+    /// Waits until the server stops, or loses its leader if `metadata` requires a leader. Returns the call's
+    /// error.
     fn interrupted(&self, metadata: &MetadataMap) -> impl Future<Output = Status> + use<> {
         let (services, needs_leader) = (self.clone(), leader::is_required(metadata.as_ref()));
         async move {
@@ -80,8 +82,9 @@ impl Services {
         }
     }
 
-    /// These responses, until they are [interrupted](Services::interrupted). They begin when the node has caught up: after
-    /// a restart it has an old revision, and no leader at first, at which clients would give up.
+    /// Streams `responses` until the call is [interrupted](Services::interrupted). Waits for the node to
+    /// catch up first, because a restarted node has a stale revision and no leader, which would make clients
+    /// give up.
     async fn respond<T: Send + 'static>(
         &self,
         metadata: &MetadataMap,

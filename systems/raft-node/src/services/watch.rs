@@ -1,4 +1,4 @@
-//! etcd's `Watch` service: the messages of a stream of [watches](kv::watch).
+//! etcd's `Watch` service, which exposes [watches](kv::watch) over a gRPC stream.
 //!
 //! A watch needs read permission for its keys. etcd checks that only when the watch is created. Here it is checked again
 //! before events are sent, so a revocation also ends the watches that are already open.
@@ -24,7 +24,7 @@ use crate::mapping;
 use crate::refusal::MAX_REQUEST;
 use crate::watches::WatchStream;
 
-/// The id in a response that is for no single watch.
+/// The watch ID for responses that apply to the whole stream.
 const WHOLE_STREAM: WatchId = WatchId(-1);
 
 #[tonic::async_trait]
@@ -54,7 +54,7 @@ impl watch_server::Watch for Services {
     }
 }
 
-/// One call of `Watch`. It goes on when the client has sent its last request.
+/// The state of one `Watch` call. The call continues after the client closes its request stream.
 struct Session {
     api: Api,
     caller: Caller,
@@ -66,7 +66,7 @@ struct Session {
     progress: Interval,
     /// The watches whose responses may be sent in parts.
     fragmented: BTreeSet<WatchId>,
-    /// What is left of one page.
+    /// The unsent responses from the current batch.
     responses: VecDeque<pb::WatchResponse>,
 }
 
@@ -110,7 +110,8 @@ impl Session {
 
     async fn create(&mut self, request: pb::WatchCreateRequest) -> Result<(), Status> {
         let wants = |filter| !request.filters().any(|other| other == filter);
-        // Copied, because a slice would keep the whole received message in memory. No key is less than one zero byte.
+        // Copy the keys, because a slice would keep the whole request in memory. An empty key becomes a
+        // single zero byte, the smallest valid key.
         let key = if request.key.is_empty() { &[0][..] } else { &request.key };
         let watch = Watch {
             keys: Keys::new(Bytes::copy_from_slice(key), Bytes::copy_from_slice(&request.range_end)),

@@ -142,7 +142,7 @@ async fn too_long_request_gets_the_error_of_etcd() {
     assert_eq!(read(&cluster.nodes[0], "a").await, None);
 }
 
-/// A write that was executed cannot be refused any more because of its answer, here of 300 MB.
+/// A write that has been executed can't be rejected for the size of its response, which is 300 MB here.
 #[tokio::test]
 async fn executed_write_is_answered_however_long_the_answer_is() {
     let cluster = Cluster::start(1).await;
@@ -298,7 +298,7 @@ async fn every_node_knows_all_client_urls() {
     all_know_all(&cluster).await;
 }
 
-/// Waits until each node lists the client URL of each.
+/// Waits until every node lists the client URLs of all nodes.
 async fn all_know_all(cluster: &Cluster) {
     let expected: Vec<(&str, &str)> =
         cluster.nodes.iter().map(|node| (&node.name[..], &node.client_url[..])).collect();
@@ -405,7 +405,7 @@ async fn unknown_methods_are_unimplemented_by_name() {
     }
 }
 
-/// As etcdctl 3.4 does for some commands when its endpoint is `http://127.0.0.1:2379`.
+/// etcdctl 3.4 sends a URL as the authority for some commands when its endpoint is `http://127.0.0.1:2379`.
 #[tokio::test]
 async fn url_as_authority_is_accepted() {
     let cluster = Cluster::start(1).await;
@@ -466,7 +466,8 @@ async fn read_without_lease_takes_a_quorum_round() {
     assert!(messages >= 100, "{messages} messages");
 }
 
-/// Heartbeats count too, and the lease ends when a node stalls. But without a lease there are never fewer messages than reads.
+/// The count isn't zero, because it includes heartbeats and the lease expires if a node stalls. Without a
+/// lease, however, there is at least one message per read.
 #[tokio::test]
 async fn read_with_lease_sends_no_messages() {
     let cluster = cluster_for_reads(true).await;

@@ -1,4 +1,4 @@
-//! Nodes as processes, in temporary folders.
+//! Runs nodes as processes in temporary directories.
 //!
 //! On a busy machine a leader can be deposed at any time, and calls then fail. A test either repeats its calls, or uses
 //! [`Cluster::steady`].
@@ -65,19 +65,19 @@ impl Node {
         Node { name: name.to_owned(), client_url, peer_url, ports, flags, log, child: None }
     }
 
-    /// The command that starts it.
+    /// Returns the command that starts the node.
     pub(crate) fn command(&self) -> Command {
         let mut command = Command::new(program());
         command.args(&self.flags);
         command
     }
 
-    /// Adds a flag for its next starts.
+    /// Adds a flag that takes effect from the node's next start.
     pub(crate) fn give(&mut self, flag: &str, value: &str) {
         self.flags.extend([flag.to_owned(), value.to_owned()]);
     }
 
-    /// Its data folder.
+    /// Returns the node's data directory.
     pub(crate) fn data(&self) -> PathBuf {
         self.log.with_extension("")
     }
@@ -87,7 +87,7 @@ impl Node {
         self.start_with(self.command(), log);
     }
 
-    /// Starts it with this command and this standard error.
+    /// Starts the node with `command`, redirecting its stderr.
     pub(crate) fn start_with(&mut self, mut command: Command, stderr: impl Into<Stdio>) {
         command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(stderr);
         self.child = Some(command.spawn().expect("the program starts"));
@@ -132,17 +132,17 @@ impl Node {
         kill(Pid::from_raw(self.pid()), signal).expect("its process is there");
     }
 
-    /// How its process has ended, if it has.
+    /// Returns the exit status, or `None` if the process is still running.
     pub(crate) fn ended(&mut self) -> Option<ExitStatus> {
         self.child.as_mut().expect("it was started").try_wait().expect("it can be waited for")
     }
 
-    /// Waits for its end.
+    /// Waits for the process to exit.
     pub(crate) async fn exit(&mut self) -> ExitStatus {
         eventually("its process ends", || std::future::ready(self.ended())).await
     }
 
-    /// Kills it, as a power failure would, except that the kernel keeps its unsynced writes.
+    /// Kills the process. Unlike a power failure, this preserves unsynced writes.
     pub(crate) async fn kill(&mut self) {
         self.child.as_mut().expect("it was started").kill().expect("it can be killed");
         self.exit().await;
@@ -168,7 +168,7 @@ impl Node {
         self.maintenance().status(pb::StatusRequest {}).await.ok().map(tonic::Response::into_inner)
     }
 
-    /// Waits until it answers and knows a leader; returns the leader's member id.
+    /// Waits until the node reports a leader, and returns the leader's member ID.
     pub(crate) async fn leader(&self) -> u64 {
         let ask = || async { self.status().await.map(|status| status.leader).filter(|leader| *leader != 0) };
         eventually("it knows a leader", ask).await
@@ -180,7 +180,7 @@ impl Node {
         page.metric(name).map(str::to_owned)
     }
 
-    /// Waits until its log has this text. The log is written in the background.
+    /// Waits until the node's log contains `text`. The log is written in the background.
     pub(crate) async fn until_logged(&self, text: &str) {
         let logged = || async { self.log().contains(text).then_some(()) };
         eventually(&format!("{} logs `{text}`", self.name), logged).await;
@@ -205,14 +205,14 @@ impl Drop for Node {
     }
 }
 
-/// The nodes of a cluster, and the folder with their data.
+/// A cluster's nodes and the directory that holds their data.
 pub(crate) struct Cluster {
     pub(crate) nodes: Vec<Node>,
     pub(crate) folder: TempDir,
 }
 
 impl Cluster {
-    /// Describes a cluster. No node is started.
+    /// Configures a cluster without starting its nodes.
     pub(crate) fn new(size: usize) -> Cluster {
         let folder = TempDir::new().expect("a folder can be made");
         let peers = free_ports(size);
@@ -222,8 +222,7 @@ impl Cluster {
         Cluster { nodes, folder }
     }
 
-    /// Describes one more node, which is to join the others and knows all of them. It is neither added nor
-    /// started.
+    /// Configures a node to join this cluster, without adding or starting it.
     pub(crate) fn joiner(&self, name: &str) -> Node {
         let port = free_port();
         let others = self.nodes.iter().map(|node| format!("{}={}", node.name, node.peer_url));
@@ -238,7 +237,8 @@ impl Cluster {
         Cluster::new(size).started().await
     }
 
-    /// Starts a cluster whose leader stays while processes stall, so that every call succeeds.
+    /// Starts a cluster with a long election timeout, so that a stalled process doesn't cause an election and
+    /// fail calls.
     pub(crate) async fn steady(size: usize) -> Cluster {
         Cluster::new(size).with_election_timeout(STEADY).started().await
     }

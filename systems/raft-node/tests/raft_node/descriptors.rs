@@ -1,4 +1,4 @@
-//! More connections than a process has file descriptors.
+//! Tests a node that receives more connections than it has file descriptors.
 
 use std::fs::File;
 
@@ -11,7 +11,7 @@ use crate::lifecycle::{put, put_at_last, value, value_at_last};
 
 /// The node's limit on file descriptors.
 const LIMIT: usize = 100;
-/// How an HTTP/2 client begins: a fixed text, and a frame of empty settings.
+/// The HTTP/2 client preface, including an empty settings frame.
 const GREETING: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";
 
 /// Connects to this URL and sends nothing.
@@ -24,7 +24,7 @@ async fn silent(url: &str, count: usize) -> Vec<TcpStream> {
     streams
 }
 
-/// Starts three nodes with that limit.
+/// Starts three nodes that are limited to `LIMIT` file descriptors.
 fn few_descriptors() -> Cluster {
     let mut cluster = Cluster::new(3);
     for node in &mut cluster.nodes {
@@ -50,7 +50,8 @@ async fn idle_clients_leave_descriptors_to_the_node() {
     cluster.nodes[1].kill().await;
     cluster.nodes[1].start();
     cluster.nodes[2].kill().await;
-    // Both need the link between the full node and the restarted one.
+    // The write and the read both need a link between the restarted node and the node that is out of
+    // descriptors.
     eventually("a connected client writes", || async { connected.clone().put(put("a", "2")).await.ok() })
         .await;
     assert_eq!(eventually("a read is confirmed", || value(&cluster.nodes[1], "a")).await, b"2");

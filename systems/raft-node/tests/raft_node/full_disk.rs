@@ -1,4 +1,4 @@
-//! A data folder on a disk that fills up: a small tmpfs, in a mount namespace of the node's own.
+//! Tests a data directory on a full disk, using a small tmpfs in a private mount namespace.
 
 use std::fs::File;
 
@@ -23,7 +23,8 @@ async fn full_disk_ends_node_with_4_and_loses_no_writes() {
     let mut cluster = Cluster::new(1);
     let node = &mut cluster.nodes[0];
     let data = node.data().display().to_string();
-    // The old options name an ordinary user by an id that the namespace does not have.
+    // Ignore the old mount options. For a non-root user, they contain a user ID that isn't mapped in the
+    // namespace.
     let enlarge = format!("mount --options-mode ignore -o remount,size=64m {data}");
     let script = format!(r#""$0" "$@"; echo "exit code $?" >&2; {enlarge} && exec "$0" "$@""#);
     if !start_on_small_disk(node, "1m", &script) {

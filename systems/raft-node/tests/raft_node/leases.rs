@@ -37,7 +37,7 @@ async fn lease_with_key(node: &Node, id: i64, ttl: i64, key: &'static str) -> Op
     node.kv().put(pb::PutRequest { lease: id, ..put(key, "1") }).await.ok().map(drop)
 }
 
-/// Waits until so many keys begin with `name/`.
+/// Waits until `count` keys have the prefix `name/`.
 async fn has_candidates(node: &Node, count: i64) {
     let all = pb::RangeRequest { key: "name/".into(), range_end: "name0".into(), ..Default::default() };
     let counted =
@@ -45,7 +45,7 @@ async fn has_candidates(node: &Node, count: i64) {
     eventually("the candidates have their keys", counted).await;
 }
 
-/// Waits until the node has so many watches. Each call that waits for a lock has two.
+/// Waits until the node has `count` watches. Each call that waits for a lock has two.
 async fn has_watches(node: &Node, count: &str) {
     let counted =
         || async { node.metric("etcd_debugging_mvcc_watcher_total").await.filter(|is| is == count) };

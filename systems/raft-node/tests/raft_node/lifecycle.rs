@@ -1,4 +1,4 @@
-//! Starting, stopping, kills and restarts, and refused starts.
+//! Tests startup, startup errors, shutdown, kills and restarts.
 
 use std::net::TcpListener;
 use std::os::unix::fs::PermissionsExt as _;
@@ -12,7 +12,7 @@ use wire::etcdserverpb as pb;
 use crate::cluster::{Cluster, Node};
 use crate::fixtures::wait::eventually;
 
-/// Runs a command that is expected to end by itself.
+/// Runs the node with a modified command, and waits for it to exit.
 pub(crate) async fn run(node: &Node, change: impl FnOnce(&mut std::process::Command)) -> Output {
     let mut command = node.command();
     change(&mut command);
@@ -36,7 +36,7 @@ pub(crate) async fn value(node: &Node, key: &'static str) -> Option<Vec<u8>> {
     found.kvs.first().map(|kv| kv.value.to_vec())
 }
 
-/// Reads until the node answers. The first answer must have the key.
+/// Retries a read until it succeeds. The first successful response must contain the key.
 pub(crate) async fn value_at_last(node: &Node, key: &'static str) -> Vec<u8> {
     let request = pb::RangeRequest { key: key.into(), ..pb::RangeRequest::default() };
     let found =

@@ -50,9 +50,10 @@ async fn has_started(through: &Node, id: u64) {
     eventually("the new member has published its client addresses", started).await;
 }
 
-/// The message with which a node refuses to start on an empty folder.
+/// Starts a node with an empty data directory, and returns its startup error.
 ///
-/// A node of a new cluster starts if the others have not answered within a second. So an attempt that took as long is repeated.
+/// A node in a new cluster starts anyway if its peers don't respond within a second, so an attempt that takes
+/// that long is retried.
 async fn refusal_without_data(node: &mut Node, state: &str) -> String {
     const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
     let (data, stderr) = (node.data(), node.data().with_extension("refusal"));
@@ -155,7 +156,7 @@ async fn member_that_lost_its_data_does_not_start() {
     let mut cluster = Cluster::start(3).await;
     let ids = list(&cluster.nodes[0]).await;
     for member in ids {
-        // Each of the nodes that stay must know that it has started.
+        // Each remaining node must know that this member has started.
         for node in &cluster.nodes[..2] {
             has_started(node, member.id).await;
         }
@@ -166,7 +167,8 @@ async fn member_that_lost_its_data_does_not_start() {
         let said = refusal_without_data(&mut cluster.nodes[2], state).await;
         assert!(said.contains("n3") && said.contains("Remove that member"), "{state}: {said}");
     }
-    // Also without a leader: the remaining node knows it from its own log.
+    // The check works without a leader too, because the remaining node's log shows that the member has
+    // started.
     cluster.nodes[0].kill().await;
     let lost = || async { (cluster.nodes[1].status().await?.leader == 0).then_some(()) };
     eventually("there is no leader", lost).await;
@@ -252,7 +254,8 @@ async fn unreachable_new_member_learns_of_its_removal() {
     put_at_last(&cluster.nodes[0], "a", "1").await;
     let mut second = cluster.joiner("n2");
     let added = add(&cluster.nodes[0], &second, true).await.unwrap();
-    // Others call it at an address where it does not listen, so it hears from no one. But it calls them.
+    // The node listens on a different address from its advertised address, so only its outgoing connections
+    // work.
     let elsewhere = cluster.joiner("n3");
     second.give("--listen-peer-urls", &elsewhere.peer_url);
     second.start();
@@ -283,7 +286,7 @@ async fn removal_that_loses_the_quorum_is_refused() {
     let (gone, other) = ((leader + 1) % 3, (leader + 2) % 3);
     let other_id = id_of(&cluster.nodes[other]).await;
     cluster.nodes[gone].kill().await;
-    // Until then, the leader counts it as reachable.
+    // The leader counts the node as reachable until it notices that the node has stopped responding.
     let noticed = || async { (cluster.nodes[leader].metric("raft_heard").await? == "1").then_some(()) };
     eventually("its silence is noticed", noticed).await;
     let before = list(&cluster.nodes[leader]).await.len();

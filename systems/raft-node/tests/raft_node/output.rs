@@ -1,4 +1,4 @@
-//! Standard output and standard error that accept nothing.
+//! Tests a node whose stdout or stderr can't be written to.
 
 use std::fs::File;
 use std::process::{Command, Stdio};

@@ -15,7 +15,7 @@ pub(crate) async fn first_answer(url: &str, authority: &str) -> String {
     answer(url, authority, 0).await
 }
 
-/// The same behind so many requests that are cancelled at once.
+/// Like `first_answer`, but first sends `cancelled` requests and cancels them immediately.
 pub(crate) async fn answer_after_cancelling(url: &str, cancelled: u8) -> String {
     answer(url, "node", cancelled).await
 }

@@ -71,7 +71,7 @@ async fn node_behind_compacted_log_catches_up_by_snapshot() {
     assert_eq!(eventually("it is back again", again).await, b"1");
 }
 
-/// The snapshot file in a node's folder.
+/// Returns the snapshot file in a node's data directory.
 fn snapshot_of(node: &Node) -> PathBuf {
     let files = std::fs::read_dir(node.data()).into_iter().flatten().flatten().map(|file| file.path());
     let mut found: Vec<PathBuf> =
@@ -142,7 +142,7 @@ async fn recovered_cluster_has_the_data_and_refuses_old_members() {
 
     // One of three disks is left.
     let survivor = cluster.nodes[1].data().display().to_string();
-    // The new node gets the address of n3, so that nodes of the old cluster call it.
+    // The new node reuses n3's address, so that nodes from the old cluster connect to it.
     let mut alone = cluster.joiner("n9");
     alone.peer_url.clone_from(&cluster.nodes[2].peer_url);
     alone.give("--listen-peer-urls", &alone.peer_url.clone());
@@ -165,11 +165,11 @@ async fn recovered_cluster_has_the_data_and_refuses_old_members() {
     }
     assert_ne!(cluster_id(&alone).await, old_id);
 
-    // A node of the old cluster is refused, a new member is not.
+    // A node from the old cluster is rejected, but a new member is accepted.
     cluster.nodes[0].start();
     let refused = || async { alone.metric("peer_refused_links_total").await.filter(|count| count != "0") };
     eventually("the old one has called", refused).await;
-    // The log is written in the background, so its line can come after the count.
+    // The log is written in the background, so the line may appear after the metric changes.
     let said = || async {
         let log = alone.log();
         (log.contains("n1 of cluster") && log.contains("connect to n4 of cluster")).then_some(())
@@ -200,7 +200,7 @@ async fn folder_of_an_earlier_cluster_with_the_same_flags_exits() {
         node.kill().await;
     }
 
-    // The two other disks are lost, and their nodes found a new cluster.
+    // The other two nodes lose their disks and bootstrap a new cluster.
     for node in &mut cluster.nodes[1..] {
         std::fs::remove_dir_all(node.data()).unwrap();
         node.start();

@@ -14,14 +14,15 @@ use crate::api::{put, put_with};
 use crate::cluster::{Cluster, Node};
 use crate::fixtures::wait::eventually;
 
-/// A watch that needs a leader ends after four to six times this without one. That is enough for several elections.
+/// A watch that requires a leader ends after four to six of these timeouts without a leader, which leaves
+/// time for several elections.
 const ELECTION_TIMEOUT: Duration = Duration::from_secs(2);
 
 fn of(key: &'static str, start_revision: i64) -> pb::WatchCreateRequest {
     pb::WatchCreateRequest { key: key.into(), start_revision, ..Default::default() }
 }
 
-/// A stream with this watch, once it is created. It needs a leader.
+/// Opens a stream that requires a leader, and waits until `watch` is created.
 async fn watch(node: &Node, watch: pb::WatchCreateRequest) -> Streaming<pb::WatchResponse> {
     let mut request = Request::new(stream::iter([pb::WatchRequest {
         request_union: Some(RequestUnion::CreateRequest(watch)),
@@ -45,7 +46,8 @@ async fn until(stream: &mut Streaming<pb::WatchResponse>, value: &str) -> Vec<i6
     kvs.iter().map(|kv| kv.mod_revision).collect()
 }
 
-/// Writes the key `a` until the node answers. With the id of the request, it is written once. Returns the revision.
+/// Retries a write to key `a` until it succeeds, and returns its revision. The request ID deduplicates the
+/// retries.
 async fn put_once(node: &Node, value: &'static str, id: &'static str) -> i64 {
     let write = || async { node.kv().put(put_with("a", value, (request_id::KEY, id))).await.ok() };
     eventually("the write succeeds", write).await.into_inner().header.unwrap().revision
