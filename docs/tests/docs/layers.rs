@@ -18,7 +18,7 @@ const TABLE_HEADER: &str = "| Layer | Crate | Directory | Pure | Also uses | Con
 /// Packages that open sockets or start threads.
 const IO: &[&str] = &["tokio", "tonic", "hyper", "axum", "socket2", "nix", "libc", "mio"];
 
-/// What the runner tests must stay a black box to it.
+/// Forbidden dependencies. The runner must treat the systems under test as black boxes.
 const NOT_LINKED: &[(&str, &[&str])] = &[(
     "runner",
     &[
@@ -86,7 +86,7 @@ fn table() -> BTreeMap<&'static str, Row> {
     rows
 }
 
-/// What Cargo knows about each crate of the workspace.
+/// Returns Cargo's metadata for each workspace crate.
 pub(crate) fn packages() -> Vec<Value> {
     let output = Command::new(env!("CARGO"))
         .args(["metadata", "--format-version", "1", "--no-deps", "--locked", "--offline"])
@@ -111,7 +111,7 @@ fn dependencies() -> BTreeMap<String, BTreeSet<String>> {
         .collect()
 }
 
-/// What is wrong with these dependencies, as sentences.
+/// Returns a message for each violation of the dependency rules.
 fn violations(dependencies: &BTreeMap<String, BTreeSet<String>>) -> Vec<String> {
     let table = table();
     let mut violations = Vec::new();

@@ -31,7 +31,7 @@ fn links(text: &str) -> Vec<String> {
     links
 }
 
-/// A heading as it is addressed by a link.
+/// Converts a heading to its link anchor.
 fn anchor(heading: &str) -> String {
     let kept = heading.trim().to_lowercase();
     let kept = kept.chars().filter(|c| c.is_alphanumeric() || matches!(c, ' ' | '-' | '_'));
@@ -78,7 +78,7 @@ fn misquoted(page: &Path, text: &str) -> Vec<String> {
     wrong
 }
 
-/// Whether each run of lines between `…` stands in `source`, one run after the other.
+/// True if the groups of lines between `…` markers all appear in `source`, in order.
 fn stands_in(block: &str, source: &str) -> bool {
     let source: Vec<&str> = source.lines().map(str::trim).collect();
     let lines: Vec<&str> = block.lines().map(str::trim).collect();

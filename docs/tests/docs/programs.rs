@@ -1,4 +1,4 @@
-//! Cargo builds no test program that is empty, and leaves out none that has tests.
+//! Cargo builds every test binary that has tests, and no empty ones.
 #![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 
 use std::fs;
@@ -33,7 +33,7 @@ fn crates_have_at_most_one_test_program() {
     assert!(packages.iter().any(|package| test_programs(package) == ["docs"]), "this program is not found");
 }
 
-/// The text of all Rust files below a folder.
+/// Returns the concatenated contents of all Rust files under a directory.
 fn sources(folder: &Path) -> String {
     let mut text = String::new();
     for entry in fs::read_dir(folder).unwrap() {

@@ -1,4 +1,4 @@
-//! `harness crash`: the states that a power failure leaves of small programs, of `SQLite` and of Redis.
+//! Tests `harness crash` on small programs, `SQLite` and Redis.
 
 mod explaining;
 mod recheck;
@@ -32,7 +32,7 @@ fn harness_command() -> Command {
     harness
 }
 
-/// A working directory, with a folder `tmp` for the temporary files of the harness.
+/// A working directory, with a `tmp` subdirectory for the harness's temporary files.
 struct Place(TempDir);
 
 impl Place {
@@ -74,7 +74,7 @@ impl Place {
         fs::read_dir(self.path("tmp")).unwrap().next().is_none()
     }
 
-    /// Waits until a command has written its process id to the file `pid`, and returns its folder in `/proc`.
+    /// Waits until a command has written its PID to the file `pid`, and returns its `/proc` directory.
     fn started_process(&self) -> PathBuf {
         let read = || fs::read_to_string(self.path("pid")).unwrap_or_default();
         wait_until("the command starts", || read().ends_with('\n'));
@@ -482,7 +482,8 @@ fn endless_check_is_unknown() {
     if !has_fuse() {
         return;
     }
-    // The limit on output ends it in the same way as the timeout, which a busy machine could reach in any check.
+    // Trigger the output limit, which has the same effect as the timeout. On a busy machine, any check could
+    // hit a short timeout.
     let report = report("unknown", &[], &format!("if {IS_EMPTY}; then yes; fi"), WRITE);
     assert_contains(&report["reason"], "the check did not finish");
 

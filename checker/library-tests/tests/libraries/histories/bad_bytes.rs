@@ -136,7 +136,7 @@ fn corpora_contain_valid_and_invalid_files() {
 
 #[test]
 fn mutated_files_are_read_or_refused_with_position() {
-    // The seed of the property tests, which is fixed in the gate.
+    // Reuse the property tests' seed, which is fixed in CI.
     let first: u64 = std::env::var("PROPTEST_RNG_SEED").map_or(0, |seed| seed.parse().unwrap());
     for (target, format) in TARGETS {
         let files = corpus(target);
@@ -167,7 +167,7 @@ fn endless_line_is_refused_within_bounded_memory() {
         (Format::PorcupineKv, "{:process 0 "),
         (Format::JepsenEdn, "{:a \\} \"b\" "),
     ] {
-        // In large pieces: the test is about the limit, not about the time to reach it.
+        // Use large chunks to reach the size limit quickly.
         let text: &'static [u8] = text.repeat(1 << 14).leak().as_bytes();
         let mut from = BufReader::with_capacity(1 << 20, Endless(text));
         assert!(!from.fill_buf().unwrap().is_empty());

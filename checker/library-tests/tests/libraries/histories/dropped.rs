@@ -1,19 +1,19 @@
-//! What could change a verdict is never dropped in silence.
+//! The reader never silently drops data that could change a verdict.
 
 use history::{Format, MutexOp, Operation, Plain, Reader, Txn};
 
-/// Why these lines are refused, if they are. Single quotes stand for double ones.
+/// Returns the error for these lines, if they are rejected. Single quotes are replaced with double quotes.
 fn refusal<O: Operation>(format: Format, text: &str) -> Option<String> {
     let text = text.replace('\'', "\"");
     Reader::<_, O>::of(format, text.as_bytes()).read_all().err().map(|error| error.to_string())
 }
 
-/// An op in JSON, with more fields for both lines.
+/// Returns an op's invocation and completion in JSON, each with extra fields.
 fn json(f: &str, invocation: &str, end: &str) -> String {
     format!("{{'process':0,'f':'{f}','type':'invoke',{invocation}}}\n{{'process':0,'f':'{f}',{end}}}")
 }
 
-/// The same in EDN.
+/// Returns an op's invocation and completion in EDN, each with extra fields.
 fn edn(f: &str, invocation: &str, end: &str) -> String {
     format!("{{:process 0 :f :{f} :type :invoke {invocation}}}\n{{:process 0 :f :{f} {end}}}")
 }

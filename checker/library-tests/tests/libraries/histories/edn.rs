@@ -18,7 +18,7 @@ fn refusal(text: &str) -> String {
     read::<Plain>(text).expect_err("the text is not a history").to_string()
 }
 
-/// Process, key, f, argument, and how the op ended.
+/// Returns each op's process, key, function, argument and outcome.
 fn ops(history: &History<Plain, Answered>) -> Vec<Value> {
     let attempts = history.attempts.iter();
     attempts
@@ -102,7 +102,7 @@ fn edn_tags_strings_and_index_gaps_are_accepted() {
         assert_eq!(history.lines, lines);
         let attempt = &history.attempts[0];
         assert_eq!((attempt.invoked.index, attempt.invoked.time), (indexes.0, 70));
-        // Times that go back are raised: the order of the file counts.
+        // A timestamp that goes backwards is clamped, because the line order takes precedence.
         assert_eq!(attempt.completed.map(|at| (at.index, at.time)), Some((indexes.1, end)));
     }
 }
@@ -335,7 +335,7 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
     prop::collection::vec((0_u64..4, 0_u8..7, 0_u64..3, content), 0..40)
 }
 
-/// Does whatever a careless recorder may try. Returns the accepted lines, and what was written.
+/// Tries to write arbitrary steps, including invalid ones. Returns the accepted lines and the output.
 fn record<W: std::io::Write>(
     mut writer: Writer<W, Plain>,
     steps: &[Step],
@@ -362,7 +362,7 @@ fn record<W: std::io::Write>(
     (written, writer.into_inner())
 }
 
-/// What EDN omits: the result of a successful compare-and-set.
+/// Returns a line as it is after an EDN round trip, which drops the result of a successful compare-and-set.
 fn after_edn(line: &Line<Plain, Answered>, f: &str) -> Line<Plain, Answered> {
     let mut line = line.clone();
     if let Line::Client(seen) = &mut line

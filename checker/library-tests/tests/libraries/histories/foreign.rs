@@ -25,7 +25,7 @@ pub(super) fn outcome_to_json(outcome: &Outcome<Answered>) -> Value {
     }
 }
 
-/// Process, f, argument, and how the op ended: with which value and result, or why not.
+/// Returns each op's process, function, argument and outcome.
 fn ends(history: &Ops) -> Vec<(u64, &str, Value, Value)> {
     let attempts = history.attempts.iter();
     attempts

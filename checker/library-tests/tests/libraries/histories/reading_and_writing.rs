@@ -1,4 +1,4 @@
-//! Lines round-trip, incomplete ends are tolerated, and every other error is specific.
+//! Lines round-trip, a truncated last line is tolerated, and every other problem gets a specific error.
 #![expect(clippy::unwrap_used, reason = "the helpers are tests too")]
 
 use history::{
@@ -8,7 +8,7 @@ use history::{
 use proptest::prelude::*;
 use serde_json::{Value, json};
 
-/// A minimal workload: increases a counter by an amount; the answer is the new total, or nothing.
+/// A minimal op that increments a counter, and optionally returns the new total.
 #[derive(Clone, PartialEq, Eq, Debug)]
 struct Bump(u64);
 
@@ -346,7 +346,8 @@ proptest! {
     }
 }
 
-/// Several threads parse such a file. An error, an incomplete last line and blank lines are where they are without threads.
+/// Large files are parsed in parallel. Errors, blank lines and a truncated last line must be handled as in
+/// sequential parsing.
 #[test]
 fn reading_ahead_makes_no_difference() {
     let mut lines: Vec<String> = Vec::new();

@@ -13,7 +13,7 @@ fn read(text: &str) -> Result<History<Txn, TxnRead>, ReadError> {
     }
 }
 
-/// Process, key and steps of each transaction, with its answer or its error.
+/// Formats each transaction's process, key, steps, and result or error.
 fn shown(text: &str) -> Vec<String> {
     let history = read(text).unwrap_or_else(|error| panic!("{text}: {error}"));
     let show = |attempt: &history::Attempt<Txn, TxnRead>| {

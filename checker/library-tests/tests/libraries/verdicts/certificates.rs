@@ -1,4 +1,4 @@
-//! Wrong linearizations are refused. And the search supports models with several possible next states.
+//! Invalid linearizations are rejected, and the search supports nondeterministic models.
 #![expect(clippy::unwrap_used, reason = "the helpers are tests too")]
 
 use checker::register::{Op, Register, Ret};
@@ -56,7 +56,7 @@ fn wrong_order_is_refused_with_a_reason() {
     assert_eq!(verify_linearization(&Register, &history(), &nothing), Err(NotALinearization::Keys));
 }
 
-/// A wheel. A spin leaves it at a number from 1 to 3, which only a look shows.
+/// The ops of a nondeterministic model. `Spin` sets a wheel to a number from 1 to 3, and `Look` reads it.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 enum Wheel {
     Spin,
@@ -103,8 +103,7 @@ impl Model for Fair {
     }
 }
 
-/// The verdict on spins and looks one after the other. A zero is a spin, any other number the result of a
-/// look.
+/// Checks a sequential history. A zero is a `Spin`, and any other number is the result of a `Look`.
 fn wheel(ops: &[u8]) -> Verdict {
     let mut writer = Writer::<_, Wheel>::new(std::io::sink());
     let mut pairing = Pairing::default();

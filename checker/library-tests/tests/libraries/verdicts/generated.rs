@@ -1,4 +1,4 @@
-//! Generated histories are what their plans say, and get the right verdicts.
+//! Generated histories match their plans and get the right verdicts.
 #![expect(clippy::unwrap_used, reason = "the helpers are tests too")]
 
 use std::fmt::Debug;
@@ -96,7 +96,7 @@ fn plan_gives_the_same_history_with_the_planned_ops() {
     }
 }
 
-/// Writes a history line by line, where the writer refuses what no client can do, and reads it again.
+/// Round-trips a history through the writer, which rejects impossible client behavior.
 fn written_and_read<O>(history: &History<O, O::Ret>) -> History<O, O::Ret>
 where
     O: Operation<Ret: Debug> + Debug,

@@ -100,7 +100,7 @@ impl Known {
     }
 }
 
-/// The folder and its index.
+/// Returns the corpus directory and its index entries.
 fn known() -> (PathBuf, Vec<Known>) {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../shared/histories");
     let index = fs::read_to_string(folder.join("INDEX.tsv")).expect("../shared/histories has an index");

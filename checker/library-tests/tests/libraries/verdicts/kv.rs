@@ -1,10 +1,10 @@
-//! The sentences that explain contradictions between texts. Each must be true, and name enough ops.
+//! Tests the explanations of violations in string key-value histories. Each must be true and name enough ops.
 
 use checker::kv::{Kv, Op, kv};
 use checker::{Budget, Checker, Choice, Linearizable, Setup, Verdict, Why};
 use history::{Format, History, Operation, Reader};
 
-/// For each op, a line that invokes it and, unless `answered` is `None`, one that answers it at once.
+/// Builds a history in which each op completes immediately, or never if `answered` is `None`.
 fn ops(all: &[(u64, &str, &str, Option<&str>)]) -> History<Op, <Op as Operation>::Ret> {
     let mut lines = Vec::new();
     for (process, f, asked, answered) in all {
@@ -106,7 +106,7 @@ fn texts_count_as_memory() {
     let history =
         ops(&[(0, "put", long.as_str(), Some(long.as_str())), (1, "get", "nil", Some(long.as_str()))]);
     let memory = |memory| Budget { memory, ..Budget::default() };
-    // The rule keeps no texts in memory, but the search does.
+    // The rule keeps no strings in memory, but the search does.
     let search = Linearizable::new("kv", Kv::of(&history)).with(Setup::by(Choice::Wgl));
     assert_eq!(search.check(&history, &memory(1 << 17)).word(), "valid");
     let short = search.check(&history, &memory(1 << 15));

@@ -1,4 +1,4 @@
-//! Time and memory of the search, and its verdicts when these run out.
+//! Tests the search's time and memory use, and its verdicts when it hits a limit.
 #![expect(clippy::unwrap_used, reason = "the helpers are tests too")]
 
 use std::time::Duration;
@@ -233,8 +233,8 @@ fn many_concurrent_ops_are_valid() {
     }
 }
 
-/// The configurations of two hundred clients do not fit into memory. That 99 was never written is found
-/// without them.
+/// The configurations of 200 clients don't fit in memory, but the checker doesn't need them to see that 99
+/// was never written.
 #[test]
 fn value_never_written_is_found_among_many_clients() {
     let mut script = Script::new();
@@ -264,8 +264,8 @@ fn checkpoints_count_as_memory() {
     assert_eq!(check(&script.finish(), LONG, 2 * MIB).word(), "unknown");
 }
 
-/// Thousands of answers are needed to show that a mutex was acquired once too often. So many are no help to
-/// readers, and finding the fewest would take too long.
+/// It takes thousands of responses to show that this mutex was acquired once too often. Evidence that large
+/// doesn't help a reader, and minimizing it would take too long.
 #[test]
 fn reduction_of_evidence_ends() {
     use history::MutexOp::{Acquire, Release};
@@ -286,7 +286,7 @@ fn reduction_of_evidence_ends() {
     assert!(!witness.minimal && witness.shortest, "{witness:?}");
 }
 
-/// If a rule lacks memory, since it remembers every op, the search may still have enough.
+/// A rule stores every op, so it can run out of memory where the search doesn't.
 #[test]
 fn search_needs_less_memory_than_a_rule() {
     let plan = Plan { ops: 50_000, clients: 10, keys: 1, values: Values::Few(5), ..Plan::default() };
@@ -364,7 +364,7 @@ fn unanswered_write_may_take_effect_late() {
     assert_eq!(register().check(&script.finish(), &Budget::default()).word(), "valid");
 }
 
-/// But it takes effect only once.
+/// A write without a response takes effect at most once.
 #[test]
 fn unanswered_write_takes_effect_at_most_once() {
     let mut script = Script::new();

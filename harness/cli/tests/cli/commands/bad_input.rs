@@ -142,7 +142,7 @@ fn every_checked_workload_has_a_model() {
     refused(&["check", file], &["`add`", "--model set", "--model counter"]);
 }
 
-/// Ops that several data types have do not determine the model; the record of the run does.
+/// If the ops fit several data types, the run's metadata determines the model.
 #[test]
 fn model_of_an_interrupted_run_comes_from_its_run_json() {
     let folder = tempfile::tempdir().unwrap();

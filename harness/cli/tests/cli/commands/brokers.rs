@@ -21,7 +21,7 @@ pub(super) fn check(history: &[u8], flags: &str) -> (i32, String) {
     (output.status.code().unwrap(), String::from_utf8([output.stdout, output.stderr, page].concat()).unwrap())
 }
 
-/// EDN for whole ops, one after the other, a second apart. Each is its process, its name, and the two values.
+/// Returns EDN for sequential ops, one second apart. Each tuple is a process, function, argument and result.
 fn edn(ops: &[(u8, &str, &str, &str)]) -> Vec<u8> {
     let lines = ops.iter().zip(0_u64..).flat_map(|((process, f, asked, answered), second)| {
         let time = second * 1_000_000_000;

@@ -12,7 +12,7 @@ use super::{harness, refused, words};
 const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../..");
 const PROGRAM: &str = env!("CARGO_BIN_EXE_harness");
 
-/// The files in a folder and its subfolders, without Python's caches.
+/// Lists the files under a directory recursively, skipping Python's caches.
 fn files_in(folder: &Path) -> Vec<PathBuf> {
     let paths = fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path());
     let paths = paths.filter(|path| !path.ends_with("__pycache__") && !path.ends_with(".pytest_cache"));

@@ -1,4 +1,4 @@
-//! Programs read our JSON, so a key that a release has written stays.
+//! Other programs read our JSON, so released keys must never be removed.
 //!
 //! Each list holds the keys of a release, nested ones after a dot. Keys may be added to the output and to the
 //! lists, and none may be removed.
@@ -84,7 +84,7 @@ const CASE: &str = "format chosen generated flags checksum environment.variables
 const RECORD: &str = "format engine case.chosen nodes.name nodes.role nodes.index faults.effective \
     faults.targets.nodes faults.targets.links findings.fault_ids";
 
-/// The keys that are missing. Of a list, the first element is searched.
+/// Returns the missing keys. In an array, only the first element is searched.
 fn missing<'a>(object: &Value, keys: &'a str) -> Vec<&'a str> {
     let has = |path: &&str| {
         let mut at = object;
@@ -128,7 +128,7 @@ pub(crate) fn assert_keys_of_a_case(case: &Value) {
     assert_keys(case, CASE);
 }
 
-/// Checks the report of a run of registers with faults. Real runs are few, so another test makes it.
+/// Checks the report of a register run with faults. Another test supplies the report, to save a real run.
 pub(crate) fn assert_keys_of_a_run(report: &Value) {
     assert_keys(report, RUN);
 }

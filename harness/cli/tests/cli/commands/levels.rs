@@ -1,5 +1,5 @@
-//! The table in docs/learning/bugs-raft.md: it agrees with its data files, these know every bug, and nearly every bug
-//! is detected.
+//! The table in docs/learning/bugs-raft.md matches its data files, the files cover every bug, and nearly
+//! every bug is detected.
 #![cfg(feature = "bugs")]
 
 use std::collections::BTreeSet;

@@ -1,4 +1,4 @@
-//! The commands that need no running system: their output, exit codes and refusals.
+//! Tests the output, exit codes and errors of the commands that need no running system.
 
 use std::process::{Command, Output, Stdio};
 
@@ -27,13 +27,13 @@ const CORPUS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../histories/corpu
 const BAD: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../histories/corpus/bad/stale-read.jsonl");
 const GOOD: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../histories/corpus/good/two-keys.jsonl");
 
-/// Runs the program. A series leaves its page below the working directory.
+/// Runs the harness in a temporary directory, because a series writes its HTML report there.
 fn harness(arguments: &[&str]) -> Output {
     let mut harness = Command::new(env!("CARGO_BIN_EXE_harness"));
     harness.args(arguments).current_dir(env!("CARGO_TARGET_TMPDIR")).stdin(Stdio::null()).output().unwrap()
 }
 
-/// Runs the program, and expects a refusal that contains all of `words`.
+/// Runs the harness, and expects a usage error that contains all of `words`.
 fn refused(arguments: &[&str], words: &[&str]) {
     let output = harness(arguments);
     let said = String::from_utf8_lossy(&output.stderr);
@@ -43,7 +43,7 @@ fn refused(arguments: &[&str], words: &[&str]) {
     }
 }
 
-/// What the program has printed on standard output.
+/// Returns the standard output as a string.
 fn words(output: &Output) -> String {
     String::from_utf8(output.stdout.clone()).unwrap()
 }

@@ -116,7 +116,7 @@ fn assert_says((code, said): (i32, String), expected: i32, words: &str) {
     );
 }
 
-/// In the order of the lines, the last read would be stale. Only within one session is that known.
+/// The last read would be stale if line order were real time, but line order only counts within a session.
 #[test]
 fn files_without_real_time_keep_only_their_sessions() {
     let completions =
@@ -227,7 +227,7 @@ fn history_without_answers_is_unknown() {
     assert_eq!(checked(&[&good]).1["notes"], Value::Array(Vec::new()));
 }
 
-/// The folder of a run with these results, and a valid history.
+/// Fills a run directory with these results and a valid history.
 fn run_folder(folder: &Path, results: &str) {
     fs::copy(format!("{CORPUS}/good/sequential.jsonl"), folder.join("history.jsonl")).unwrap();
     fs::write(folder.join("results.json"), results).unwrap();
@@ -337,12 +337,12 @@ fn history_is_converted_to_porcupine_operations() {
     assert!(code == 254 && out.is_empty() && err.contains("begins with `[package]`"), "{code} {out} {err}");
 }
 
-/// One has no op, and in two every op failed.
+/// Histories without a successful op. One is empty, and every op failed in the other two.
 const WITHOUT_ANSWERS: [&str; 3] =
     ["etcd_095.log", "good_mongodb-v0-ack-rollback-9.edn", "good_mongodb-v0-ack-rollback-11.edn"];
 
-/// Real histories with known verdicts, from a folder beside the repository: each must be
-/// readable, and have the expected verdict if it can be checked.
+/// Real histories from a directory next to the repository must all parse, and get their known verdicts if
+/// they can be checked.
 #[test]
 #[ignore = "needs ../shared; the gate runs it where that exists"]
 fn shared_histories_have_the_expected_verdicts() {
@@ -357,7 +357,7 @@ fn shared_histories_have_the_expected_verdicts() {
         let expected = match columns[4] {
             _ if columns[4].starts_with("invalid: G2-item-realtime") => 0,
             _ if columns[2].starts_with("txn") => 1,
-            // Others call a history valid although no op was acknowledged.
+            // Other checkers call a history valid even if no op was acknowledged.
             "linearizable" if WITHOUT_ANSWERS.iter().any(|name| columns[0].ends_with(name)) => 2,
             "linearizable" => 0,
             "not-linearizable" => 1,
@@ -370,7 +370,7 @@ fn shared_histories_have_the_expected_verdicts() {
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
 }
 
-/// Databases recorded at several isolation levels: the strongest one that each history does not refute.
+/// For histories recorded at several isolation levels, checks the strongest level that each one satisfies.
 #[test]
 #[ignore = "needs ../shared; the gate runs it where that exists"]
 fn shared_transactions_have_the_expected_anomalies() {

@@ -1,4 +1,4 @@
-//! `harness check --html`: the page, and refusals.
+//! Tests the report and the errors of `harness check --html`.
 
 use std::path::Path;
 
@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 
 use super::{BAD, CORPUS, GOOD, harness};
 
-/// The page of an invalid history of transactions, and the data of its graph.
+/// Returns the HTML report of an invalid transaction history, and its graph data.
 fn page_with_graph(history: &Path, isolation: &str) -> (String, Value) {
     let folder = tempfile::tempdir().unwrap();
     let page = folder.path().join("page.html");
@@ -19,7 +19,7 @@ fn page_with_graph(history: &Path, isolation: &str) -> (String, Value) {
     (page, scene)
 }
 
-/// The same for transactions that run one after the other, each with its process and its steps.
+/// Returns the graph data for sequential transactions, each given as a process and its steps.
 fn graph_of(transactions: &[(usize, Value)], isolation: &str) -> Value {
     let mut text = String::new();
     for (process, steps) in transactions {

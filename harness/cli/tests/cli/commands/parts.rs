@@ -22,7 +22,7 @@ fn command(folder: &Path, line: &str) -> Command {
     harness
 }
 
-/// What a command prints with `--json`. Its exit code must be that of the verdict.
+/// Returns a command's `--json` output, and asserts that the exit code matches the verdict.
 fn json(folder: &Path, line: &str) -> Value {
     let output = command(folder, line).arg("--json").output().unwrap();
     let object: Value = serde_json::from_slice(&output.stdout).unwrap();
@@ -68,7 +68,7 @@ fn merged_parts_have_the_failures_of_one_run() {
     }
 }
 
-/// This bug shows at the first write, so little has to be minimized.
+/// This bug appears at the first write, so there is little to reduce.
 #[test]
 fn failure_in_one_part_decides_the_merge() {
     let folder = tempdir().unwrap();
@@ -118,7 +118,8 @@ fn killed_part_continues_with_its_unfinished_seeds() {
     let line = format!("{VALID} --seeds 0..150 --part 1/1 --out");
     let mut first =
         command(folder, &format!("{line} .")).stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap();
-    // It runs in short turns, so that it cannot finish during a slow merge. A stopped process keeps its lock.
+    // Let the process run only in short bursts, so that it can't finish during a slow merge. It keeps its
+    // lock while stopped.
     let pid = Pid::from_raw(first.id().try_into().unwrap());
     loop {
         std::thread::sleep(Duration::from_millis(20));

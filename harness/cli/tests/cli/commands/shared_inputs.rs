@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use super::{harness, words};
 
-/// The file with its flags, and the verdict, or a word of the refusal.
+/// Each file with its flags, and the expected verdict or part of the error message.
 const EXPECTED: [(&str, &str); 13] = [
     ("lock-released-by-another.jsonl", "verdict: invalid"),
     ("clients-joined-by-cat.jsonl", "--together"),

@@ -34,7 +34,7 @@ fn digest_does_not_depend_on_threads() {
     assert_ne!(sweep(&["--nodes", "5"])["digest"], first["digest"], "different runs have different digests");
 }
 
-/// A sweep in which leaders answer stale reads.
+/// Runs a sweep in which leaders serve stale reads.
 fn stale(out: &TempDir, more: &[&str]) -> Output {
     let folder = out.path().to_str().unwrap();
     let sweep = ["sim", "--bug", "R13", "--nemesis", "partition,pause", "--seeds", "0..100", "--out", folder];

@@ -1,4 +1,4 @@
-//! `harness toxiproxy`: its start, its end, and refusals.
+//! Tests the startup, shutdown and errors of `harness toxiproxy`.
 
 use std::io::{BufRead as _, BufReader};
 use std::net::TcpListener;

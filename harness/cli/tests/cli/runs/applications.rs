@@ -56,7 +56,7 @@ for step in map(json.loads, sys.stdin):
     print(json.dumps({"state": state} if is_possible else {"impossible": True}), flush=True)
 "#;
 
-/// A folder with the counter, whose invariant has this rule.
+/// Creates a directory with the counter system, using this rule as its invariant.
 fn counter(rule: &str) -> TempDir {
     folder(&[("server.py", SERVER), ("model.py", MODEL), ("system.toml", &format!("{SYSTEM}{rule}"))])
 }
@@ -183,7 +183,8 @@ fn honored_idempotency_key_satisfies_a_rule_a_model_and_a_program() {
     assert!(attempts > writes, "no op was repeated: {run}");
 }
 
-/// A login lasts for four requests. All secrets begin with `hush`, and each refusal and log line repeats them.
+/// A server whose logins expire after four requests. All secrets start with `hush`, and it leaks them in
+/// every rejection and log line.
 const SERVER_WITH_LOGIN: &str = r#"
 import json, sys, uuid
 from http.server import BaseHTTPRequestHandler, HTTPServer
@@ -260,7 +261,7 @@ fn clients_log_in_again_and_no_secret_is_recorded() {
     assert_eq!(super::record(&folder, "case.json")["chosen"]["set"][0], "password=env:SECRET_PASSWORD");
 }
 
-/// The worker ends after each step of its work, and the last step comes only when the invariant has been asked.
+/// The worker exits after each step, and only takes its last step once the invariant has been evaluated.
 #[test]
 fn supervised_worker_without_a_port_finishes_in_time() {
     if !has_namespaces() {

@@ -13,7 +13,7 @@ fn bench(arguments: &[&str]) -> Command {
     command
 }
 
-/// A busy machine can spoil a turn, so a benchmark without figures is repeated.
+/// Runs a benchmark, and retries if it fails, since a busy machine can spoil a measurement.
 fn measured(arguments: &[&str]) -> Value {
     let folder = tempfile::tempdir().unwrap();
     let run = repeat_until(bench(arguments).current_dir(&folder), |run| run.code == Some(0));
@@ -24,7 +24,8 @@ fn measured(arguments: &[&str]) -> Value {
 /// A short measurement of a few keys. In each turn a command must be answered, also on a busy machine.
 const SHORT: [&str; 8] = ["--turn", "1", "--rounds", "1", "--keys", "500", "--clients", "4"];
 
-/// Asserts that each of so many commands has a speed for the cache, and for Redis if that is installed.
+/// Asserts that there are `commands` rows, each with a throughput for the cache, and for Redis if it is
+/// installed.
 fn assert_figures(flags: &[&str], commands: usize) {
     let against: &[&str] = if is_installed("redis-server") { &["--against", "redis"] } else { &[] };
     let table = measured(&[&SHORT[..], flags, against].concat());

@@ -30,7 +30,7 @@ struct Run {
 }
 
 impl Run {
-    /// A run that the test has to end, after its clients have begun.
+    /// Starts a long run and waits until its clients are active. The test must stop the run.
     fn begin() -> Run {
         let mut run = Run::begin_with(&["--time-limit", "30"]);
         let history = run.history();
@@ -63,13 +63,13 @@ impl Run {
         self.out.path().join("latest/history.jsonl")
     }
 
-    /// Waits until it announces this phase.
+    /// Waits until the harness announces this phase.
     fn await_phase(&mut self, phase: &str) {
         let mut lines = self.stderr.as_mut().unwrap().lines().map_while(Result::ok);
         assert!(lines.any(|line| line == phase), "it never came to {phase}");
     }
 
-    /// Waits for its end. Returns the exit code and the output.
+    /// Waits for the harness to exit, and returns its exit code and output.
     fn end(&mut self) -> (Option<i32>, String) {
         let mut printed = String::new();
         self.harness.stdout.take().unwrap().read_to_string(&mut printed).unwrap();

@@ -1,7 +1,7 @@
-//! The course in which learners write. Its runs are in virtual time, so a busy machine changes no verdict.
+//! Tests the programming course. It runs in virtual time, so machine load can't change a verdict.
 //!
-//! Under another interpreter, a seed is another run. So the gate replays cases whose faults show a mistake with several
-//! versions of Python, and the night searches as a learner does.
+//! The same seed gives a different run with a different Python version. CI therefore replays cases whose
+//! faults expose a mistake on several versions, and nightly CI searches seeds as a student would.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
@@ -17,12 +17,12 @@ use super::{Run, folder, is_long_night, is_night};
 const HARNESS: &str = env!("CARGO_BIN_EXE_harness");
 const SECOND: u64 = 1_000_000_000;
 
-/// The seed that shows each mistake in the gate, with Python 3.11 and 3.12.
+/// The seed that exposes each mistake in CI, with Python 3.11 and 3.12.
 const SEED: u64 = 0;
 /// The seeds of a search, which ends at the first that fails.
 const SEARCH: &str = "--seeds 0..500";
 
-/// The folder that a learner gets.
+/// Creates the course directory that a student gets.
 fn course() -> TempDir {
     let folder = folder(&[]);
     assert!(
@@ -67,7 +67,8 @@ fn grade_mistake(course: &TempDir, step: &str, program: &str, flags: &str) -> Ru
     run
 }
 
-/// The usual mistake fails the step, and the solution passes the seed that shows it. At night, it passes all seeds.
+/// Asserts that the typical mistake fails the step, and that the solution passes on the same seed. In nightly
+/// CI, the solution must pass all seeds.
 fn assert_step(step: &str, rules: &[&str]) {
     if is_skipped() {
         return;
@@ -79,7 +80,8 @@ fn assert_step(step: &str, rules: &[&str]) {
     grade(&course, &format!("{step} --bin solutions/{step}.py {for_solution}")).assert_verdict("valid");
 }
 
-/// The same for a step of Raft, whose runs cost more. By day, it gets faults that show the mistake at once.
+/// Like `assert_step`, for the more expensive Raft steps. Regular CI uses fixed faults that expose the
+/// mistake quickly.
 fn assert_raft_step(step: &str, rules: &[&str], seconds: u64, faults: &Value) {
     if is_night() {
         return assert_step(step, rules);
@@ -104,7 +106,7 @@ fn write_case(course: &TempDir, workload: &str, seconds: u64, faults: &Value) {
     fs::write(course.path().join("course/case.json"), case.to_string()).unwrap();
 }
 
-/// After a calm second, one leader after another is cut off for so many milliseconds.
+/// Returns faults that isolate one leader after another for `milliseconds` each, starting after one second.
 fn isolations(milliseconds: u64, seconds: u64) -> Value {
     let length = milliseconds * SECOND / 1000;
     let starts = (0..(seconds - 1) * SECOND / length).map(|count| SECOND + count * length);
@@ -208,7 +210,7 @@ fn assert_shortcut_breaks(step: &str, code: &str, rule: &str) {
     let course = course();
     write_program(&course, code);
     let partition = json!({ "kind": "partition", "blocks": [["n0"], ["n1", "n2"]] });
-    // Step 4 has no way to do without its primary.
+    // Step 4 can't tolerate losing its primary.
     let faults = if step == "copies" {
         json!([])
     } else {

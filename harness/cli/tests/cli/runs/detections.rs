@@ -1,4 +1,4 @@
-//! Real runs that must be invalid: a stale read, lost writes, copies that differ, and an anomaly of transactions.
+//! Real runs that must be invalid: a stale read, lost writes, diverged replicas, and a transaction anomaly.
 //!
 //! A detection ends at the first violation. Its fault begins once clients have made progress, and repeats until a limit
 //! that only a broken harness reaches, so a slow machine only needs longer. Other bugs are found by seeds of the
@@ -22,7 +22,8 @@ fn search(folder: &TempDir, flags: &str) -> Run {
     decided(folder, &format!("--fail-fast --time-limit 40 --seed 1 {flags}"))
 }
 
-/// Asserts that a run under this fault is invalid, also when its folder is checked again. `--bug` comes last.
+/// Asserts that a run with this fault is invalid, and that checking its directory agrees. `--bug` must be the
+/// last flag.
 #[track_caller]
 fn detected(step: &str, flags: &str) -> Run {
     let folder = folder_with_step(step);

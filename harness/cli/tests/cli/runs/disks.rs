@@ -4,7 +4,7 @@ use serde_json::Value;
 
 use super::{evidence, folder, is_night, survives};
 
-/// The disk of the leader is stuck, then that of the next one is full, then one fails a sync.
+/// Stalls the leader's disk, then fills the next leader's disk, and then fails a sync.
 const SCHEDULE: &str = r#"
 [[step]]
 at = "1s"
@@ -43,7 +43,7 @@ fn survives_sick_disks(system: &str, flags: &str) {
     for heal in ["heal-full-disk", "heal-failed-sync"] {
         let halted = evidence(heal);
         assert!(only(&halted)["errors"].as_u64() > Some(0), "{halted}");
-        // A slow node may not have ended yet when the disk is healed.
+        // A slow node may not have exited yet when the disk is healed.
         if is_night() {
             assert_eq!(halted["births"].as_array().map(Vec::len), Some(1), "the node had halted: {halted}");
         }
@@ -65,7 +65,7 @@ fn event_store_survives_sick_disks() {
     survives_sick_disks("event-store", "");
 }
 
-/// Its data is in memory, and its log has only what the nodes agree on. A node that ends comes back empty.
+/// The cache keeps its data in memory and logs only its consensus state, so a node restarts empty.
 #[test]
 #[ignore = "night: real run"]
 fn cache_server_survives_sick_disks() {

@@ -48,7 +48,7 @@ fn etcd_logs_the_time_of_its_wrong_clock() {
     }
 }
 
-/// These workloads rest on versions, revisions of changes, and revisions in the conditions of transactions.
+/// These workloads rely on key versions, modification revisions, and revision comparisons in transactions.
 #[test]
 #[ignore = "night: real run"]
 fn workloads_that_use_revisions_work_with_etcd() {

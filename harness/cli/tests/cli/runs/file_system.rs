@@ -1,4 +1,4 @@
-//! The file system of faulty disks, with small programs on it: ordinary calls, and each known trap of FUSE.
+//! Runs small programs on the faulty disk's file system, to test ordinary calls and known FUSE pitfalls.
 
 use std::fs;
 use std::io::{BufRead as _, BufReader};
@@ -17,7 +17,7 @@ use super::machine::PYTHON_PATH;
 use super::processes::becomes_true;
 use super::{has_fuse, is_night};
 
-/// A disk in place of the folder `data`.
+/// A faulty disk mounted over the `data` directory.
 struct Machine {
     disk: Disk,
     folder: TempDir,
@@ -43,7 +43,7 @@ impl Machine {
         self.folder.path().join("data")
     }
 
-    /// Starts a Python script whose working directory is the data folder from before the mount.
+    /// Starts a Python script that enters the data directory before the disk is mounted on it.
     fn start(&self, script: &str, arguments: &[&str]) -> Child {
         let script = format!("import ctypes, errno, fcntl, mmap, os, socket, sys, time\n{script}");
         let mut helper = Command::new(env!("CARGO_BIN_EXE_harness"));
@@ -65,7 +65,8 @@ impl Machine {
         self.disk.cut_power(Pattern::Everything, &mut rand::rng()).image
     }
 
-    /// What is left of the file `f`, which has held `old`, after a script has changed it through the descriptor `f`.
+    /// Writes `old` to the file `f`, lets a script change it through the descriptor `f`, and returns the
+    /// contents that survive.
     #[track_caller]
     fn left_after(&self, script: &str) -> String {
         self.run("open('f', 'w').write('old')");
@@ -91,7 +92,7 @@ fn random_calls_have_the_results_of_a_plain_folder() {
     let arguments = [".", plain.to_str().unwrap(), count];
     assert!(machine.start(include_str!("random_calls.py"), &arguments).wait().unwrap().success());
 
-    // What was in the kernel's cache has also reached the disk.
+    // The data in the kernel's cache has reached the disk too.
     let (ours, theirs) = (machine.disk.image(), Image::load(&plain, u64::MAX).unwrap());
     let files =
         |image: &Image| image.paths().map(|path| (path.to_owned(), image.read(path))).collect::<Vec<_>>();

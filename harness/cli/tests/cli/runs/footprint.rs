@@ -1,4 +1,4 @@
-//! What a run opens on its machine, and what it leaves there.
+//! Tests which ports a run opens and which resources it leaves behind.
 
 use std::fs;
 use std::net::SocketAddr;

@@ -1,4 +1,5 @@
-//! Real nodes with bad links, in a private network, by the harness's own proxies, and by a Toxiproxy server.
+//! Injects link faults into real clusters, using a private network, the built-in proxies, or a Toxiproxy
+//! server.
 
 use std::io::{BufRead as _, BufReader};
 use std::process::{Child, Command, Stdio};

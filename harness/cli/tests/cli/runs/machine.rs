@@ -1,11 +1,13 @@
-//! What this machine offers. A test that lacks something says so and is skipped, which the gate counts as a failure.
+//! Checks for test prerequisites. A test with a missing prerequisite is skipped with a message, which CI
+//! counts as a failure.
 #![expect(clippy::print_stdout, reason = "a test that is skipped says why")]
 
 use std::process::{Command, Stdio};
 use std::sync::LazyLock;
 use std::{env, fs};
 
-/// `PATH` with the interpreter's own folder first. A wrapper such as pyenv's would run at each start of each node.
+/// `PATH` with the Python interpreter's directory first. This avoids running a wrapper such as pyenv's at
+/// every node start.
 pub(crate) static PYTHON_PATH: LazyLock<String> = LazyLock::new(|| {
     let script = "import os, sys; print(os.path.dirname(sys.executable))";
     let usual = env::var("PATH").unwrap();
@@ -13,7 +15,8 @@ pub(crate) static PYTHON_PATH: LazyLock<String> = LazyLock::new(|| {
     format!("{}:{usual}", String::from_utf8(output.stdout).unwrap().trim())
 });
 
-/// Whether the machine allows a private network. Another program finds that out, so that a bug skips no test.
+/// True if the machine allows a private network. This asks `unshare`, so that a harness bug can't cause tests
+/// to be skipped.
 pub(super) fn has_namespaces() -> bool {
     let tried = Command::new("unshare")
         .args("--map-root-user --net --pid --fork --mount-proc true".split(' '))
@@ -56,7 +59,8 @@ pub(super) fn has_psycopg() -> bool {
     has
 }
 
-/// Whether Debian's PostgreSQL server is installed. Its folder also exists if only the client is.
+/// True if Debian's PostgreSQL server is installed. Looks for `initdb`, because the client package creates
+/// the directory too.
 pub(super) fn has_postgres() -> bool {
     let mut versions = fs::read_dir("/usr/lib/postgresql").into_iter().flatten().flatten();
     let has = versions.any(|version| version.path().join("bin/initdb").exists());

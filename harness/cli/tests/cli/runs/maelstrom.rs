@@ -38,7 +38,7 @@ fn test(node: &str, flags: &str) -> Run {
     test_in(folder(&[]).path(), node, flags)
 }
 
-/// What a run of the test node prints for people, and its exit code.
+/// Runs the test node, and returns the harness's text output and exit code.
 fn printed(node: &str, flags: &str) -> (String, Option<i32>) {
     let folder = folder(&[]);
     let workload = node.split(' ').next().unwrap();

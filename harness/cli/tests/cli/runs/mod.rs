@@ -1,11 +1,11 @@
 //! Complete runs: real nodes, real faults, a verdict.
 //!
-//! The gate has one real run for each protocol, each mechanism of a fault and each kind of detection, and
-//! `.ci/budget.toml` limits their number. The others are marked `#[ignore]`, and `.ci/nightly` runs them. Tests of
-//! secrets, false fixes, cleanup and the safety of the user's data always belong in regular CI.
+//! CI has one real run for each protocol, fault mechanism and kind of detection, and `.ci/budget.toml` limits
+//! their number. The others are marked `#[ignore]`, and `.ci/nightly` runs them. Tests of secrets, false
+//! fixes, cleanup and the safety of the user's data always belong in regular CI.
 //!
-//! A correct system must be *valid*, and its faults must have taken effect: see [`survives`]. Load can keep a fault from
-//! meeting any client, so a run that shows too little is repeated twice.
+//! A correct system must be *valid*, and its faults must have taken effect: see [`survives`]. On a busy
+//! machine, a fault may not affect any client, so an inconclusive run is retried up to twice.
 
 use std::path::Path;
 use std::process::{Command, Stdio};
@@ -86,7 +86,7 @@ fn command(folder: &Path, flags: &str) -> Command {
     harness
 }
 
-/// A folder for a run with these files, and with the examples of the manual in `examples`.
+/// Creates a working directory with these files, and an `examples` link to the manual's examples.
 fn folder(files: &[(&str, &str)]) -> TempDir {
     let folder = tempfile::tempdir().unwrap();
     std::os::unix::fs::symlink(EXAMPLES, folder.path().join("examples")).unwrap();
@@ -96,22 +96,22 @@ fn folder(files: &[(&str, &str)]) -> TempDir {
     folder
 }
 
-/// A folder with a `schedule.toml` of one step.
+/// Creates a working directory with a one-step `schedule.toml`.
 fn folder_with_step(step: &str) -> TempDir {
     folder(&[("schedule.toml", &format!("[[step]]\n{step}\n"))])
 }
 
-/// Carries out a run, once.
+/// Executes a run without retrying.
 fn run(folder: &TempDir, flags: &str) -> Run {
     Run::of(&mut command(folder.path(), flags))
 }
 
-/// A JSON file of the latest run in this folder, such as `run.json`.
+/// Reads a JSON file, such as `run.json`, from the latest run in this directory.
 fn record(folder: &TempDir, name: &str) -> Value {
     serde_json::from_slice(&fs::read(folder.path().join("latest").join(name)).unwrap()).unwrap()
 }
 
-/// What the history of the latest run has as evidence for the faults with this name, such as `heal-kill`.
+/// Returns the evidence in the latest run's history for faults with this name, such as `heal-kill`.
 fn evidence(folder: &TempDir, f: &str) -> Vec<Value> {
     let history = fs::read_to_string(folder.path().join("latest/history.jsonl")).unwrap();
     let lines = history.lines().map(|line| serde_json::from_str::<Value>(line).unwrap());
@@ -119,7 +119,7 @@ fn evidence(folder: &TempDir, f: &str) -> Vec<Value> {
     halves.map(|line| line["value"]["evidence"].clone()).collect()
 }
 
-/// Asserts that `harness check` gives the folder of the latest run this exit code, and returns what it printed.
+/// Runs `harness check` on the latest run directory, asserts its exit code, and returns its output.
 #[track_caller]
 fn check_again(folder: &TempDir, code: i32) -> String {
     let mut harness = Command::new(env!("CARGO_BIN_EXE_harness"));

@@ -1,4 +1,4 @@
-//! What a run has printed, and assertions about it.
+//! The output of a run, and assertions about it.
 
 use std::path::Path;
 use std::process::{Command, Output};
@@ -12,7 +12,7 @@ pub(super) const BAD_LUCK: &str = "bad luck: ";
 /// A run that has ended.
 pub(super) struct Run {
     pub(super) code: Option<i32>,
-    /// What it printed on standard output, as JSON and as text.
+    /// The standard output, parsed as JSON.
     pub(super) report: Value,
     pub(super) stdout: String,
     pub(super) stderr: String,
@@ -106,7 +106,7 @@ impl Run {
         self.report["faults"].as_array().unwrap()
     }
 
-    /// Those of these faults that have not taken effect. A name that is given twice needs two such faults.
+    /// Returns the named faults that didn't take effect. A name that is listed twice must take effect twice.
     pub(super) fn lacks_effects<'a>(&self, names: &[&'a str]) -> Vec<&'a str> {
         let mut lacking = names.to_vec();
         for fault in self.faults().iter().filter(|fault| fault["took_effect"] == true) {

@@ -31,7 +31,7 @@ start = ["redis-server", "--bind", "{host}", "--port", "{port}", "--dir", "{data
 defaults = { rate = 100 }
 timeouts = { op = "20s" }"#;
 
-/// None if the machine cannot run it.
+/// Creates the test system's directory, or returns `None` if this machine can't run the system.
 fn system(files: &[&str], step: &str) -> Option<TempDir> {
     let system = format!("{NODE}{FAULTS}");
     let step = format!("[[step]]\nafter = 30\n{step}\n");
@@ -46,7 +46,7 @@ fn is_marked(folder: &TempDir) -> bool {
     folder.path().join("n1").exists()
 }
 
-/// A run whose fault is active, and would last for long.
+/// Starts a long run and waits until its fault is active.
 fn begin(folder: &TempDir) -> Child {
     let mut harness = command(folder.path(), &format!("{WITH_SCHEDULE} --time-limit 30"));
     let harness = harness.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();

@@ -1,4 +1,4 @@
-//! Runs on faulty disks: power failures, moments, and the faults of disks for programs of others.
+//! Runs on faulty disks: power failures, faults triggered by I/O, and disk faults in third-party software.
 
 use std::fs;
 use std::process::Command;
@@ -10,7 +10,7 @@ use super::{
     is_installed, run, survives,
 };
 
-/// The server of the manual syncs its file and renames it, but does not sync the folder.
+/// The manual's example server syncs its file and renames it, but doesn't sync the directory.
 const OWN_SYSTEM: &str = "--system examples/own-system/system.toml --schedule schedule.toml --rate 100";
 const POWER_FAILS: &str = "after = 50\nlasting = '200ms'\nfault = 'power'\nnodes = 'all'";
 
@@ -169,7 +169,7 @@ fn file_that_is_hidden_from_its_node_is_unknown() {
     assert!(run.reason().contains("`settings` in the data directory of n1 was changed"), "{run}");
 }
 
-/// A node that starts only once on the same data, and a step of this fault.
+/// Sets up this fault for a node whose stale lock keeps it from restarting.
 fn with_stale_lock(fault: &str) -> TempDir {
     let once = r#"if ! mkdir "$HARNESS_DATA/lock"; then echo the lock is stale >&2; exit 7; fi"#;
     wrapped(once, &POWER_FAILS.replace("after = 50", "at = '0s'").replace("power", fault))
@@ -187,7 +187,7 @@ fn node_that_does_not_start_after_power_is_invalid() {
     assert_eq!(run.reason(), finding);
 }
 
-/// After a kill, a start is no promise.
+/// A node isn't required to start again after a kill.
 #[test]
 #[ignore = "night: real run"]
 fn node_that_does_not_start_after_a_kill_is_unknown() {

@@ -12,7 +12,7 @@ use super::{
     survives,
 };
 
-/// A run that `wrapper` starts, which is a command of the shell.
+/// Returns a command that runs the harness under the shell command `wrapper`.
 fn command_in(wrapper: &str, folder: &TempDir, flags: &str) -> Command {
     let script = format!("exec {wrapper} \"$0\" run --json --out . --strict --rate 300 {flags}");
     let mut shell = Command::new("sh");

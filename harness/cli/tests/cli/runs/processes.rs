@@ -49,7 +49,7 @@ pub(super) fn family(ancestor: u32) -> BTreeSet<u32> {
     all
 }
 
-/// Waits until an op of the latest run in this folder has succeeded. False if the harness ends first.
+/// Waits until an op succeeds in this directory's latest run. Returns false if the harness exits first.
 pub(super) fn await_clients(harness: u32, folder: &Path) -> bool {
     let history = folder.join("latest/history.jsonl");
     let has_begun = || fs::read_to_string(&history).is_ok_and(|history| history.contains("\"ok\""));

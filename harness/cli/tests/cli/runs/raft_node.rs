@@ -14,7 +14,8 @@ pub(super) const ISOLATE_LEADER: &str =
 pub(super) const KILL_ALL: &str =
     "after = 100\nevery = '1500ms'\nlasting = '200ms'\nfault = 'kill'\nnodes = 'all'";
 
-/// Asserts that the workload finds nothing under this fault, in the run and when its folder is checked again.
+/// Asserts that the workload is valid under this fault, both in the run and when its directory is checked
+/// again.
 pub(super) fn assert_no_false_alarm(workload: &str, step: &str, flags: &str) {
     let folder = folder_with_step(step);
     let plan = "--schedule schedule.toml --rate 300 --time-limit 4";
@@ -29,7 +30,7 @@ fn assert_checked_as(folder: &TempDir, workload: &str) {
     assert!(printed.contains(&format!("checked as {workload}\n")), "{printed}");
 }
 
-/// Wrong clocks, and then each fault of a process.
+/// A clock fault, followed by each process fault.
 const FAULTS_OF_PROCESSES: &str = "
 [[step]]
 at = '0.5s'
@@ -65,13 +66,13 @@ fn watches_survive_faults_of_processes_and_clocks() {
     survives(&folder, flags, &["clock", "pause", "restart", "kill"]);
     assert_checked_as(&folder, "watch");
 
-    // The evidence is what the kernel has said.
+    // The evidence comes from the kernel.
     assert_eq!(evidence(&folder, "pause")[0]["states"][0]["state"], "T");
     assert_ne!(evidence(&folder, "heal-pause")[0]["states"][0]["state"], "T");
     assert_eq!(evidence(&folder, "restart")[0]["deaths"][0]["status"], "exit 0");
     assert_eq!(evidence(&folder, "kill")[0]["deaths"][0]["status"], "signal 9");
 
-    // The folder has what is needed to examine and repeat the run.
+    // The run directory has everything needed to examine and repeat the run.
     let record = record(&folder, "run.json");
     let harness = fs::canonicalize(env!("CARGO_BIN_EXE_harness")).unwrap();
     assert_eq!(record["nodes"]["n1"]["program"], harness.to_str().unwrap(), "the file that ran");

@@ -1,4 +1,4 @@
-//! Systems that already run: the tests start them on loopback, with passwords, TLS and data of their own.
+//! Tests against external clusters, which the tests start on loopback with passwords, TLS and existing data.
 
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
@@ -13,14 +13,14 @@ use tempfile::TempDir;
 use super::processes::becomes_true;
 use super::{Run, assert_survives, command, decide, folder, has_namespaces, has_postgres, is_installed, run};
 
-/// It has all that needs an escape in a URL, a shell or `.pgpass`.
+/// A password with characters that need escaping in a URL, a shell or `.pgpass`.
 const PASSWORD: &str = "s3cr/et:p@ss";
 const IN_URL: &str = "s3cr%2Fet%3Ap%40ss";
 const SHORT: &str = "--time-limit 1.5 --rate 200";
 /// Logins with TLS and SCRAM are slow without optimization, and count towards the timeout of a client's first op.
 const FEW_LOGINS: &str = "--concurrency 2";
 
-/// Makes the authority `ca`, a certificate from it for `localhost`, and the self-signed certificate `other`.
+/// Creates a CA named `ca`, a `localhost` certificate signed by it, and the self-signed certificate `other`.
 const CERTIFICATES: &str = "set -e
 new() { openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days 2 -keyout $1.key -out $1.pem -subj /CN=$@; }
 new ca
@@ -28,7 +28,7 @@ new other
 new server -CA ca.pem -CAkey ca.key -addext subjectAltName=DNS:localhost -addext basicConstraints=CA:FALSE
 ";
 
-/// A server with its folder. Scripts get `$PORT`, `$SECOND_PORT` and `$PASSWORD`.
+/// A server and its directory. Scripts get `$PORT`, `$SECOND_PORT` and `$PASSWORD`.
 struct Server {
     process: Process,
     ports: [Port; 2],
@@ -77,7 +77,7 @@ impl Server {
         self.try_shell(script).unwrap()
     }
 
-    /// The flags with `HOST` for its name and port, and `PORT` for the port alone.
+    /// Replaces `HOST` in the flags with the server's name and port, and `PORT` with its port.
     fn fill(&self, flags: &str) -> String {
         flags.replace("HOST", "localhost:PORT").replace("PORT", &self.ports[0].address().port().to_string())
     }
@@ -86,7 +86,7 @@ impl Server {
         self.run_with(&[], flags)
     }
 
-    /// Carries out a run until it has a verdict.
+    /// Executes a run with these environment variables, and retries if it is inconclusive.
     fn run_with(&self, variables: &[(&str, &str)], flags: &str) -> Run {
         self.keeping_the_password(decide(self.command(flags).envs(variables.iter().copied())))
     }
@@ -97,7 +97,7 @@ impl Server {
         harness
     }
 
-    /// Asserts that the run has shown the password nowhere.
+    /// Asserts that the password appears in neither the run's output nor its files.
     fn keeping_the_password(&self, run: Run) -> Run {
         assert!(!run.to_string().contains("s3cr"), "{run}");
         assert_eq!(self.shell("! [ -e latest ] || grep -rl s3cr latest/ || true"), "");
@@ -192,7 +192,8 @@ fn postgres_is_left_as_it_was_found() {
     server.assert_refuses("postgres://tester@HOST/postgres?ca=ca.pem", "no password was found");
     server.assert_refuses("postgres://tester@HOST/scratch?ca=missing.pem", "missing.pem");
 
-    // The variables lead to the socket. There, nothing is created or dropped while anything would react to it.
+    // The variables select the Unix socket. The harness must not create or drop anything while something in
+    // the database would react to that.
     server.shell(&format!(
         r#"psql -X -h "$PWD" -p $PORT -U postgres scratch -v ON_ERROR_STOP=1 <<'END'{LISTENERS}END"#
     ));
@@ -270,13 +271,14 @@ fn mariadb_is_left_as_it_was_found() {
     server.assert_refuses("mysql://tester:s3cr-wrong@HOST/scratch?ca=ca.pem", "Access denied");
     server.assert_refuses("mysql://HOST/scratch?ca=other.pem", "not signed by a trusted CA");
 
-    // The source need not answer.
+    // The replication source need not be reachable.
     server.shell(r#"mariadb --no-defaults -S socket -u root -e "CHANGE MASTER TO MASTER_HOST='127.0.0.1', MASTER_PORT=$SECOND_PORT""#);
     fs::write(server.folder.path().join(".my.cnf"), "[client]\nuser=root\nsocket=socket\n").unwrap();
     server.assert_refuses("mysql://localhost/scratch", "it is a replica that accepts writes");
 }
 
-/// With a self-signed certificate. Its user cannot touch other keys, so every workload shows that it needs none.
+/// Starts Redis with a self-signed certificate. The user can only access `harness_*` keys, which shows that
+/// no workload needs others.
 const REDIS: &str = r#"exec redis-server --bind 127.0.0.1 --port $SECOND_PORT --tls-port $PORT --save '' \
     --tls-cert-file other.pem --tls-key-file other.key --tls-auth-clients no \
     --user tester on ">$PASSWORD" '~harness_*' '&*' +@all -config -flushall -flushdb"#;
@@ -305,7 +307,7 @@ fn redis_keeps_its_other_keys() {
     server.assert_refuses("rediss://tester:s3cr-wrong@HOST?ca=other.pem", "WRONGPASS");
     server.assert_refuses("rediss://tester:@HOST?ca=ca.pem", "self-signed certificate");
 
-    // Neither a user who could not clean up nor a full cache gets a single key.
+    // The harness must write no keys if the user couldn't delete them, or if the cache is full.
     let with_password = format!("rediss://tester:{IN_URL}@HOST/2?ca=other.pem");
     for (change, undo, why) in [
         ("acl setuser tester -scan", "acl setuser tester +scan", "would not be able to remove"),
@@ -320,7 +322,7 @@ fn redis_keeps_its_other_keys() {
         server.shell(&format!("{REDIS_CLI} {undo}"));
     }
 
-    // Nor does a server that would tell others of each key.
+    // It must also write no keys if subscribers would be notified of them.
     server.shell(&format!("{REDIS_CLI} config set notify-keyspace-events EA"));
     let mut listener = TcpStream::connect(server.ports[1].address()).unwrap();
     listener.write_all(b"SUBSCRIBE __keyevent@2__:set\r\n").unwrap();
@@ -353,7 +355,7 @@ fn redis_keeps_its_other_keys() {
     assert_eq!((heal(&killed, PASSWORD).code, keys()), (Some(0), before));
 }
 
-/// `harness heal` for the run with this folder, with a password for Redis.
+/// Runs `harness heal` on a run directory, with a Redis password.
 pub(super) fn heal(folder: &Path, password: &str) -> Run {
     let mut harness = Command::new(env!("CARGO_BIN_EXE_harness"));
     Run::of(harness.arg("heal").arg(folder).env("REDISCLI_AUTH", password))

@@ -31,7 +31,7 @@ fn assert_detected(workload: &str, bug: &str, step: &str, flags: &str) {
     control.assert_verdict("valid");
 }
 
-/// Asserts that a run with a system of others is invalid. Returns `None` if the system is not installed.
+/// Asserts that a run of a third-party system is invalid. Returns `None` if the system is not installed.
 fn finding(flags: &str) -> Option<Run> {
     let run = super::run(&folder(&[]), flags);
     if run.is_skipped() {
@@ -101,7 +101,7 @@ fn stale_balances_are_detected_in_a_bank() {
     assert_detected("bank", "skip-read-quorum", ISOLATE_LEADER, SOME_CLIENTS);
 }
 
-/// A primary that is cut off goes on answering, and all of that is lost.
+/// An isolated primary keeps acknowledging writes, which are all lost.
 #[test]
 #[ignore = "night: needs luck"]
 fn too_old_losses_are_detected_in_an_async_set() {
@@ -152,7 +152,7 @@ fn postgres_is_not_serializable_at_repeatable_read() {
     finding("--system postgres --isolation repeatable-read --expect serializable --fail-fast");
 }
 
-/// At this level, no anomaly need follow from the loss.
+/// At this isolation level, a lost commit doesn't necessarily cause an anomaly.
 #[test]
 #[ignore = "night: needs PostgreSQL to lose commits"]
 fn commit_that_was_not_written_is_lost() {
@@ -172,7 +172,7 @@ fn mariadb_loses_updates_at_repeatable_read() {
     assert!(remarks.contains("REPEATABLE READ was checked as snapshot isolation"), "{remarks}");
 }
 
-/// Galera does not keep this level even without faults.
+/// Galera violates this isolation level even without faults.
 #[test]
 #[ignore = "night: needs Galera to violate its level"]
 fn galera_recovers_from_a_kill_of_all() {

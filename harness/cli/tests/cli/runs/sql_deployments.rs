@@ -7,7 +7,7 @@ use tempfile::TempDir;
 
 use super::{Run, folder, has_namespaces, has_postgres, is_installed, is_night, run};
 
-/// Starts PostgreSQL in the folder `$1` with the other arguments as flags, after it has run `init.sql` once.
+/// Runs `init.sql` once, and then starts PostgreSQL in the directory `$1` with the other arguments as flags.
 const POSTGRES: &str = r#"set -e
 for folder in /usr/lib/postgresql/*/bin; do PATH=$folder:$PATH; done
 export PGDATA="$1"
@@ -18,8 +18,8 @@ printf 'host %s all samenet trust\n' all replication >>"$PGDATA/pg_hba.conf"
 exec postgres -h 0.0.0.0 -k /tmp -c deadlock_timeout=10ms -c fsync=off "$@"
 "#;
 
-/// Starts PgBouncer in the mode `$1` in front of that, with a database outside the folder of the run. It resets a
-/// connection after each transaction, so no setting of a session lasts by chance.
+/// Starts PgBouncer in pool mode `$1` in front of PostgreSQL, whose data is outside the run directory.
+/// Connections are reset after each transaction, so no session setting survives by chance.
 const POOLER: &str = r#"set -e
 sh postgres.sh /dev/shm/db -p 5544 -c statement_timeout=900ms -c log_statement=ddl &
 cd /tmp
@@ -30,8 +30,8 @@ until pg_isready --quiet --host 127.0.0.1 --port 5544; do sleep 0.1; done
 exec /usr/sbin/pgbouncer pooler.ini
 "#;
 
-/// Starts MariaDB in the folder `$1` with the other arguments as flags. At each start, it runs `init.sql` and the
-/// node's `/tmp/own.sql`.
+/// Starts MariaDB in the directory `$1` with the other arguments as flags. At each start, it runs `init.sql`
+/// and the node's `/tmp/own.sql`.
 const MARIADB: &str = r#"set -e
 PATH=/usr/sbin:$PATH
 set -- --no-defaults --innodb-log-file-size=8M --skip-name-resolve --datadir="$@"
@@ -48,8 +48,8 @@ const SHORT_RUN: &str = "--system system.toml --time-limit 2 --rate 200";
 const PATIENT_RUN: &str =
     "--system system.toml --time-limit 1 --rate 200 --start-timeout 600 --op-timeout 60";
 
-/// A folder with a `system.toml` that has these keys, the scripts above and an `init.sql`. None if the machine cannot
-/// run it.
+/// Creates a directory with the scripts above, an `init.sql`, and a `system.toml` with these keys. Returns
+/// `None` if this machine can't run the database.
 fn deployment(protocol: &str, keys: &str, init: &str) -> Option<TempDir> {
     let is_available =
         if protocol == "postgres" { has_postgres() } else { is_installed("/usr/sbin/mariadbd") };
@@ -74,7 +74,7 @@ fn assert_refused(run: &Run, cause: &str) {
 #[test]
 #[ignore = "night: real run"]
 fn level_holds_behind_a_pooler() {
-    // One table takes longer to create than the server allows the statements of clients.
+    // Creating one of the tables takes longer than the server's statement timeout.
     let slow_table = "CREATE FUNCTION slow() RETURNS event_trigger LANGUAGE plpgsql AS $$ BEGIN \
          IF current_query() LIKE '%lists (%' THEN PERFORM pg_sleep(1); END IF; END $$\n\
          CREATE EVENT TRIGGER slow ON ddl_command_start EXECUTE FUNCTION slow()\n";
@@ -138,7 +138,7 @@ start = ["sh", "-c", """
     assert!(!read(&folder, "latest/history.jsonl").contains("42P01"), "a client missed a table");
 }
 
-/// The settings would leave transactions open that clients take for committed.
+/// These server settings would leave transactions open that clients believe are committed.
 #[test]
 fn database_of_the_user_stays_as_it_was() {
     // This engine keeps its rows as text, so they can be read without a server.

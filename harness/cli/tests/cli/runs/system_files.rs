@@ -1,6 +1,6 @@
-//! What a system file can say: leaders, failovers, roles, options and time limits.
+//! Tests system file features: leaders, failovers, roles, options and time limits.
 //!
-//! The systems here are shell commands around a folder that all nodes share, so they are correct and cost no time.
+//! The systems are shell commands whose nodes share one directory, which makes them correct and fast.
 
 use std::fs;
 use std::process::Command;
@@ -50,7 +50,7 @@ options.takeover = { default = 1 }
 
 const ONE_NODE: &str = "nodes = 1\nstart = ['sleep', '1000']\nready = ['true']\n";
 
-/// A folder with a system file that has this text behind [`HEAD`]; none without Python.
+/// Creates a directory whose system file is [`HEAD`] followed by `text`. Returns `None` if Python is missing.
 fn system(text: &str) -> Option<TempDir> {
     let file = format!("{HEAD}{text}");
     is_installed("python3").then(|| folder(&[("system.toml", &file), ("client.py", CLIENT)]))

@@ -16,7 +16,8 @@ defaults = { workload = "set", rate = 100 }
 
 const UPGRADE: &str = "--system system.toml --upgrade-to ./new";
 
-/// A folder in which the program `new` is Redis with these flags. None without Redis.
+/// Creates a directory in which the program `new` runs Redis with these flags. Returns `None` if Redis is
+/// missing.
 fn with_new_version(flags: &str) -> Option<TempDir> {
     let program = format!("#!/bin/sh\nexec redis-server \"$@\" {flags}\n");
     let schedule = "[[step]]\nafter = 50\nlasting = '100ms'\nfault = 'restart'\nnodes = 'all'\n";

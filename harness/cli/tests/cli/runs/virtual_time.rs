@@ -1,4 +1,4 @@
-//! `maelstrom test --seeds`: searching, repeating and minimizing in virtual time.
+//! `maelstrom test --seeds`: searching, repeating and reducing in virtual time.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
@@ -29,7 +29,7 @@ while read -r line; do
 done
 "#;
 
-/// Whether this machine refuses tracing. Then the test is skipped with a message.
+/// True if this machine doesn't allow tracing, in which case the test is skipped with a message.
 #[expect(clippy::print_stdout, reason = "a test that is skipped says why")]
 pub(super) fn is_skipped() -> bool {
     static REFUSAL: LazyLock<Option<String>> = LazyLock::new(|| {
@@ -50,7 +50,7 @@ fn raft(folder: &TempDir, flags: &str, bug: &str) -> Run {
     Run::of(Command::new(HARNESS).args(words).current_dir(folder))
 }
 
-/// A folder with the echo node, and the command that tests it.
+/// Returns a directory with the echo node, and the command that tests it.
 fn echo(command: &str, flags: &str) -> (TempDir, Command) {
     let folder = folder(&[("node.sh", &ECHO.replace("COMMAND", command))]);
     fs::set_permissions(folder.path().join("node.sh"), fs::Permissions::from_mode(0o755)).unwrap();
@@ -172,7 +172,7 @@ fn failure_that_does_not_repeat_is_reported_as_such() {
     if is_skipped() {
         return;
     }
-    // The working directory is new in each run, but the program's folder is not.
+    // Each run has a new working directory, but the program's directory persists.
     let (_folder, mut harness) = echo(r#"[ -e "$0.ran" ] || { : > "$0.ran"; exit 3; }"#, "--seed 0");
     let run = Run::of(&mut harness);
     run.assert_verdict("invalid");
@@ -255,7 +255,7 @@ fn search_is_unknown_if_most_runs_are_overwhelmed() {
     if is_skipped() {
         return;
     }
-    // The node keeps its keys in files, and refuses `cas` for a while after each start.
+    // The node keeps its keys in files, and rejects `cas` for a while after each start.
     let folder = folder(&[(
         "node.py",
         r#"#!/usr/bin/env python3
@@ -313,7 +313,7 @@ fn series_whose_fault_never_took_effect_is_unknown() {
     }
     Run::of(harness.args(["--part", "1/1"])).assert_verdict("unknown");
 
-    // A single test stays Maelstrom's.
+    // A single run gets the verdict that Maelstrom would give.
     let (_folder, mut single) = echo(":", "--nemesis loss --seed 0");
     Run::of(&mut single).assert_verdict("valid");
 }
@@ -351,7 +351,7 @@ fn killed_harness_leaves_no_traced_process() {
     if is_skipped() {
         return;
     }
-    // The node's child ignores what it can, and tries to leave the process group.
+    // The node's child ignores SIGHUP and SIGTERM, and tries to leave the process group.
     let child = r#"setsid bash -c 'trap "" HUP TERM; : > "$0.began"; while :; do sleep 0.001; done' "$0""#;
     let (folder, mut harness) = echo(child, "--seed 0 --time-limit 86400");
     let mut harness = harness.stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap();

@@ -9,7 +9,7 @@ use crate::runs::machine::is_installed;
 /// The programs that the tests in Python call.
 const PROGRAMS: [&str; 6] = ["python3", "openssl", "faketime", "curl", "etcdctl", "redis-cli"];
 
-/// Runs a module or class of tests from this folder.
+/// Runs a Python test module or class from this directory.
 fn unittest(name: &str) {
     if !PROGRAMS.iter().all(|program| is_installed(program)) {
         return;
