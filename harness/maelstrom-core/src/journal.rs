@@ -1,6 +1,7 @@
-//! The messages of a run and the nodes' own output, in one order.
+//! A single ordered record of a run's messages and the nodes' log lines.
 //!
-//! Every message is counted. The texts have a budget, so that a storm cannot exhaust the memory.
+//! Every message is counted, but the stored entries have a memory budget, so that a message storm can't
+//! exhaust memory.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -10,28 +11,28 @@ use serde::Serialize;
 
 use crate::json;
 
-/// How much of a body or of a line of output is kept, in bytes.
+/// The maximum number of bytes to store of a message body or log line.
 const MAX_TEXT: usize = 4096;
-/// The memory for all messages, in bytes. Later ones are left out.
+/// The memory budget for messages, in bytes. Once it is used up, further messages aren't stored.
 const MESSAGE_BUDGET: usize = 256 << 20;
-/// The same for lines of logs. It is separate, so that a flood of lines cannot displace the messages.
+/// The memory budget for log lines. It is separate, so that heavy logging can't crowd out the messages.
 const LOG_BUDGET: usize = 64 << 20;
 
-/// What went through the network, and what the nodes logged.
+/// The messages and log lines of a run.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 #[non_exhaustive]
 pub struct Journal {
-    /// In the order in which they were written.
+    /// The entries, in chronological order.
     pub entries: Vec<Entry>,
-    /// How many entries did not fit any more.
+    /// The number of entries omitted because a memory budget was used up.
     pub left_out: u64,
     /// The messages with a client at either end.
     pub clients: Traffic,
-    /// All others, also those of services.
+    /// All other messages, including messages to and from services.
     pub servers: Traffic,
     /// How many messages a fault has dropped, delayed or duplicated.
     pub disturbed: u64,
-    /// How many messages the servers sent in the second half of their time to settle.
+    /// The number of messages sent in the second half of the settle phase.
     pub(crate) unsettled: u64,
     /// The first message to a client that had been closed: its sender, the client's number, and the time.
     pub(crate) to_closed_client: Option<(Arc<str>, usize, u64)>,
@@ -45,9 +46,9 @@ pub struct Journal {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize)]
 #[non_exhaustive]
 pub struct Traffic {
-    /// How many were sent.
+    /// The number of messages sent.
     pub sent: u64,
-    /// How many were delivered.
+    /// The number of messages delivered.
     pub received: u64,
 }
 
@@ -62,34 +63,34 @@ pub enum Entry {
     Log(LogLine),
 }
 
-/// A message, and what became of it. A duplicate is a message of its own, with the same `id`.
+/// A message and its delivery status. A duplicate gets its own entry with the same `id`.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 #[non_exhaustive]
 pub struct Sent {
     /// When it was sent.
     pub time: u64,
-    /// Its number.
+    /// The message's sequence number in the run.
     pub id: u64,
-    /// Its real sender. That differs from `src` if a node forwards a request under the name of the client.
+    /// The actual sender. It differs from `src` if a node forwards a request under the client's name.
     pub from: Arc<str>,
-    /// The sender that it names.
+    /// The sender according to the message's `src` field.
     pub src: Arc<str>,
     /// Its receiver.
     pub dest: Arc<str>,
     /// The `type` in its body.
     #[serde(rename = "type")]
     pub kind: Arc<str>,
-    /// Its body as JSON, or the start of a long one.
+    /// The JSON body, truncated if it is long.
     pub body: String,
-    /// What became of it.
+    /// The delivery status.
     pub fate: Fate,
     /// When it reached its receiver, or would have.
     pub arrived: Option<u64>,
-    /// For a client's request and its reply: the index of the line of the history that invokes the op.
+    /// For a client request or its reply, the history index of the op's invocation.
     pub op: Option<u64>,
 }
 
-/// What became of a message.
+/// The delivery status of a message.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
 #[serde(rename_all = "kebab-case")]
 #[non_exhaustive]
@@ -116,7 +117,7 @@ pub struct LogLine {
     pub time: u64,
     /// The node.
     pub node: NodeId,
-    /// The line, or the start of a long one.
+    /// The line, truncated if it is long.
     pub text: String,
 }
 
@@ -149,7 +150,8 @@ impl Journal {
         *self.types.entry(Arc::clone(kind)).or_default() += 1;
     }
 
-    /// Adds an entry that is made from the start of this text. Returns its position, if it fits.
+    /// Truncates `text`, builds an entry from it, and stores the entry. Returns its index, or `None` if the
+    /// budget is used up.
     pub(crate) fn add(&mut self, text: &str, entry: impl FnOnce(String) -> Entry) -> Option<usize> {
         let text = json::start_of(text, MAX_TEXT);
         let size = size_of::<Entry>() + text.len();

@@ -1,16 +1,16 @@
-//! JSON as text. Bodies are passed on as they were written, since parsing them would cost the router more than it costs
-//! the nodes, and would round integers of more than 64 bits.
+//! Helpers for unparsed JSON. Message bodies are forwarded as strings, because parsing them would cost the
+//! router more than it costs the nodes, and would round integers wider than 64 bits.
 
 use std::borrow::Cow;
 
 use serde_json::Value;
 
-/// How much of a line a sentence quotes, in bytes.
+/// The maximum number of bytes of a line to quote in an error message.
 const QUOTED: usize = 160;
 /// An integer with fewer digits fits into 64 bits.
 const LONG_NUMBER: usize = 19;
 
-/// Tells which bytes of valid JSON belong to strings.
+/// A scanner that tracks which bytes of valid JSON are inside string literals.
 #[derive(Default)]
 struct Strings {
     is_inside: bool,
@@ -18,7 +18,7 @@ struct Strings {
 }
 
 impl Strings {
-    /// Takes the next byte.
+    /// Consumes the next byte, and returns true if it is part of a string literal, including the quotes.
     fn has(&mut self, byte: u8) -> bool {
         let was_inside = self.is_inside;
         match byte {
@@ -31,7 +31,7 @@ impl Strings {
     }
 }
 
-/// Valid JSON without white space between its tokens, as Maelstrom delivers it.
+/// Removes the whitespace between the tokens of valid JSON, as Maelstrom does.
 pub(crate) fn compact(json: &str) -> Cow<'_, str> {
     if !json.bytes().any(|byte| byte <= b' ') {
         return json.into();
@@ -41,7 +41,7 @@ pub(crate) fn compact(json: &str) -> Cow<'_, str> {
     String::from_utf8(kept).expect("only ASCII was removed").into()
 }
 
-/// The names and values of a valid, compact object. Anything else has none.
+/// Iterates over the names and values of a valid, compact JSON object. Yields nothing for other JSON values.
 pub(crate) fn members(object: &str) -> impl Iterator<Item = (&str, &str)> {
     let mut rest = object.strip_prefix('{').unwrap_or_default();
     std::iter::from_fn(move || {
@@ -57,7 +57,7 @@ pub(crate) fn member<'a>(object: &'a str, name: &str) -> Option<&'a str> {
     members(object).find(|(other, _)| *other == name).map(|(_, value)| value)
 }
 
-/// The first name or value of the rest of an object, and what follows its separator.
+/// Splits off the next name or value in an object. Returns it and the input after its separator.
 fn first_value(text: &str) -> (&str, &str) {
     let (mut strings, mut depth) = (Strings::default(), 0);
     for (position, byte) in text.bytes().enumerate() {
@@ -72,7 +72,7 @@ fn first_value(text: &str) -> (&str, &str) {
     (text, "")
 }
 
-/// The content of a string; none for any other value.
+/// Decodes a JSON string. Returns `None` for any other type.
 pub(crate) fn string(json: &str) -> Option<Cow<'_, str>> {
     if json.contains('\\') {
         return serde_json::from_str::<String>(json).ok().map(Cow::Owned);
@@ -80,12 +80,12 @@ pub(crate) fn string(json: &str) -> Option<Cow<'_, str>> {
     json.strip_prefix('"')?.strip_suffix('"').map(Cow::Borrowed)
 }
 
-/// One spelling for equal values, whatever the order of their members and the escapes in their strings.
+/// Normalizes member order and string escapes, so that equal values compare equal as strings.
 pub(crate) fn canonical(json: &str) -> Cow<'_, str> {
     if !json.contains(['{', '\\']) {
         return json.into();
     }
-    // Parsing could round such a number, and so make different values equal.
+    // Parsing could round integers wider than 64 bits, which would make different values equal.
     if json.split(|letter: char| !letter.is_ascii_digit()).any(is_beyond_64_bits) {
         return json.into();
     }
@@ -98,7 +98,7 @@ fn is_beyond_64_bits(digits: &str) -> bool {
     digits.len() >= LONG_NUMBER && digits.parse::<i64>().is_err()
 }
 
-/// A text, cut to about so many bytes.
+/// Truncates a string to at most `bytes` bytes, and appends an ellipsis if anything was removed.
 pub(crate) fn start_of(text: &str, bytes: usize) -> String {
     if text.len() <= bytes {
         return text.to_owned();
@@ -106,7 +106,7 @@ pub(crate) fn start_of(text: &str, bytes: usize) -> String {
     format!("{}…", &text[..text.floor_char_boundary(bytes)])
 }
 
-/// A line of a node, for a sentence.
+/// Truncates and quotes a node's output for use in an error message.
 pub(crate) fn quoted(line: &str) -> String {
     format!("`{}`", start_of(line, QUOTED))
 }

@@ -1,4 +1,4 @@
-//! Messages, their addresses, and the reasons why a line is not a message.
+//! Messages and addresses. Parses a node's output, and explains why a line is not a valid message.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -10,22 +10,22 @@ use crate::json::{self, quoted};
 use crate::record::Finding;
 use crate::services::Service;
 
-/// How much of the `type` of a message is kept for figures and pages, in bytes.
+/// The maximum number of bytes of a message's `type` to keep for statistics and reports.
 const MAX_TYPE: usize = 40;
 
 /// A sender or a receiver.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) enum Address {
-    /// By its position in the settings.
+    /// A node, identified by its index in the settings.
     Node(usize),
-    /// By the number in its name.
+    /// A client, identified by the number in its name.
     Client(usize),
     Service(Service),
 }
 
 #[derive(Debug)]
 pub(crate) struct Message {
-    /// The real sender, which may use another name as `src`.
+    /// The actual sender, which may differ from `src`.
     pub(crate) from: Address,
     pub(crate) src: Address,
     pub(crate) dest: Address,
@@ -71,7 +71,8 @@ impl Directory {
         directory
     }
 
-    /// Returns the number of a new client. Its name stays known, so that a late reply is no mistake.
+    /// Registers a new client, and returns its number. Names are never removed, so a late reply still has a
+    /// valid address.
     pub(crate) fn add_client(&mut self) -> usize {
         let number = self.clients;
         self.clients += 1;
@@ -88,7 +89,7 @@ impl Directory {
         &self.names[&address]
     }
 
-    /// The message as its receiver reads it, without a line end.
+    /// Serializes a message for delivery, without a trailing newline.
     pub(crate) fn line(&self, id: u64, message: &Message) -> String {
         let (src, dest, body) = (self.name(message.src), self.name(message.dest), &message.body);
         format!(r#"{{"id":{id},"src":"{src}","dest":"{dest}","body":{body}}}"#)
@@ -153,7 +154,7 @@ impl Directory {
     }
 }
 
-/// The usual mistakes, as the end of a sentence.
+/// Diagnoses common causes of invalid JSON. The result is the last part of an error message.
 fn why_not_json(line: &str, error: &serde_json::Error) -> &'static str {
     let line = line.trim();
     if line.is_empty() {

@@ -1,13 +1,14 @@
-//! What a run needs from outside: a place for its nodes, and an observer of its progress.
+//! The interfaces between a run and its environment: [`Place`] hosts the nodes, and [`Observer`] receives
+//! progress updates.
 
 use std::io;
 use std::process::ExitStatus;
 
 use crate::script::Fault;
 
-/// Where the nodes run, and whose clock counts. A node is named by its position in [`Settings::nodes`].
+/// Hosts the nodes and provides the clock. A node is identified by its index in [`Settings::nodes`].
 ///
-/// Dropping a place ends all of its nodes.
+/// Dropping a `Place` kills all of its nodes.
 ///
 /// [`Settings::nodes`]: crate::Settings::nodes
 pub trait Place {
@@ -20,44 +21,45 @@ pub trait Place {
     /// Kills a node, paused or not. Its unread input is discarded, and it has no further events, not even an exit.
     fn kill(&mut self, node: usize) -> io::Result<()>;
 
-    /// Stops a node until it is resumed. Its input waits.
+    /// Pauses a node. Its input is queued until it resumes.
     fn pause(&mut self, node: usize) -> io::Result<()>;
 
     /// Lets a paused node continue.
     fn resume(&mut self, node: usize) -> io::Result<()>;
 
-    /// Queues a line, with its line end, for the standard input of a node. Never blocks. A node that has closed its
-    /// input or has exited loses the line.
+    /// Queues a newline-terminated line for a node's standard input. Never blocks. The line is dropped if the
+    /// node has closed its input or exited.
     fn write(&mut self, node: usize, line: &[u8]) -> io::Result<()>;
 
-    /// How many bytes are queued for a node. The run ends before that exceeds its limit.
+    /// Returns the number of bytes queued for a node. The run stops if this backlog grows too large.
     fn backlog(&self, node: usize) -> usize;
 
-    /// Closes the standard input of a node. Most programs then exit, and flush what they have held back.
+    /// Closes a node's standard input. Most programs then flush their buffered output and exit.
     fn close_input(&mut self, node: usize);
 
     /// Lets the nodes run until one has an event, or until this time. May return earlier, without an event.
     fn wait(&mut self, until: u64) -> io::Result<Vec<(usize, Event)>>;
 }
 
-/// What a node has done.
+/// Output from a node, or its exit.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub enum Event {
-    /// It wrote these bytes to its standard output. They need not be whole lines.
+    /// The node wrote these bytes to standard output. They may contain partial lines.
     Stdout(Vec<u8>),
-    /// The same for its standard error.
+    /// The node wrote these bytes to standard error. They may contain partial lines.
     Stderr(Vec<u8>),
-    /// It ended by itself, after all of its output, and its exit status is unknown. The string continues its name, as in
-    /// `exited with code 1`.
+    /// The node exited unexpectedly, and its exit status is unknown. This event follows all of its output.
+    /// The string, such as `exited with code 1`, is printed after the node's name.
     Exited(String),
-    /// It exited with this status, after all of its output. The string continues its name.
+    /// The node exited with this status. This event follows all of its output. The string is printed after
+    /// the node's name.
     ExitedWith(ExitStatus, String),
 }
 
-/// Follows a run while it goes on. `()` ignores everything.
+/// Receives progress updates during a run. The implementation for `()` ignores them.
 pub trait Observer {
-    /// Something has happened at this time.
+    /// Reports an event and the time at which it happened.
     fn notice(&mut self, _time: u64, _notice: Notice<'_>) {}
 
     /// Whether the run should end now.
@@ -68,7 +70,7 @@ pub trait Observer {
 
 impl Observer for () {}
 
-/// What an [`Observer`] is told.
+/// An event that is reported to an [`Observer`].
 #[derive(Clone, Copy, Debug)]
 #[non_exhaustive]
 pub enum Notice<'a> {

@@ -1,9 +1,10 @@
-//! The random streams of a run. Each purpose has its own, so that one more message changes no op and no fault.
+//! The random number streams of a run. Each purpose has its own stream, so that an extra message doesn't
+//! change the generated ops or faults.
 
 use rand::SeedableRng as _;
 use rand_chacha::ChaCha8Rng;
 
-/// What a stream is for.
+/// The purpose of a random number stream.
 #[derive(Clone, Copy)]
 pub(crate) enum Stream {
     Ops,
@@ -36,13 +37,13 @@ impl Stream {
     }
 }
 
-/// A time that was computed with fractions, in whole nanoseconds.
+/// Truncates a floating-point time to whole nanoseconds.
 #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "the cast saturates")]
 pub(crate) fn whole(nanoseconds: f64) -> u64 {
     nanoseconds as u64
 }
 
-/// A count or a time, to compute with fractions.
+/// Converts a count or a time to floating point.
 #[expect(clippy::cast_precision_loss, reason = "counts and times of a run are far below 2^53")]
 pub(crate) fn real(number: u64) -> f64 {
     number as f64

@@ -1,4 +1,4 @@
-//! All that is known of a run when it has ended.
+//! The record of a finished run.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,21 +15,21 @@ pub type PlainHistory = History<Plain, Answered>;
 /// The error codes that nodes returned to clients, by the index of the op's invocation.
 pub(crate) type ErrorCodes = BTreeMap<u64, i64>;
 
-/// The evidence of a run. Its times are those of the [`Place`](crate::Place).
+/// Everything recorded during a run. Timestamps come from the clock of the [`Place`](crate::Place).
 #[derive(Clone, PartialEq, Debug)]
 #[non_exhaustive]
 pub struct Record {
-    /// What clients saw, and the faults. As in Maelstrom, the errors 20 and 22 are `fail`.
+    /// The client ops and the faults. As in Maelstrom, errors 20 and 22 are recorded as `fail`.
     pub history: PlainHistory,
     /// The messages, and the nodes' own output.
     pub journal: Journal,
-    /// The ops and faults as they happened, to play them again.
+    /// The ops and faults as they happened, for replay.
     pub script: Script,
     /// When all nodes were initialized: time 0 of the script.
     pub began: u64,
     /// Why the run ended.
     pub ending: Ending,
-    /// Mistakes in the protocol that did not end the run.
+    /// Protocol errors that did not end the run.
     pub complaints: Vec<Complaint>,
     /// Names the op or node that still didn't work when clients stopped waiting for the recovery from the last fault.
     pub outage: Option<String>,
@@ -44,7 +44,7 @@ pub enum Ending {
     Complete,
     /// A node crashed, or broke the protocol.
     Broken(Finding),
-    /// It reached a limit or was interrupted, as this sentence says.
+    /// The run hit a limit or was interrupted. The string gives the reason.
     Stopped(String),
 }
 
@@ -54,11 +54,11 @@ pub enum Ending {
 pub struct Finding {
     /// The name of the rule, such as `crash` or `linearizability`.
     pub rule: &'static str,
-    /// What happened, and what was expected.
+    /// A description of what happened and what was expected.
     pub sentence: String,
-    /// The ops that show it.
+    /// The ops that demonstrate the violation.
     pub witness: Option<Box<Witness>>,
-    /// The last lines that the node wrote to its standard error, if they may tell more.
+    /// The last lines of the node's standard error, if they may help to explain the finding.
     pub output: Vec<String>,
     /// The node that ended the run by breaking the rule.
     pub node: Option<NodeId>,
@@ -93,15 +93,15 @@ impl Finding {
     }
 }
 
-/// A kind of mistake in messages to clients or services.
+/// All occurrences of one kind of protocol error in messages to clients or services.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub struct Complaint {
-    /// The name of the kind.
+    /// The name of the violated rule.
     pub rule: &'static str,
-    /// The first case.
+    /// A description of the first occurrence.
     pub sentence: String,
-    /// How many cases there were.
+    /// The number of occurrences.
     pub count: u64,
     /// The ops whose replies had this mistake, by the index of their invocation.
     pub(crate) ops: BTreeSet<u64>,
@@ -109,7 +109,7 @@ pub struct Complaint {
 
 /// The lines of a history, in their order.
 pub fn lines(history: &PlainHistory) -> impl Iterator<Item = Line<Plain, Answered>> {
-    // Only positions are sorted, since the answers of a long run are too large for a second copy.
+    // Sort indexes instead of lines, because a long run's results are too large to copy.
     let mut order: Vec<(u64, Source)> = Vec::new();
     for (position, attempt) in history.attempts.iter().enumerate() {
         order.push((attempt.invoked.index, Source::Invocation(position)));
@@ -140,7 +140,7 @@ pub fn lines(history: &PlainHistory) -> impl Iterator<Item = Line<Plain, Answere
 /// Where a line of a history is kept.
 enum Source {
     Invocation(usize),
-    /// With its time.
+    /// The attempt's index and its completion time.
     Completion(usize, u64),
     Nemesis(usize),
 }

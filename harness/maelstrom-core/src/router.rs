@@ -1,8 +1,9 @@
-//! The network: messages and time in, arrivals out.
+//! The simulated network, which decides whether and when each message arrives.
 //!
-//! As in Maelstrom, a message with a client's name at either end has no latency and is never cut, even if a node has
-//! only forwarded it. Services have latency and are never cut. A partition drops a message when it arrives. Loss, delay
-//! and duplicates affect every message that one node really sends to another, whatever name it uses.
+//! As in Maelstrom, a message whose `src` or `dest` is a client has no latency and ignores partitions, even
+//! if a node forwarded it. Messages to and from services have latency, but also ignore partitions. Partitions
+//! are applied at arrival time. Loss, delay and duplication apply to any message that one node sends to
+//! another, regardless of its `src`.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -18,32 +19,32 @@ use crate::random::{Stream, real, whole};
 use crate::script::Fault;
 use crate::settings::{Distribution, Settings};
 
-/// The time of arrival of a message that is held back.
+/// The placeholder arrival time of a held message.
 const HELD: u64 = u64::MAX;
-/// The least percentage that is held back of the messages which show a change of role.
+/// The minimum percentage to hold of the messages that indicate a role change, such as votes.
 const HELD_VOTES: u32 = 30;
-/// The least time for which a message is held back.
+/// The minimum time to hold a message.
 const MIN_HOLD: u64 = SECOND;
 
-/// A copy of a message on its way.
+/// One in-flight copy of a message.
 pub(crate) struct Packet {
     pub(crate) id: u64,
     pub(crate) message: Rc<Message>,
     pub(crate) kind: Arc<str>,
-    /// What becomes of it, unless a partition drops it.
+    /// The packet's fate, unless a partition drops it.
     pub(crate) fate: Fate,
     /// Its position in the journal.
     pub(crate) entry: Option<usize>,
 }
 
-/// A message that is held back until its receiver asks the same again, as it does in a later election.
+/// A message that is held until its receiver repeats the request, for example in a later election.
 struct Held {
     since: u64,
     /// The type of the last message that its receiver had sent to its sender.
     request: Option<Arc<str>>,
 }
 
-/// How one copy of a message travels.
+/// The arrival time and fate of one copy of a message.
 #[derive(Clone, Copy)]
 pub(crate) struct Route {
     pub(crate) arrival: u64,
@@ -54,16 +55,18 @@ pub(crate) struct Route {
 
 pub(crate) struct Router<'a> {
     settings: &'a Settings,
-    /// By the time of arrival, and then in the order of sending.
+    /// The packets in flight, ordered by arrival time and then by sequence number.
     in_flight: BTreeMap<(u64, u64), Packet>,
     packets: u64,
     bytes: usize,
     links: BTreeMap<(Address, Address), ChaCha8Rng>,
     /// The faults that are active, by their positions in the script.
     pub(crate) faults: BTreeMap<usize, Fault>,
-    /// The last second in which a node sent to another, and what each node has sent since; older messages count half.
+    /// The second of the latest node-to-node message, and a count of each node's messages. The counts are
+    /// halved every second.
     activity: (u64, Vec<u64>),
-    /// The packets that a fault has held back, by their order. They have waited behind any partition, so none drops them.
+    /// The held packets, by sequence number. They are treated as having waited out any partition, so
+    /// partitions don't drop them.
     held: BTreeMap<u64, Held>,
     /// The type of the last message on each link.
     last_kinds: BTreeMap<(Address, Address), Arc<str>>,
@@ -89,7 +92,7 @@ impl<'a> Router<'a> {
         }
     }
 
-    /// Decides how a message travels that is sent now: once, or twice.
+    /// Routes a message that is sent now. Returns a second route if the message is duplicated.
     pub(crate) fn route(&mut self, now: u64, message: &Message, changes_role: bool) -> [Option<Route>; 2] {
         let mut route = Route { arrival: now, fate: Fate::Delivered, is_disturbed: false };
         let between_nodes = match (message.from, message.dest) {
@@ -146,13 +149,13 @@ impl<'a> Router<'a> {
         [Some(route), duplicate]
     }
 
-    /// Lets some of the messages arrive that wait for this node to send this type again.
+    /// Releases a random subset of the messages that were held until `receiver` sent this message type again.
     pub(crate) fn release(&mut self, now: u64, receiver: usize, kind: &Arc<str>) {
         for ((_, order), packet) in self.in_flight.split_off(&(HELD, 0)) {
             let Held { since, request } = &self.held[&order];
             let is_awaited = packet.message.dest == Address::Node(receiver)
                 && request.as_ref().is_none_or(|request| request == kind);
-            // A repetition that follows at once belongs to the same election.
+            // An immediate retry belongs to the same election, so it releases nothing.
             let is_due = is_awaited && now - since >= MIN_HOLD && self.releases.random();
             self.in_flight.insert((if is_due { now } else { HELD }, order), packet);
         }
@@ -178,7 +181,7 @@ impl<'a> Router<'a> {
         self.in_flight.insert((arrival, self.packets), packet);
     }
 
-    /// The size of all bodies that are on their way.
+    /// The total size of the message bodies in flight.
     pub(crate) fn bytes(&self) -> usize {
         self.bytes
     }

@@ -1,8 +1,8 @@
-//! Draws the faults of a run from its seed.
+//! Generates the fault schedule of a run from its seed.
 //!
-//! Faults of messages (loss, delay, duplicates) last until the last fault ends. The others take turns, with calm in between:
-//! together they would rarely leave a majority, and a cluster that does nothing shows no bug. With `partition` alone,
-//! that is Maelstrom's schedule.
+//! Message faults (loss, delay and duplication) stay active for the whole fault period. The other faults take
+//! turns, usually with a quiet period in between. Combined, they would rarely leave a majority, and a cluster
+//! that makes no progress reveals no bugs. With only `partition`, this is Maelstrom's schedule.
 
 use history::NodeId;
 use rand::RngExt as _;
@@ -14,30 +14,31 @@ use crate::script::{Fault, PlannedFault, Script};
 use crate::settings::{FaultKind, Settings};
 use crate::{MILLISECOND, SECOND};
 
-/// How hard the faults are.
+/// The kinds and intensity of the faults in a schedule.
 #[expect(clippy::struct_excessive_bools, reason = "each is drawn by itself")]
 struct Mix {
     kinds: Vec<FaultKind>,
     interval: u64,
-    /// The share of messages that each fault of messages affects.
+    /// The percentage of messages that each message fault affects.
     percent: u32,
     max_delay: u64,
     /// Whether the nodes get time to recover between two faults.
     has_calm: bool,
     /// When the last fault ends.
     end: u64,
-    /// Whether the faults take their harder forms: `isolate` chases the leaders, `late` holds messages over elections,
-    /// and `partition` and `pause` may hit all nodes.
+    /// These three flags select harsher variants: `isolate` chases the leader, `late` holds messages across
+    /// elections, and `partition` and `pause` may hit all nodes.
     chases: bool,
     holds: bool,
     hits_all: bool,
 }
 
-/// At most so long before the time limit, the faults of a mix end, so that clients can still read what was lost.
+/// The maximum length of the fault-free period before the time limit. It lets clients detect lost data.
 const CALM_END: u64 = 2 * SECOND;
 
 impl Script {
-    /// Every kind of fault that the settings name, at its usual strength. The workload draws the ops.
+    /// Generates a schedule from all configured fault kinds, at their default intensity. The workload
+    /// generates the ops.
     pub fn draw(settings: &Settings) -> Script {
         let kinds = settings.nemesis.clone();
         let mix = Mix {
@@ -54,20 +55,20 @@ impl Script {
         mix.script(settings, &mut Stream::Faults.of(settings.seed))
     }
 
-    /// The same, but the seed also chooses some of the kinds, their strength and their form. One fault can hide the
-    /// bug that another would show, so a search over many seeds finds more this way.
+    /// Generates a schedule from a random subset of the fault kinds, with random intensity and variants. One
+    /// fault can mask a bug that another would reveal, so this finds more bugs over many seeds.
     pub fn draw_mixed(settings: &Settings) -> Script {
         let rng = &mut Stream::Faults.of(settings.seed);
         let mut kinds = settings.nemesis.clone();
         kinds.shuffle(rng);
         kinds.truncate(rng.random_range(1..=kinds.len().max(1)));
 
-        // Most bugs of consensus need several changes of leader, so most cases do little else.
+        // Most consensus bugs need several leader changes, so most cases focus on those.
         let chases = rng.random_ratio(2, 3) && settings.nemesis.contains(&FaultKind::Isolate);
         if chases {
             kinds.retain(|kind| matches!(kind, FaultKind::Loss | FaultKind::Late | FaultKind::Duplicates));
             kinds.push(FaultKind::Isolate);
-            // Elections are when a held message does harm.
+            // Held messages do the most harm during elections.
             if settings.nemesis.contains(&FaultKind::Late)
                 && !kinds.contains(&FaultKind::Late)
                 && rng.random_ratio(2, 3)
@@ -106,7 +107,7 @@ impl Mix {
             }
         }
 
-        // Maelstrom's first partition begins at once. The other faults need a cluster that is at work.
+        // Maelstrom's first partition starts immediately. Other faults wait until the cluster is doing work.
         let gap = |rng: &mut ChaCha8Rng| rng.random_range(1..=(2 * self.interval).max(1));
         let mut from = if in_turns == [FaultKind::Partition] { 0 } else { self.interval.min(end / 4) };
         in_turns.shuffle(rng);
@@ -120,7 +121,7 @@ impl Mix {
             let fault = match kind {
                 FaultKind::Isolate if self.chases => Some(Fault::Chase { interval: self.interval }),
                 FaultKind::Isolate => Some(Fault::Isolate),
-                // When they continue, all timers have expired at once.
+                // Pause all nodes, so that their timers fire simultaneously when they resume.
                 FaultKind::Pause if self.hits_all && rng.random_ratio(2, 3) => {
                     let others = settings.nodes.iter().filter(|other| **other != node);
                     faults.extend(others.map(|&node| PlannedFault::new(from, until, Fault::Pause { node })));
@@ -128,7 +129,7 @@ impl Mix {
                 }
                 FaultKind::Pause => Some(Fault::Pause { node }),
                 FaultKind::Kill => Some(Fault::Kill { node }),
-                // All nodes then ask for votes at about the same time.
+                // Isolate every node, so that they all request votes at about the same time.
                 _ if self.hits_all && rng.random() => {
                     Some(Fault::Partition { blocks: settings.nodes.iter().map(|node| vec![*node]).collect() })
                 }
@@ -141,7 +142,8 @@ impl Mix {
     }
 }
 
-/// One of Maelstrom's four shapes. None if it separates no nodes, as a third of three nodes does.
+/// Picks one of Maelstrom's four partition shapes. Returns `None` if the shape separates no nodes, as with
+/// the minority third of a three-node cluster.
 fn partition(nodes: &[NodeId], rng: &mut ChaCha8Rng) -> Option<Fault> {
     let mut nodes = nodes.to_vec();
     nodes.shuffle(rng);
@@ -158,7 +160,7 @@ fn partition(nodes: &[NodeId], rng: &mut ChaCha8Rng) -> Option<Fault> {
         .then(|| Fault::Partition { blocks: vec![few.to_vec(), many.to_vec()] })
 }
 
-/// Each node hears only the majority around it.
+/// Arranges the nodes in a ring, in which each node receives messages only from the nearest majority.
 fn ring(nodes: &[NodeId]) -> Option<Fault> {
     let (count, majority) = (nodes.len(), nodes.len() / 2 + 1);
     let mut links = Vec::new();

@@ -10,18 +10,19 @@ use serde_json::Value;
 
 use crate::MILLISECOND;
 
-/// What happens to the nodes. [`Script::draw`] makes one from the seed.
+/// The ops and faults of a run. [`Script::draw`] generates a script from the seed.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]
 pub struct Script {
-    /// The ops before the final reads, in the order of their times; none if the workload draws them.
+    /// The ops before the final reads, in time order. `None` if the workload generates them.
     pub ops: Option<Vec<PlannedOp>>,
     /// The faults. They may overlap, and all end at the time limit.
     pub faults: Vec<PlannedFault>,
 }
 
-/// An op, as a history records its invocation. If its client is still busy, it is invoked as soon as that is idle.
+/// A scheduled invocation. If its client is busy at that time, the op is invoked as soon as the client is
+/// idle.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]
@@ -49,18 +50,18 @@ pub struct PlannedFault {
     pub from: u64,
     /// When it is healed.
     pub until: u64,
-    /// What it does.
+    /// The fault to inject.
     pub fault: Fault,
 }
 
 impl PlannedFault {
-    /// This fault between these times.
+    /// Schedules a fault for the given interval.
     pub fn new(from: u64, until: u64, fault: Fault) -> PlannedFault {
         PlannedFault { from, until, fault }
     }
 }
 
-/// A fault. None affects clients or services.
+/// A fault. Faults never target clients or services.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, strum::IntoStaticStr)]
 #[serde(tag = "kind", rename_all = "kebab-case", deny_unknown_fields)]
 #[strum(serialize_all = "kebab-case")]
@@ -73,7 +74,7 @@ pub enum Fault {
     },
     /// Messages on some links are dropped.
     Cut {
-        /// Each from its first node to its second.
+        /// The directed links, as `(from, to)` pairs.
         links: Vec<(NodeId, NodeId)>,
     },
     /// The node that has lately sent the most messages is cut off. It is recorded as the resulting partition.
@@ -82,40 +83,40 @@ pub enum Fault {
     /// partitions.
     #[non_exhaustive]
     Chase {
-        /// The mean time for which a leader is left alone otherwise.
+        /// The mean time for which a leader is left alone, unless a message triggers the cut.
         interval: u64,
     },
     /// Messages are held back, each until its receiver repeats its request after a pause, as in a later election.
     #[non_exhaustive]
     Hold {
-        /// How many of a hundred.
+        /// The percentage of messages to hold.
         percent: u32,
     },
     /// Messages are lost.
     Loss {
-        /// How many of a hundred.
+        /// The percentage of messages to drop.
         percent: u32,
     },
     /// Messages are delayed.
     Late {
-        /// How many of a hundred.
+        /// The percentage of messages to delay.
         percent: u32,
         /// The longest delay.
         max_delay: u64,
     },
     /// Messages arrive a second time.
     Duplicates {
-        /// How many of a hundred.
+        /// The percentage of messages to duplicate.
         percent: u32,
         /// The longest time between the two copies.
         max_delay: u64,
     },
-    /// A node is stopped, and continues at the end.
+    /// A node is paused, and resumes when the fault is healed.
     Pause {
         /// The node.
         node: NodeId,
     },
-    /// A node is killed, and is started and initialized again at the end.
+    /// A node is killed. It is restarted and initialized when the fault is healed.
     Kill {
         /// The node.
         node: NodeId,

@@ -1,6 +1,7 @@
 //! The services that nodes can use by name: three key-value stores, and a source of timestamps.
 //!
-//! `seq-kv` and `lww-kv` use all the freedom of their guarantees, as Maelstrom's do. Keys and values are any JSON.
+//! As in Maelstrom, `seq-kv` and `lww-kv` deliberately return the stale values that their consistency models
+//! allow. Keys and values can be any JSON.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -11,7 +12,7 @@ use serde_json::Value;
 use crate::json;
 use crate::message::Address;
 
-/// How many of its latest states `seq-kv` may answer from.
+/// The number of recent states from which `seq-kv` may serve a request.
 const SEQUENTIAL_STATES: u64 = 32;
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, strum::Display)]
@@ -26,7 +27,7 @@ pub(crate) enum Service {
 impl Service {
     pub(crate) const ALL: [Service; 4] = [Service::LinKv, Service::SeqKv, Service::LwwKv, Service::LinTso];
 
-    /// The requests that it answers, for a sentence.
+    /// Lists the supported request types, for use in an error message.
     pub(crate) fn requests(self) -> &'static str {
         if self == Service::LinTso { "`ts`" } else { "`read`, `write` or `cas`" }
     }
@@ -37,7 +38,8 @@ pub(crate) struct Services {
     rng: ChaCha8Rng,
     linearizable: Store,
     sequential: Sequential,
-    /// Maelstrom's two replicas never exchange their writes, and programs are written against that.
+    /// The two replicas of `lww-kv`. In Maelstrom they never exchange writes, and programs are written for
+    /// that behavior.
     replicas: [Store; 2],
     next_timestamp: u64,
 }
@@ -54,7 +56,7 @@ impl Services {
         self.linearizable.bytes + self.sequential.bytes + of_replicas
     }
 
-    /// The body of the reply; none if the service has no such request.
+    /// Handles a request, and returns the reply's body. Returns `None` for an unsupported request type.
     pub(crate) fn answer(&mut self, service: Service, sender: Address, body: &str) -> Option<String> {
         let fields = match service {
             Service::LinKv => self.linearizable.apply(&Request::read(body, true)?),
@@ -101,7 +103,8 @@ impl<'a> Request<'a> {
         Some(Request { key: json::canonical(field("key")).into_owned(), action })
     }
 
-    /// The fields of the reply if the key has this value, and its new value if that is another one.
+    /// Evaluates the request against the key's current value. Returns the reply's fields, and the new value
+    /// if it changed.
     fn outcome(&self, current: Option<&str>) -> (String, Option<&'a str>) {
         let error =
             |code: u32, text: &str| format!(r#""type":"error","code":{code},"text":{}"#, Value::from(text));
@@ -125,7 +128,7 @@ impl<'a> Request<'a> {
     }
 }
 
-/// A store with one state.
+/// A store that keeps only the latest value of each key.
 #[derive(Default)]
 struct Store {
     values: BTreeMap<String, String>,
@@ -146,7 +149,7 @@ impl Store {
     }
 }
 
-/// A store in which each sender moves forward through one sequence of states, at its own pace.
+/// A sequentially consistent store. Each sender advances through the same sequence of states at its own pace.
 #[derive(Default)]
 struct Sequential {
     /// The recent values of each key, each with the number of the first state that has it.

@@ -8,14 +8,14 @@ use crate::SECOND;
 use crate::variation::Choice;
 use crate::workloads::{Topology, Workload};
 
-/// All that determines a run, except for the program. Times are nanoseconds.
+/// The parameters that determine a run, apart from the program under test. Times are in nanoseconds.
 #[derive(Clone, PartialEq, Debug)]
 #[non_exhaustive]
 #[expect(clippy::struct_excessive_bools, reason = "each is a setting of its own")]
 pub struct Settings {
-    /// Fixes every random choice.
+    /// The seed for all random choices.
     pub seed: u64,
-    /// What clients ask, and how the answers are checked.
+    /// The workload, which defines the ops and how their results are checked.
     pub workload: Workload,
     /// The nodes; at least one.
     pub nodes: Vec<NodeId>,
@@ -33,7 +33,7 @@ pub struct Settings {
     pub distribution: Distribution,
     /// The kinds of faults that [`Script::draw`](crate::Script::draw) may use.
     pub nemesis: Vec<FaultKind>,
-    /// The mean duration of a fault, and of the calm after it.
+    /// The mean duration of a fault, and of the quiet period after it.
     pub nemesis_interval: u64,
     /// The neighbours that the workload `broadcast` suggests.
     pub topology: Topology,
@@ -43,11 +43,11 @@ pub struct Settings {
     pub levels: Vec<Level>,
     /// How many keys transactions and logs use at a time.
     pub key_count: usize,
-    /// The most steps of a transaction.
+    /// The maximum number of steps in a transaction.
     pub max_txn_length: usize,
-    /// After how many writes a key of transactions or logs is replaced.
+    /// The number of writes after which the transaction and log workloads retire a key.
     pub max_writes_per_key: u64,
-    /// The run ends after so many messages. By default, that depends on the number of ops.
+    /// The message limit at which the run stops. The default depends on the number of ops.
     pub max_messages: Option<u64>,
     /// Whether the stricter rules decide the verdict, too.
     pub strict: bool,
@@ -57,13 +57,13 @@ pub struct Settings {
     pub needs_progress: bool,
     /// True if clients continue after the time limit until the cluster has recovered from its faults.
     pub awaits_recovery: bool,
-    /// The settings that [`Settings::varied`] draws.
+    /// The settings that [`Settings::varied`] randomizes.
     pub choices: Vec<Choice>,
     /// Whether `lin-kv` writes each value once, and reads its keys back after faults.
     pub reads_back: bool,
-    /// The least time for which a client waits for a reply.
+    /// The minimum client timeout.
     pub min_timeout: u64,
-    /// How long after its start the last node gets its first `init`.
+    /// The delay between starting the last node and sending its first `init`.
     pub init_delay: u64,
 }
 
@@ -101,7 +101,7 @@ impl Settings {
     }
 }
 
-/// How latencies vary.
+/// The distribution of message latencies.
 #[derive(
     Clone,
     Copy,
@@ -118,7 +118,7 @@ impl Settings {
 #[strum(serialize_all = "kebab-case")]
 #[non_exhaustive]
 pub enum Distribution {
-    /// Not at all, so messages keep their order.
+    /// All latencies are equal, so messages stay in order.
     Constant,
     /// From 0 to twice the mean.
     Uniform,
@@ -139,9 +139,9 @@ pub enum FaultKind {
     Isolate,
     /// Some messages between nodes are lost.
     Loss,
-    /// Some arrive late, after newer ones.
+    /// Some messages are delayed, and arrive out of order.
     Late,
-    /// Some arrive twice.
+    /// Some messages arrive twice.
     Duplicates,
     /// A node is stopped, and continues later.
     Pause,
@@ -150,7 +150,7 @@ pub enum FaultKind {
 }
 
 impl FaultKind {
-    /// What `all` stands for: the faults that every correct solution survives.
+    /// The faults that `all` selects. Every correct solution tolerates them.
     pub const ALL: &[FaultKind] =
         &[FaultKind::Partition, FaultKind::Isolate, FaultKind::Loss, FaultKind::Late, FaultKind::Pause];
 }

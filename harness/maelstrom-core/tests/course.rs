@@ -1,4 +1,4 @@
-//! Whole runs of a small gossip protocol, at a place whose nodes are values and whose time jumps.
+//! End-to-end runs of a small gossip protocol, with in-memory nodes and a simulated clock.
 #![expect(clippy::unwrap_used, reason = "a test may stop where it stands")]
 
 use std::collections::BTreeSet;

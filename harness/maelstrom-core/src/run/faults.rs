@@ -15,17 +15,17 @@ use crate::script::{Fault, PlannedFault, Script};
 use crate::settings::Settings;
 use crate::workloads::Workload;
 
-/// The changes that are still to come.
+/// The pending fault injections and heals.
 pub(super) struct Faults<'a> {
     planned: &'a [PlannedFault],
-    /// Each with its time, and the position of its fault.
+    /// The pending changes in time order, each with its time and its fault's index in `planned`.
     changes: VecDeque<(u64, Change, usize)>,
-    /// The chases that are going on, each with the position of its current partition in the record.
+    /// The active chases, each with the index of its current partition in the recorded script.
     chases: Vec<(Chase, usize)>,
     rng: ChaCha8Rng,
 }
 
-/// At the same time, a heal comes first.
+/// A fault transition. `Heal` sorts first, so it is applied before an injection with the same time.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Change {
     Heal,
@@ -119,7 +119,7 @@ impl Run<'_> {
         self.begin(position, planned);
     }
 
-    /// Cuts off a node, mostly the one that the others follow, and lets the previous target of this chase return.
+    /// Heals the chase's previous partition, and cuts off its next target, which is usually the leader.
     fn strike(&mut self, position: usize, interval: u64, from: u64) {
         // A node that is cut off from the majority keeps sending, but no longer leads.
         let settings = self.settings;
@@ -184,7 +184,7 @@ impl Run<'_> {
         }
         self.source.on_heal();
 
-        // Ops from a list cannot continue.
+        // Waiting for recovery takes extra ops, which a fixed list can't supply.
         if self.settings.awaits_recovery && self.source.is_drawn() {
             let node = match fault {
                 Fault::Kill { node } | Fault::Pause { node } => {
@@ -196,7 +196,8 @@ impl Run<'_> {
         }
     }
 
-    /// Brings each node into the state that the active faults ask for. So faults may overlap in any way.
+    /// Kills, restarts, pauses or resumes each node to match the active faults. Deriving the state this way
+    /// allows faults to overlap arbitrarily.
     fn update_nodes(&mut self) -> Result<(), Stop> {
         for (position, &node) in self.settings.nodes.iter().enumerate() {
             let is_active = |fault: Fault| self.router.faults.values().any(|active| *active == fault);
@@ -232,7 +233,7 @@ impl Run<'_> {
         Ok(())
     }
 
-    /// As in all histories, a fault has one line before it is carried out, and one after.
+    /// Records a fault as two history lines, because the format expects an invocation and a completion.
     fn record_fault(&mut self, f: &str, fault: &Fault) {
         let value = match fault {
             Fault::Partition { blocks } => json!({ "blocks": blocks }),

@@ -1,12 +1,13 @@
-//! The course of a run.
+//! Drives a run through its phases.
 //!
-//! 1. The nodes start, and answer `init`, and `topology` if the workload has one.
-//! 2. Until the time limit, clients invoke ops, and faults come and go. Clients then continue until the cluster has
-//!    [recovered](recovery). Open ops may still end. A generated case gets there sooner if its history is already invalid.
+//! 1. The nodes start and reply to `init`, and to `topology` if the workload uses it.
+//! 2. Until the time limit, clients invoke ops while faults are injected and healed. Clients then continue
+//!    until the cluster has [recovered](recovery), and pending ops get time to complete. A generated case
+//!    ends this phase early if its history is already invalid.
 //! 3. If the workload has final reads, the healed nodes get time to settle, and every client reads.
 //!
-//! One thread does everything, in one loop: deliver what has arrived, do what is due, wait for the nodes. The parts of
-//! [`Run`] are in `nodes`, `network`, `ops` and `faults`.
+//! A single-threaded event loop delivers messages, handles deadlines, and waits for the nodes. The remaining
+//! methods of [`Run`] are in `nodes`, `network`, `ops` and `faults`.
 
 mod chase;
 mod comeback;
@@ -40,13 +41,13 @@ use crate::services::Services;
 use crate::settings::Settings;
 use crate::workloads::{Ends, Workload};
 
-/// The least time between two checks of the history during a run.
+/// The minimum time between two checks of the history during a run.
 const CHECK_INTERVAL: u64 = 2 * SECOND;
 
-/// Runs a test. With the same settings, script and events of the place, the record is the same.
+/// Runs a test. The same settings, script and events from `place` always produce the same record.
 ///
 /// # Errors
-/// The place has failed. What the nodes do wrong is part of the record.
+/// Fails only if `place` fails. Misbehavior by the nodes is reported in the record.
 pub fn run(
     settings: &Settings,
     script: &Script,
@@ -107,12 +108,12 @@ struct Run<'a> {
     settings: &'a Settings,
     place: &'a mut dyn Place,
     observer: &'a mut dyn Observer,
-    /// The time at which the place was last asked.
+    /// The latest reading of the clock of `place`.
     now: u64,
     phase: Phase,
     /// When the setup ended.
     began: u64,
-    /// For how long after that the history is known to have no violation.
+    /// The time of the last interim check of the history, relative to `began`.
     checked: u64,
 
     directory: Directory,
@@ -128,7 +129,7 @@ struct Run<'a> {
     faults: Faults<'a>,
 
     history: Pairing<Plain, Answered>,
-    /// How many lines the history has, how many ops, and the size of all replies in it.
+    /// The number of lines in the history.
     lines: u64,
     ops: u64,
     answer_bytes: usize,
@@ -148,7 +149,7 @@ enum Phase {
     Recovery {
         until: u64,
     },
-    /// The last ops end.
+    /// Pending ops complete, and no new ops are invoked.
     Drain,
     Settle {
         until: u64,
@@ -177,7 +178,8 @@ impl Run<'_> {
         self.observer.notice(self.now, Notice::Phase("starting the nodes"));
         self.start_nodes()?;
         loop {
-            // Replies come first: one that has arrived is in time, even if the harness was slow to read it.
+            // Deliver replies before checking timeouts, so that a slow harness doesn't make a reply count as
+            // late.
             self.deliver()?;
             self.initialize_late()?;
             self.expire_setups()?;
@@ -204,9 +206,9 @@ impl Run<'_> {
         }
     }
 
-    /// Ends the ops and faults of a drawn case if its history is already invalid.
+    /// Stops the ops and faults of a generated case if its history is already invalid.
     fn stop_at_violation(&mut self) -> Result<(), Stop> {
-        // The rules of the other workloads need final reads, or an answer to each op.
+        // A partial history can't be checked if the workload needs final reads, or a reply to every op.
         let can_tell = self.settings.reads_back
             && !self.settings.workload.has_final_reads()
             && self.settings.workload != Workload::Echo;
@@ -225,7 +227,7 @@ impl Run<'_> {
         Ok(())
     }
 
-    /// Begins the next phase if this one is over, and says so.
+    /// Starts the next phase if the current phase is over. Returns true if the phase changed.
     fn advance_phase(&mut self) -> Result<bool, Stop> {
         let Settings { time_limit, settle, workload, .. } = *self.settings;
         let is_idle = self.clients.iter().all(|client| client.open.is_none() && client.next_final.is_none());
@@ -260,7 +262,7 @@ impl Run<'_> {
         Ok(true)
     }
 
-    /// When the next thing is due that does not depend on the nodes.
+    /// Returns the next time at which the event loop must wake up, even if no node produces output.
     fn next_deadline(&self) -> u64 {
         let of_phase = match self.phase {
             Phase::Ops { until } => [Some(until), self.next_op(), self.next_fault()],
@@ -274,7 +276,7 @@ impl Run<'_> {
         all.flatten().min().unwrap_or(self.now)
     }
 
-    /// Counts a mistake that does not end the run. Only the first of its kind is described.
+    /// Counts a protocol error that doesn't end the run. Only the first description for each rule is kept.
     fn complain(&mut self, rule: &'static str, sentence: String, message: &Message) {
         let op = self.op_of(message);
         match self.complaints.iter_mut().find(|complaint| complaint.rule == rule) {
@@ -288,7 +290,7 @@ impl Run<'_> {
         }
     }
 
-    /// The index of the next line of the history.
+    /// Allocates the next history index.
     fn next_line(&mut self) -> u64 {
         self.lines += 1;
         self.lines - 1

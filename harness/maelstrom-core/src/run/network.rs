@@ -1,4 +1,4 @@
-//! Sending and delivering messages, and the limits that end a storm of them.
+//! Sends and delivers messages, and enforces the limits that stop a message storm.
 
 use std::rc::Rc;
 use std::sync::Arc;
@@ -11,14 +11,14 @@ use crate::place::Notice;
 use crate::router::Packet;
 use crate::services::Service;
 
-/// By default, a run may have so many messages, and so many more for each op.
+/// The default message limit is `MAX_MESSAGES`, plus `MAX_MESSAGES_PER_OP` for each op.
 const MAX_MESSAGES: u64 = 500_000;
 const MAX_MESSAGES_PER_OP: u64 = 200;
-/// The most bytes that may be in flight, or wait for one node.
+/// The maximum number of bytes in flight, or queued for one node.
 const MAX_BACKLOG: usize = 64 << 20;
-/// The most bytes that all services together keep.
+/// The maximum number of bytes stored across all services.
 const MAX_STORED: usize = 512 << 20;
-/// How much of its last message is kept for the case that a node crashes, in bytes.
+/// The number of bytes of a node's last input to keep for a crash report.
 const LAST_INPUT: usize = 200;
 
 impl Run<'_> {
@@ -72,7 +72,8 @@ impl Run<'_> {
         Ok(())
     }
 
-    /// Tells the faults that wait for it if a message shows that its sender has changed its role, and returns that.
+    /// Returns true if a message indicates that its sender changed roles. In that case, also notifies the
+    /// faults that are waiting for a role change.
     fn observe(&mut self, message: &Message, kind: &Arc<str>) -> bool {
         let (Address::Node(sender), Address::Node(_)) = (message.from, message.dest) else { return false };
         let changes_role = self.activity.count(self.now, sender, kind);
@@ -87,7 +88,7 @@ impl Run<'_> {
         changes_role
     }
 
-    /// Delivers all messages that have arrived, and those that these cause at once.
+    /// Delivers all messages that have arrived, including any zero-latency messages that they trigger.
     pub(super) fn deliver(&mut self) -> Result<(), Stop> {
         while let Some(Packet { id, message, mut fate, entry, .. }) = self.router.arrive(self.now) {
             self.journal.disturbed += u64::from(fate == Fate::Cut);
@@ -165,7 +166,7 @@ impl Run<'_> {
         if message.involves_client() { &mut self.journal.clients } else { &mut self.journal.servers }
     }
 
-    /// The op that a client has open while this message goes to it or comes from it.
+    /// Returns the history index of the pending op of the client that sends or receives this message.
     pub(super) fn op_of(&self, message: &Message) -> Option<u64> {
         let ((Address::Client(name), _) | (_, Address::Client(name))) = (message.src, message.dest) else {
             return None;

@@ -1,4 +1,5 @@
-//! The nodes of a run: their setup, their output, and the reasons for which they end it.
+//! Initializes the nodes, processes their output, and ends the run if a node crashes or violates the
+//! protocol.
 
 use std::collections::VecDeque;
 use std::mem;
@@ -26,23 +27,24 @@ const FLUSH_TIMEOUT: u64 = SECOND;
 const MAX_LINE: usize = 16 << 20;
 /// Longer lines of a log are split.
 const MAX_LOG_LINE: usize = 1 << 20;
-/// How many lines of its log go with a finding about a node, and how many bytes of each.
+/// The number of log lines to attach to a finding about a node, and the maximum bytes per line.
 const LAST_WORDS: (usize, usize) = (12, 300);
 
 pub(super) struct Node {
-    /// The connection that sets it up.
+    /// The client connection that sends `init` and `topology`.
     pub(super) setup: Connection,
-    /// When it gets its `init`, if that is still to come.
+    /// The time at which to send a delayed `init`, if it is still pending.
     init_due: Option<u64>,
     pub(super) is_down: bool,
-    /// Since when it is paused.
+    /// The time at which the current pause began.
     pub(super) paused: Option<u64>,
     /// The start of the last message that it was given.
     pub(super) last_input: String,
-    /// The lines from other nodes that wait until it has shown that it knows its name. A program that handles each
-    /// message in a thread would otherwise answer some before its `init`, whenever it starts later than the others.
+    /// Messages from other nodes, buffered until this node sends its first message and so shows that it knows
+    /// its name. Otherwise, a node that starts late and uses a thread per message could handle them before
+    /// `init`.
     pub(super) early: Option<String>,
-    /// What it has written after the last line end.
+    /// The incomplete last line of standard output.
     stdout: Vec<u8>,
     stderr: Vec<u8>,
     last_words: VecDeque<String>,
@@ -71,13 +73,14 @@ impl Node {
         !self.is_down && self.init_due.is_none() && self.setup.waiting.is_none()
     }
 
-    /// When its setup begins or times out. That clock stands still while the node does.
+    /// Returns the time at which the node's setup starts or times out. A node that is down or paused has no
+    /// deadline.
     pub(super) fn deadline(&self) -> Option<u64> {
         self.init_due.or(self.setup.deadline()).filter(|_| !self.is_down && self.paused.is_none())
     }
 }
 
-/// Appends bytes to a buffer, and takes out the complete lines, with their line ends.
+/// Appends bytes to a buffer, and then removes and returns all complete lines, including their newlines.
 fn complete_lines(buffer: &mut Vec<u8>, bytes: &[u8]) -> Vec<u8> {
     let end = bytes.iter().rposition(|byte| *byte == b'\n').map_or(0, |last| last + 1);
     if end == 0 {
@@ -120,7 +123,7 @@ impl Run<'_> {
         Ok(())
     }
 
-    /// Starts a node that was killed. It has lost all but its files.
+    /// Restarts a killed node. Only its files survive.
     pub(super) fn restart(&mut self, node: usize) -> Result<(), Stop> {
         self.place.start(node)?;
         self.nodes[node] =
@@ -137,7 +140,7 @@ impl Run<'_> {
         self.send(message)
     }
 
-    /// Takes the reply to a request of the setup.
+    /// Handles the reply to `init` or `topology`.
     pub(super) fn on_setup_reply(
         &mut self,
         node: usize,
@@ -209,7 +212,7 @@ impl Run<'_> {
         lines.join("\n")
     }
 
-    /// Gives a node the messages that have waited for it. Returns whether there were any.
+    /// Delivers the messages that were buffered during a node's startup. Returns true if there were any.
     fn release_early(&mut self, node: usize) -> Result<bool, Stop> {
         let lines = self.nodes[node].early.take().unwrap_or_default();
         lines.lines().try_for_each(|line| self.write(node, line.to_owned()))?;
@@ -225,7 +228,7 @@ impl Run<'_> {
         }
     }
 
-    /// Logs the last line of a node, if that has no line end.
+    /// Logs any buffered standard error output that has no trailing newline.
     pub(super) fn flush_log(&mut self, node: usize) {
         let rest = mem::take(&mut self.nodes[node].stderr);
         if !rest.is_empty() {
@@ -263,7 +266,7 @@ impl Run<'_> {
         let Some(node) = self.nodes.iter().position(is_late) else { return Ok(()) };
         let (request, _) = self.nodes[node].setup.waiting.take().expect("it has a deadline");
         if self.release_early(node)? {
-            // It may have waited for one of these.
+            // The node may have been waiting for one of the buffered messages, so restart the timeout.
             self.nodes[node].setup.waiting = Some((request, self.now + SETUP_TIMEOUT));
             return Ok(());
         }
@@ -301,7 +304,8 @@ impl Run<'_> {
         Err(self.broken(node, finding))
     }
 
-    /// Closes the input of a node. Returns the reply to its setup if it then writes one: a buffer has held that back.
+    /// Detects a missing flush by closing the node's input. Returns the setup reply if the node then writes
+    /// it.
     fn held_back(&mut self, node: usize) -> Result<Option<String>, Stop> {
         self.place.close_input(node);
         let deadline = self.now + FLUSH_TIMEOUT;
@@ -322,7 +326,8 @@ impl Run<'_> {
         Ok(None)
     }
 
-    /// Other lines say nothing about a buffer: a node may gossip all the time, and never answer.
+    /// True if the line is a message to the setup client. Other output is no evidence of a missing flush,
+    /// because a node may gossip constantly and never reply.
     fn is_setup_reply(&self, node: usize, line: &[u8]) -> bool {
         let client = Address::Client(self.nodes[node].setup.name);
         self.directory.parse(node, line).is_ok_and(|message| message.dest == client)

@@ -28,12 +28,12 @@ const TIMEOUT: u64 = 5 * SECOND;
 /// How long the final polls of `kafka` may go on, and the time between two of them.
 pub(super) const FINAL_POLLS: u64 = 10 * SECOND;
 const FINAL_POLL_INTERVAL: u64 = 200 * MILLISECOND;
-/// An op that is late by less does not delay the following ones. So the delay of waking up does not lower the rate.
+/// An op can be this late without delaying later ops. This keeps wakeup latency from lowering the rate.
 const CATCH_UP: u64 = 5 * MILLISECOND;
-/// The most bytes of all answers together. The history is kept in memory, where it takes many times that.
+/// The maximum total size of all replies, in bytes. The in-memory history takes many times as much.
 const MAX_ANSWERS: usize = 100 << 20;
 
-/// Where the ops before the final reads come from. Times count from the first op.
+/// The source of the ops before the final reads. Times are relative to the end of the setup.
 pub(super) enum Source<'a> {
     Drawn(Box<Drawn<'a>>),
     /// The remaining ops of each client.
@@ -44,7 +44,7 @@ pub(super) struct Drawn<'a> {
     generator: Generator<'a>,
     pace: ChaCha8Rng,
     due: u64,
-    /// The idle clients that are to write at once.
+    /// The idle clients that should write immediately.
     burst: VecDeque<usize>,
 }
 
@@ -104,7 +104,7 @@ impl Run<'_> {
         }
     }
 
-    /// When the next op is due that has an idle client.
+    /// Returns the time at which the next op for an idle client is due.
     pub(super) fn next_op(&self) -> Option<u64> {
         let due = match &self.source {
             Source::Drawn(drawn) if !drawn.burst.is_empty() => Some(0),
@@ -141,7 +141,7 @@ impl Run<'_> {
         Ok(())
     }
 
-    /// Makes the run go on until this kind of op is served. Ops from a list cannot go on.
+    /// Extends the run until this kind of op is served. A run with a fixed list of ops can't be extended.
     fn await_service(&mut self, op: &Op) {
         let can_go_on = matches!((self.phase, &self.source), (Phase::Ops { .. }, Source::Drawn(_)));
         if self.settings.needs_progress && can_go_on {
@@ -183,7 +183,7 @@ impl Run<'_> {
         Ok(())
     }
 
-    /// The next step of a new client of `kafka`, which reads all logs from their start.
+    /// Invokes the next final poll of a fresh `kafka` client, which reads every log from the start.
     fn poll_to_end(&mut self, client: usize, until: u64) -> Result<(), Stop> {
         let Client { positions, next_final, .. } = &mut self.clients[client];
         if self.now >= until || self.ends.are_reached_by(positions) {
@@ -296,7 +296,7 @@ impl Run<'_> {
         self.complete(client, rpc::failed(self.settings.workload, op, code, why));
     }
 
-    /// Takes a message to the client with this number in its name.
+    /// Handles a message to a client. `name` is the number in the client's address.
     pub(super) fn on_client_message(&mut self, name: usize, message: &Message) -> Result<(), Stop> {
         let client = self.clients.iter().position(|client| client.connection.name == name);
         let connection = match client {
@@ -307,7 +307,7 @@ impl Run<'_> {
             self.journal.to_closed_client =
                 Some((Arc::clone(self.directory.name(message.from)), name, self.now));
         }
-        // A reply that comes too late is no mistake.
+        // A late reply is not a protocol error.
         let Some(connection) = connection.filter(|connection| connection.waiting.is_some()) else {
             return Ok(());
         };

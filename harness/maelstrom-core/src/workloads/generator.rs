@@ -1,4 +1,4 @@
-//! Draws ops with the same distributions as Maelstrom's generators, unless the settings ask for `read_back`.
+//! Generates ops with the same distributions as Maelstrom's generators, unless `reads_back` is set.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,11 +13,12 @@ use crate::SECOND;
 use crate::random::Stream;
 use crate::settings::Settings;
 
-/// A key of `lin-kv` is replaced when so many processes have used it, since each has left an op without an outcome.
+/// A `lin-kv` key is retired after this many processes have used it, because each replaced process leaves an
+/// op with an unknown outcome.
 const PROCESSES_PER_KEY: usize = 20;
 /// How long a client of `kafka` lasts, on average.
 const CLIENT_LIFETIME: u64 = 30 * SECOND;
-/// One op of `kafka` in so many is an `assign`.
+/// On average, one in this many `kafka` ops is an `assign`.
 const ASSIGN_EVERY: u32 = 64;
 
 pub(crate) struct Generator<'a> {
@@ -78,7 +79,8 @@ impl<'a> Generator<'a> {
         self.next - 1
     }
 
-    /// One client of each node only reads. The others soon all wait for their writes at a leader that is cut off.
+    /// Generates a `lin-kv` op in read-back mode. Given enough clients, one per node only reads, because the
+    /// others soon block on writes when their leader is partitioned.
     fn op_with_read_back(&mut self, client: usize) -> Op {
         let nodes = self.settings.nodes.len();
         if client < nodes && self.settings.concurrency >= 2 * nodes {
@@ -102,7 +104,8 @@ impl<'a> Generator<'a> {
         users.insert(process);
         let key = Some(Key::new(key.to_string()));
 
-        // Maelstrom refuses a group with too few clients. Here, each of them reads and writes.
+        // Maelstrom rejects a group with too few clients. We let each client in such a group both read and
+        // write.
         let is_whole = (group + 1) * 2 * nodes <= self.settings.concurrency;
         let reads = if is_whole { client % (2 * nodes) < nodes } else { self.rng.random() };
         let (from, to) = (self.rng.random_range(0..5), self.rng.random_range(0..5));
@@ -143,7 +146,7 @@ impl<'a> Generator<'a> {
         }
     }
 
-    /// A key, and in half of the cases the next value to write to it.
+    /// Picks a key. Half of the time, also returns the next value to write to it.
     fn access(&mut self) -> (u64, Option<u64>) {
         let slot = self.active_slot();
         if self.rng.random() {

@@ -1,4 +1,5 @@
-//! What the clients of the workload `kafka` remember: each its positions, and all together the ends of the logs.
+//! Client state for the `kafka` workload: each client's poll positions, and the shared end offsets of the
+//! logs.
 
 use std::collections::BTreeMap;
 
@@ -45,7 +46,7 @@ pub(super) fn highest_offsets(messages: &Value) -> impl Iterator<Item = (&str, i
 pub(crate) struct Ends(BTreeMap<String, (i64, Option<i64>)>);
 
 impl Ends {
-    /// Takes the value of an acknowledged op.
+    /// Updates the offsets from the result of a successful op.
     pub(crate) fn observe(&mut self, value: &Value) {
         let mut note = |key: &str, offset: i64, is_polled: bool| {
             let (known, polled) = self.0.entry(key.to_owned()).or_insert((offset, None));

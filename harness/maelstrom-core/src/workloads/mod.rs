@@ -1,7 +1,8 @@
-//! Maelstrom's ten workloads: which ops clients invoke, and which requests carry them out. Their rules are in `check`.
+//! Maelstrom's ten workloads: the ops that clients invoke, and the requests that implement them. Their rules
+//! are in `check`.
 //!
-//! Ops have the form that `harness check` reads. They are data without a type of their own, so that a recorded op can be
-//! played again.
+//! Ops use the format that `harness check` reads. They are untyped data, so that a recorded op can be
+//! replayed.
 
 mod generator;
 mod kafka;
@@ -19,14 +20,14 @@ pub use self::topology::Topology;
 /// The argument that marks a read as final.
 pub(crate) const FINAL: &str = "final";
 
-/// What clients ask.
+/// A Maelstrom workload.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, strum::Display, strum::EnumString, strum::VariantNames)]
 #[strum(serialize_all = "kebab-case")]
 #[derive(serde::Serialize, serde::Deserialize)]
 #[serde(rename_all = "kebab-case")]
 #[non_exhaustive]
 pub enum Workload {
-    /// A text is sent back.
+    /// Nodes echo a string back.
     Echo,
     /// No id is generated twice.
     UniqueIds,
@@ -49,7 +50,7 @@ pub enum Workload {
 }
 
 impl Workload {
-    /// The workload of the registry that reads its histories, if there is one.
+    /// Returns the name of the registered workload that can check this workload's histories, if any.
     pub fn in_registry(self) -> Option<&'static str> {
         match self {
             Workload::Echo => None,

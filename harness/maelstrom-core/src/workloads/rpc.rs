@@ -1,4 +1,4 @@
-//! The requests that carry out ops, and what their replies mean.
+//! Translates ops into requests, and replies into outcomes.
 
 use history::{Answered, Key, NodeId, Outcome};
 use serde_json::{Map, Value, json};
@@ -7,7 +7,7 @@ use super::kafka::highest_offsets;
 use super::{FINAL, Op, Positions, Workload};
 use crate::json::{self, quoted};
 
-/// The errors after which a request has certainly not happened. All others leave that open.
+/// The error codes that mean a request definitely had no effect. Any other code leaves the outcome unknown.
 const DEFINITE_ERRORS: [(i64, &str); 9] = [
     (1, "node-not-found"),
     (10, "not-supported"),
@@ -29,11 +29,12 @@ pub(crate) struct Request {
     answer: Option<(&'static str, Shape)>,
 }
 
-/// What a field of a reply must be.
+/// The expected type of a reply field.
 #[derive(Clone, Copy, Debug)]
 enum Shape {
     Any,
-    /// Anything, but it is only compared, and must not be rounded or mistaken for another type.
+    /// Any value that is only compared for equality. It must not be rounded or confused with a different
+    /// type.
     Opaque,
     Integer,
     List,
@@ -42,22 +43,22 @@ enum Shape {
     Messages,
 }
 
-/// How a request has ended.
+/// A parsed reply.
 pub(crate) enum Reply {
-    /// With the field of the answer, or null.
+    /// Success, with the value of the result field, or null if the reply has no such field.
     Ok(Value),
     Error {
         code: Option<i64>,
         text: String,
     },
-    /// The end of a sentence that says what is wrong with it.
+    /// An invalid reply. The string explains the problem, as the last part of an error message.
     Malformed(String),
 }
 
-/// What a client does next for its op.
+/// A client's next step in executing an op.
 pub(crate) enum Step {
     Send(Request),
-    /// The same, and the op has this value if that request succeeds.
+    /// Sends a last request. If it succeeds, the op completes with this value.
     SendThen(Request, Value),
     End(Outcome<Answered>),
 }
@@ -175,7 +176,8 @@ impl Shape {
     }
 }
 
-/// A value as a text, since checkers take only numbers and texts. They take `"3"` for `3`, so that keeps its quotes.
+/// Encodes a value as a string, because the checkers accept only numbers and strings. They treat `"3"` and
+/// `3` as equal, so a string that is itself valid JSON keeps its quotes.
 fn opaque(text: &str, value: Value) -> Value {
     match &value {
         Value::String(content) if serde_json::from_str::<Value>(content).is_err() => value,

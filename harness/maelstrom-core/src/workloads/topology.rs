@@ -3,7 +3,7 @@
 use history::NodeId;
 use serde_json::{Map, Value, json};
 
-/// A shape of neighbourhood.
+/// The shape of the neighbour graph.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, strum::Display, strum::EnumString, strum::VariantNames)]
 #[strum(serialize_all = "lowercase")]
 #[derive(serde::Serialize, serde::Deserialize)]
@@ -38,7 +38,7 @@ impl Topology {
         all.collect::<Map<_, _>>().into()
     }
 
-    /// In Maelstrom's order. Some may lie beyond the last node.
+    /// Returns the indexes of a node's neighbours, in Maelstrom's order. Some indexes may be out of range.
     fn neighbours(self, node: usize, count: usize) -> Vec<usize> {
         let tree = |children: usize| {
             let parent = node.checked_sub(1).map(|before| before / children);
