@@ -1,4 +1,4 @@
-//! One run in virtual time, and all that determines it.
+//! Defines a test case, and runs it in virtual time.
 
 use std::cell::Cell;
 use std::collections::BTreeMap;
@@ -17,8 +17,8 @@ use crate::place::{Ended, Meter, VirtualPlace};
 /// Starting an interpreter costs about as much as this many traced calls.
 const START_COST: u64 = 5_000;
 
-/// The budget of a run: so much at its start, for each second, and for each op. Calls count for each node, and allow for
-/// a thread that polls every 100 µs. Messages count for each pair of nodes.
+/// A run's budget, as `[initial, per second, per op]`. `CALLS` is per node, and allows for a thread that
+/// polls every 100 µs. `MESSAGES` is per pair of nodes.
 const CALLS: [u64; 3] = [100_000, 40_000, 100];
 const MESSAGES: [u64; 3] = [1_000, 100, 5];
 /// A run in real time costs as much as this many traced calls for each millisecond.
@@ -27,7 +27,7 @@ const REAL_TIME_COST: u64 = 25;
 /// Runs a case in real time.
 type RealRun<'a> = &'a (dyn Fn(&Case) -> io::Result<Record> + Sync);
 
-/// What stays the same in all runs of a search.
+/// The program under test, and the configuration that all runs of a search share.
 #[derive(Clone, Copy)]
 pub struct Subject<'a> {
     program: &'a Program,
@@ -39,8 +39,9 @@ pub struct Subject<'a> {
 }
 
 impl<'a> Subject<'a> {
-    /// The nodes run `program`. Each run has an empty working directory in `scratch`, so that no run finds the files of
-    /// another. `check` gives the verdict on a run, and `stop` ends all runs when it is raised.
+    /// Creates a subject whose nodes run `program`. Each run gets an empty working directory in `scratch`, so
+    /// that runs can't see each other's files. `check` computes a run's verdict. Setting `stop` interrupts
+    /// all runs.
     pub fn new(
         program: &'a Program,
         scratch: &'a Path,
@@ -56,7 +57,7 @@ impl<'a> Subject<'a> {
         Subject { has_budget: true, ..self }
     }
 
-    /// Lets this function make the runs, in real time.
+    /// Executes runs in real time, by calling `run`.
     #[must_use]
     pub fn in_real_time(self, run: RealRun<'a>) -> Subject<'a> {
         Subject { real_run: Some(run), ..self }
@@ -75,7 +76,7 @@ impl Observer for Subject<'_> {
     }
 }
 
-/// Also ends a run that has used up its budget.
+/// An observer that stops a run when its budget is used up or the search is stopped.
 struct Budget<'a> {
     subject: Subject<'a>,
     meter: &'a Cell<Meter>,
@@ -112,7 +113,7 @@ impl Observer for Budget<'_> {
 #[derive(Clone, PartialEq, Debug)]
 #[non_exhaustive]
 pub struct Case {
-    /// They include the seed.
+    /// The settings, including the seed.
     pub settings: Settings,
     /// The ops and faults.
     pub script: Script,
@@ -121,25 +122,25 @@ pub struct Case {
 /// A finished run.
 #[non_exhaustive]
 pub struct Run {
-    /// What happened.
+    /// The record of the run.
     pub record: Record,
-    /// The verdict and the figures.
+    /// The verdict and statistics.
     pub results: Results,
-    /// What may have let real time or chance in, by name, and how often.
+    /// Counts of the possible sources of nondeterminism, such as real time or randomness, by name.
     pub leaks: BTreeMap<&'static str, u64>,
     /// The number of traced system calls.
     pub calls: u64,
-    /// The work, in traced calls. Unlike seconds, that is the same on any machine.
+    /// The run's cost, measured in traced calls so that it doesn't depend on the machine's speed.
     pub(crate) cost: u64,
-    /// Whether a node was killed at a limit of virtual time. Such a run has no verdict, and takes seconds.
+    /// True if the tracer killed a stuck node. Such a run has no verdict, and takes seconds.
     pub was_stuck: bool,
-    /// Whether it was ended because it had used up its budget. Such a run has no verdict either.
+    /// True if the run was stopped for exceeding its budget. Such a run has no verdict.
     pub was_too_costly: bool,
 }
 
 impl Case {
-    /// The case of a seed, which draws its own mix of the faults that the settings name, and the settings that they
-    /// leave open.
+    /// Generates the case for a seed. The seed picks a mix of the configured faults, and values for the
+    /// settings that aren't fixed.
     pub fn of_seed(settings: &Settings, seed: u64) -> Case {
         let mut settings = settings.clone();
         settings.seed = seed;
@@ -183,7 +184,8 @@ impl Case {
             ));
         }
 
-        // The run takes a node that the tracer has killed for one that crashed. In real time, it might have worked.
+        // A node that the tracer killed looks like a crash. Don't report it as one, because it might have
+        // worked in real time.
         let stuck = usage.ended.filter(|ended| !matches!(ended.end, End::Exited(_)));
         let was_stuck = stuck.is_some();
         if let Some(Ended { position, end, last_input }) = stuck {

@@ -12,24 +12,24 @@ use virtual_time::{End, OneCore, Process, Program, Stream};
 /// How many bytes of a node's last input are kept for a report.
 const INPUT_SHOWN: usize = 200;
 
-/// A node that ended by itself, or at a limit of virtual time.
+/// A node that exited unexpectedly, or that the tracer killed for exceeding a limit.
 pub(crate) struct Ended {
     pub(crate) position: usize,
     pub(crate) end: End,
     pub(crate) last_input: String,
 }
 
-/// What the tracers of a run have counted.
+/// Tracer statistics for a run.
 #[derive(Default)]
 pub(crate) struct Usage {
     pub(crate) calls: u64,
     pub(crate) starts: u64,
     pub(crate) leaks: BTreeMap<&'static str, u64>,
-    /// The first node whose end the run was told of.
+    /// The first node whose exit was reported to the run.
     pub(crate) ended: Option<Ended>,
 }
 
-/// How much work a run has taken so far, in traced calls, and how far it has come.
+/// The number of traced calls so far, and the virtual time that the run has reached.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Meter {
     pub(crate) calls: u64,
@@ -40,8 +40,8 @@ struct Node {
     process: Process,
     is_paused: bool,
     last_input: Vec<u8>,
-    /// What the node did in its last step. That step took time, and others learn of it only when the time has passed.
-    /// Otherwise they could read a timestamp from their future.
+    /// The events from the node's last step, held until the global clock reaches the end of that step.
+    /// Otherwise, other nodes could see a timestamp from their future.
     held: Vec<Event>,
 }
 
@@ -74,7 +74,7 @@ impl<'a> VirtualPlace<'a> {
         }
     }
 
-    /// Ends all nodes.
+    /// Kills all nodes, and returns the statistics.
     pub(crate) fn finish(mut self) -> Usage {
         for node in 0..self.nodes.len() {
             self.remove(node);
@@ -136,7 +136,8 @@ impl Place for VirtualPlace<'_> {
     }
 
     fn start(&mut self, position: usize) -> io::Result<()> {
-        // Each start of each run has a seed of its own: the factor is odd and far from any number of starts.
+        // Give every process start in every run its own seed. The multiplier is odd, and much larger than any
+        // number of starts.
         let seed = self.seed.wrapping_mul(0x9e37_79b9_7f4a_7c15).wrapping_add(self.usage.starts);
         self.usage.starts += 1;
         self.remove(position);

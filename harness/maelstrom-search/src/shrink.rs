@@ -1,11 +1,11 @@
-//! Minimizes a failed run: which ops and faults does the failure need?
+//! Reduces a failed run to the ops and faults that the failure needs.
 //!
-//! The method is the simulator's. Ops and faults come from the record of the run. The search leaves something out, runs
-//! the rest, and keeps the smaller case if it fails in the same way. Leaving something out changes later random
-//! choices, so a candidate gets several seeds, and the one that fails becomes the seed of the smaller case.
+//! The method is the same as in the simulator. Starting from the recorded ops and faults, the reducer removes
+//! some, runs the rest, and keeps the smaller case if it fails in the same way. A removal changes later
+//! random choices, so each candidate is tried with several seeds, and keeps the seed that fails.
 //!
-//! Here a run costs a thousand times as much as a simulated one. So the steps that make runs shorter come first, and
-//! the first of them needs no luck: a run that ends earlier is the same run up to its end.
+//! A run here costs a thousand times as much as a simulated run, so the steps that shorten runs come first.
+//! The first step, truncation, needs no luck: a truncated run is identical to the original up to the cut.
 
 use std::io;
 
@@ -14,15 +14,15 @@ use maelstrom_core::{Finding, MILLISECOND, Observer as _, PlannedOp, Record, SEC
 
 use crate::case::{Case, Run, Subject};
 
-/// The most work in all runs together, in traced calls. That is a few minutes on one core.
+/// The total budget for all runs, in traced calls. This is a few minutes on one core.
 const BUDGET: u64 = 15_000_000;
 /// The number of seeds for a candidate, in each pass over all reductions. More are tried only when few do not suffice.
 const SEEDS_BY_ROUND: [u64; 4] = [1, 2, 4, 8];
-/// The number of seeds for a run without its beginning, which is another run in every detail.
+/// The number of seeds to try after removing the start of a run, which changes everything that follows.
 const SEEDS_FOR_HEAD: u64 = 6;
-/// How many times as many tries a candidate gets in real time, where a run does not repeat.
+/// The multiplier for the number of attempts in real time, where runs aren't deterministic.
 const TRIES_IN_REAL_TIME: u64 = 3;
-/// Fewer ops would break these rules, too: without ops, none succeeds.
+/// Violations of these liveness rules aren't reduced, because removing ops would violate them trivially.
 const RULES_OF_PROGRESS: [&str; 5] = ["no-success", "no-progress", "no-leader", "no-commit", "no-copy"];
 /// A case with no more ops and faults than this is not worth more seeds.
 const SMALL_ENOUGH: usize = 8;
@@ -36,12 +36,12 @@ pub struct Shrunk {
     pub case: Case,
     /// Its run.
     pub run: Run,
-    /// Whether the search came to its end, and not to the end of its budget or to an interrupt.
+    /// True if the reduction completed, rather than running out of budget or being interrupted.
     pub is_finished: bool,
 }
 
-/// Minimizes an invalid run. `progress` is called with each smaller case. None if fewer ops would explain nothing, or if
-/// the failure does not occur when its ops are repeated from a list.
+/// Reduces an invalid run, and calls `progress` with each smaller case. Returns `None` if a smaller case
+/// would explain nothing, or if replaying the recorded ops doesn't reproduce the failure.
 pub fn shrink(
     subject: Subject<'_>,
     case: &Case,
@@ -52,7 +52,7 @@ pub fn shrink(
     shrink_finding(subject, case, failed, finding, progress)
 }
 
-/// Reduces an invalid run as [`shrink`] does, but preserves the given one of its findings.
+/// Reduces an invalid run like [`shrink`], but preserves the given finding.
 pub fn shrink_finding(
     subject: Subject<'_>,
     case: &Case,
@@ -88,7 +88,7 @@ impl Case {
         case
     }
 
-    /// The ops before the final reads; none if the workload draws them.
+    /// The ops before the final reads. Empty if the workload generates them.
     pub fn ops(&self) -> &[PlannedOp] {
         self.script.ops.as_deref().unwrap_or_default()
     }
@@ -101,7 +101,7 @@ impl Case {
         self.ops().len() + self.script.faults.len()
     }
 
-    /// Leaves out all from this time on.
+    /// Truncates the case at this time.
     fn end_at(&mut self, end: u64) {
         self.settings.time_limit = end;
         self.ops_mut().retain(|op| op.time < end);
@@ -111,7 +111,8 @@ impl Case {
         }
     }
 
-    /// Leaves out the time from `start` to `end`, with the ops and the whole faults in it.
+    /// Removes the interval from `start` to `end`, including its ops and the faults that lie entirely within
+    /// it.
     fn cut_out(&mut self, start: u64, end: u64) {
         let moved = |time: u64| if time >= end { time - (end - start) } else { time.min(start) };
         self.settings.time_limit = moved(self.settings.time_limit);
@@ -177,7 +178,7 @@ impl Reducible for Goal<'_> {
     }
 }
 
-/// Offers smaller cases.
+/// Proposes smaller cases to the reducer.
 struct Shrinker<'a> {
     reducer: Reducer<'a, Goal<'a>>,
     /// How many seeds a candidate gets in this pass.
@@ -188,7 +189,7 @@ struct Shrinker<'a> {
 
 impl Shrinker<'_> {
     fn search(&mut self) {
-        // A program that is not finished often crashes by itself, in a timer.
+        // An unfinished program often crashes in a timer, without any ops or faults, so try that first.
         if self.reducer.run().finding().is_some_and(|finding| finding.rule == "crash") {
             self.reducer.attempt(1, |case| {
                 case.ops_mut().clear();
@@ -216,7 +217,7 @@ impl Shrinker<'_> {
 
     /// Finds the earliest end with which the run still fails, by bisection.
     fn cut_tail(&mut self) {
-        // After a first pass, the end is mostly right already.
+        // After the first pass, the end is usually minimal already, so try a small cut before bisecting.
         let Some(earlier) = self.reducer.case().settings.time_limit.checked_sub(2 * PRECISION) else {
             return;
         };
@@ -226,7 +227,7 @@ impl Shrinker<'_> {
         self.reducer.bisect(self.reducer.case().settings.time_limit, 0, PRECISION, Case::end_at);
     }
 
-    /// Keeps only the last seconds, after one in which the nodes get ready.
+    /// Keeps only the first second, in which the nodes start up, and the last few seconds.
     fn cut_head(&mut self) {
         let end = self.reducer.case().settings.time_limit;
         let lengths = std::iter::successors(Some(SECOND), |length| length.checked_mul(2));
