@@ -1,8 +1,8 @@
-//! Every bug of this crate is found, by random runs or by a golden script.
+//! Checks that every switchable bug in this crate is found by a random run or a golden script.
 //!
-//! Each bug gets the same runs, with the same random numbers. A run ends with the first violated property, a
-//! fenced node, or a cluster that makes no progress after all faults are healed. A failed assert in the core
-//! does not count: what must be found is the damage.
+//! Each bug is tested with the same seeds. A run finds a bug if it violates a property, fences a node, or
+//! makes no progress after all faults are healed. A failed assertion in the core doesn't count, because the
+//! checks must detect the bug's effect.
 #![cfg(all(feature = "bugs", feature = "script"))]
 
 use std::collections::BTreeSet;
@@ -15,7 +15,7 @@ use raft::{Bug, Bugs};
 
 use crate::cluster::events::{RandomEvents, Weights};
 
-/// Each with the first of [`RUNS`] runs that shows it.
+/// The bugs that random runs find, each with the first seed below [`RUNS`] that exposes it.
 const FOUND_BY_RUNS: [(Bug, u64); 25] = [
     (Bug::InstallOverNewer, 72),
     (Bug::WrongSnapshotTerm, 33),
@@ -44,7 +44,8 @@ const FOUND_BY_RUNS: [(Bug, u64); 25] = [
     (Bug::AckBeforeQuorum, 0),
 ];
 
-/// Shown by a script. Random runs find them only after tens of thousands, too many for every build.
+/// The bugs that scripts demonstrate. Finding them takes tens of thousands of random runs, which is too slow
+/// for CI.
 const FOUND_BY_SCRIPTS: [(Bug, &str); 7] = [
     (Bug::CommitOldTerm, "commit_figure_8_with_commit_old_term"),
     (Bug::ReuseReadRound, "read_stale_with_reuse_read_round"),
@@ -55,7 +56,7 @@ const FOUND_BY_SCRIPTS: [(Bug, &str); 7] = [
     (Bug::SkipQuorumCheck, "election_deaf_leader_stays_with_skip_quorum_check"),
 ];
 
-/// Bugs of other crates: of the log on disk, of sessions, of timers.
+/// The bugs that other crates implement, for example in the write-ahead log, sessions and timers.
 const IN_OTHER_CRATES: [Bug; 12] = [
     Bug::IgnoreSessions,
     Bug::FixElectionTimer,
@@ -84,7 +85,7 @@ fn evidence(cluster: &Cluster) -> Option<String> {
 /// The result of a run that failed an assert, which does not count.
 const PANICKED: &str = "panicked";
 
-/// An endless stream of random numbers (xorshift), equal for equal seeds.
+/// Returns a seeded xorshift random number generator.
 fn random_numbers(seed: u64) -> impl FnMut() -> u64 {
     let mut state = seed.wrapping_add(1).wrapping_mul(0x9e37_79b9_7f4a_7c15);
     move || {

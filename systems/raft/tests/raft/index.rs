@@ -1,4 +1,4 @@
-//! `tests/README.md` names only tests that exist, and every script.
+//! Checks that `tests/README.md` lists every script, and only tests that exist.
 #![expect(clippy::unwrap_used, reason = "a test may panic")]
 
 use std::collections::BTreeSet;
@@ -28,7 +28,7 @@ fn names(page: &str) -> BTreeSet<String> {
     names
 }
 
-/// The source of a module: a file or folder below `src` or `tests/raft`.
+/// Reads a module's source from its file or directory under `src` or `tests/raft`.
 fn source(module: &str) -> String {
     let mut source = String::new();
     for folder in ["src", "tests/raft"].map(|folder| root().join(folder)) {
@@ -67,7 +67,7 @@ fn every_script_is_named() {
     }
 }
 
-/// A script with a bug has a name that ends in `_with_` and the bug, and shows its effect.
+/// A script that enables a bug must be named `*_with_BUG`, and must show the bug's effect.
 #[test]
 fn scripts_with_a_bug_show_its_effect() {
     let mut count = 0;

@@ -14,7 +14,7 @@ use raft::{Input, Membership, NodeId, Output, Raft, Restored, Timer};
 
 use crate::cluster::events::{RandomEvents, Weights};
 
-/// A run as random numbers, one for each event.
+/// Generates one random number for each event in a run.
 fn numbers(most: usize) -> impl Strategy<Value = Vec<u64>> {
     prop::collection::vec(any::<u64>(), 0..most)
 }
@@ -47,7 +47,7 @@ proptest! {
         prop_assert!(cluster.recover(), "no progress after all faults were healed");
     }
 
-    /// The core is a function: two runs with the same inputs are equal.
+    /// The core is deterministic, so two runs with the same inputs have the same results.
     #[test]
     fn equal_inputs_give_equal_outputs(weights in any::<u64>(), numbers in numbers(300)) {
         let one = run(3, 1 << 20, weights, &numbers);

@@ -1,4 +1,4 @@
-//! Random runs: each random number stands for one event.
+//! Maps random numbers to cluster events.
 
 use std::time::Duration;
 
@@ -34,7 +34,7 @@ pub enum Event {
     Fetch(u16),
 }
 
-/// The most nodes that a run ever has.
+/// The cluster size at which a run stops adding nodes.
 const MAX_NODES: u16 = 7;
 
 /// How often each kind of event happens in a run. It differs between runs, so that events which are rare in
@@ -47,8 +47,8 @@ impl Weights {
     /// Events that every run needs.
     const NEEDED: [usize; 6] = [0, 1, 4, 6, 8, 13];
 
-    /// The weights that a number stands for: each event at its usual rate, half of that, four times that, or
-    /// never.
+    /// Derives weights from a random number. Each event gets 0, 0.5, 1 or 4 times its default weight.
+    /// Required events get a third instead of 0.
     pub fn of(number: u64) -> Weights {
         let mut weights = Weights::USUAL;
         for (place, weight) in weights.iter_mut().enumerate() {
@@ -63,7 +63,7 @@ impl Weights {
         Weights(weights)
     }
 
-    /// The event that a number stands for.
+    /// Picks an event from a random number, according to the weights.
     pub fn event(&self, number: u64) -> Event {
         let [a, b, c, d, ..] = number.to_be_bytes();
         let (any, one, other) = (usize::from(u16::from_be_bytes([a, b])), u16::from(c), u16::from(d));
@@ -233,7 +233,7 @@ fn change_membership(cluster: &mut Cluster, asked: NodeId, which: u16) {
         2 | 3 => vec![Change::Promote(node)],
         4 => vec![Change::Demote(node)],
         5 => vec![Change::Remove(node)],
-        // Joint: one voter leaves while another is added, or while a learner is promoted.
+        // Use joint consensus: one voter leaves while another is added, or while a learner is promoted.
         6 => [add(Change::AddVoter { context: context() }), vec![Change::Demote(node)]].concat(),
         _ => vec![Change::Promote(NodeId(nodes)), Change::Remove(node)],
     };
@@ -241,7 +241,7 @@ fn change_membership(cluster: &mut Cluster, asked: NodeId, which: u16) {
     cluster.change(leader.unwrap_or(asked), changes);
 }
 
-/// Starts all nodes that any log has as members.
+/// Starts the nodes that have been added to any running node's membership.
 fn start_new_members(cluster: &mut Cluster) {
     let known = u16::try_from(cluster.nodes.len()).unwrap();
     let running = cluster.nodes.values().filter_map(|node| node.raft.as_ref());
@@ -251,7 +251,8 @@ fn start_new_members(cluster: &mut Cluster) {
     }
 }
 
-/// No message is in flight: the leader sends heartbeats, or a node starts an election.
+/// Fires the leader's heartbeat timer, or an election timer if there is no leader. Called when no message is
+/// in flight.
 fn pass_time(cluster: &mut Cluster) {
     if let Some(leader) = cluster.leader() {
         cluster.timeout(leader, Timer::Heartbeat);

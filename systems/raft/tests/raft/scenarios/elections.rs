@@ -48,7 +48,8 @@ fn election_needs_majority() {
             if !runs {
                 continue;
             }
-            // Its own vote counts when it is on disk. Each vote arrives twice and counts once.
+            // The candidate's own vote counts once it is durable. Each other vote arrives twice and must
+            // count once.
             let write = out.persist.last().unwrap().id;
             raft.step(NOW, Input::Persisted(write), &mut out);
             for yes in subsets(nodes) {
@@ -94,7 +95,7 @@ fn vote_once_and_for_up_to_date_log() {
             assert_eq!(out.send_after[0].message, Message::Vote { granted }, "{last}, after {vote:?}");
             assert_eq!(raft.hard().vote, if granted { Some(NodeId(2)) } else { vote.map(NodeId) });
 
-            // A pre-vote depends only on the log, and is no promise.
+            // A pre-vote depends only on the log, and isn't binding.
             let mut raft = node(3, vote, &[1, 2, 2]);
             let mut out = Output::default();
             raft.step(NOW, receive(2, 1, 2, Message::RequestPreVote { last }), &mut out);
