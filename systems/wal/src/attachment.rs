@@ -1,4 +1,5 @@
-//! Attachments on disk: parts of a state that never change, each in a file of its own.
+//! The on-disk format of attachments, which are immutable parts of the state that are stored in separate
+//! files.
 //!
 //! ```text
 //! content
@@ -6,10 +7,9 @@
 //! end      SHA-256 of the content (32), its length u64, crc32c of sums and end up to here
 //! ```
 //!
-//! A file is written as a draft, synced and renamed, and then the folder is synced. So a file with its final
-//! name is complete, unless it was damaged later. Damage is detected when the damaged part is read, and
-//! affects only that part, not the log. Attachments are not opened at the start, so their number does not
-//! affect how long it takes.
+//! An attachment is written as a draft, synced and renamed, and then the directory is synced. A file with its
+//! final name is therefore complete, unless it was corrupted later. Corruption is detected on read, and
+//! affects only that block, not the log. Attachments are opened lazily, so they don't slow down startup.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -42,7 +42,7 @@ fn draft(source: Source) -> &'static str {
     }
 }
 
-/// The checksums of an attachment. With them, each part of it can be checked separately.
+/// An attachment's block checksums, which allow any range to be verified separately.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Sums {
     attachment: Attachment,
@@ -66,8 +66,8 @@ impl Sums {
         out.into()
     }
 
-    /// Reads the checksums at the end of a file of this length. `read` returns up to so many bytes from an
-    /// offset.
+    /// Reads the checksums from the end of a file of `length` bytes. `read(offset, n)` returns up to `n`
+    /// bytes of the file.
     ///
     /// # Errors
     /// The file cannot be read, or is damaged.
@@ -164,7 +164,7 @@ pub(crate) struct Attachments {
     writing: BTreeMap<Source, Writing>,
     /// Files that peers are fetching.
     open: Vec<(u64, FileId, Sums)>,
-    /// The names of all files, once the folder has been listed.
+    /// The names of all attachment files, cached on first use.
     names: Option<BTreeSet<String>>,
 }
 
@@ -181,8 +181,8 @@ impl<D: Disk> Wal<D> {
         self.attachments.writing.contains_key(&source)
     }
 
-    /// Begins a draft. There must be no other one from this source. [`Completion::Filed`] reports when more
-    /// can be added.
+    /// Starts a draft. Each source can have only one draft at a time. [`Completion::Filed`] reports when more
+    /// data can be added.
     ///
     /// # Errors
     /// The file cannot be created.
@@ -208,8 +208,8 @@ impl<D: Disk> Wal<D> {
         draft_file.sum.length
     }
 
-    /// Syncs what was added, unless it is little. To be called when nothing more is added before
-    /// [`Completion::Filed`]: the log waits for all of it anyway, and one sync is faster than several.
+    /// Syncs the draft if enough unsynced data has accumulated. Call this once per batch, before waiting for
+    /// [`Completion::Filed`]. The log waits for the whole batch anyway, and one sync is faster than several.
     pub fn sync_attachment(&mut self, source: Source) {
         let draft_file = self.attachments.writing.get_mut(&source).expect("the draft was begun");
         if draft_file.sum.length - draft_file.synced >= source.unsynced() {
@@ -221,7 +221,7 @@ impl<D: Disk> Wal<D> {
     /// Completes a draft. It is synced and renamed, which [`Completion::Attached`] reports.
     ///
     /// # Errors
-    /// The content is not the expected one. The draft is given up.
+    /// Fails and abandons the draft if its length or hash doesn't match `expected`.
     pub fn finish_attachment(
         &mut self,
         source: Source,
@@ -243,26 +243,26 @@ impl<D: Disk> Wal<D> {
         Ok(())
     }
 
-    /// The content of a draft that is complete, and about to be renamed.
+    /// Returns the number and metadata of a complete draft that is waiting to be renamed.
     pub fn whole_attachment(&self, source: Source) -> Option<(u64, Attachment)> {
         let draft_file = self.attachments.writing.get(&source)?;
         Some((draft_file.number, draft_file.whole?))
     }
 
-    /// Gives up a draft, unless it is complete and about to be renamed.
+    /// Abandons a draft, unless its rename is already queued.
     pub fn give_up_attachment(&mut self, source: Source) {
         if self.names_attachment(source) {
             return;
         }
         if let Some(draft_file) = self.attachments.writing.remove(&source) {
-            // Truncated and not removed: a removal is queued behind other steps, and might remove the next
-            // draft with this name.
+            // Truncate the file instead of removing it. A removal would be queued behind other steps, and
+            // could delete the next draft with this name.
             self.disk.set_len(draft_file.file, 0);
             self.disk.close(draft_file.file);
         }
     }
 
-    /// Whether the file with this number exists, has valid checksums at its end, and is this attachment.
+    /// True if the file with this number exists, and its trailer is valid and matches `attachment`.
     pub fn has_attachment(&mut self, number: u64, attachment: Attachment) -> bool {
         self.open_attachment(number)
             .is_ok_and(|place| self.attachments.open[place].2.attachment == attachment)
@@ -271,7 +271,7 @@ impl<D: Disk> Wal<D> {
     /// Reads a part of an attachment.
     ///
     /// # Errors
-    /// The file is missing, cannot be read, or is damaged there.
+    /// Fails if the file is missing or unreadable, or the range is corrupt.
     pub fn read_attachment(&mut self, number: u64, offset: u64, length: usize) -> io::Result<Bytes> {
         let place = self.open_attachment(number)?;
         let (_, file, sums) = &self.attachments.open[place];
@@ -318,7 +318,7 @@ impl<D: Disk> Wal<D> {
         writing.find(|(_, draft_file)| draft_file.waiting.contains(&ticket)).map(|(source, _)| *source)
     }
 
-    /// Processes a result of the disk for a draft.
+    /// Handles the result of a disk operation on an attachment's draft.
     pub(crate) fn filing_completed(
         &mut self,
         source: Source,
@@ -343,14 +343,14 @@ impl<D: Disk> Wal<D> {
         None
     }
 
-    /// Ends the writing of an attachment that has been renamed.
+    /// Finishes an attachment after its draft has been renamed.
     pub(crate) fn attachment_named(&mut self, source: Source) -> Completion {
         let draft_file = self.attachments.writing.remove(&source).expect("a renamed draft exists");
         self.disk.close(draft_file.file);
         if let Some(names) = &mut self.attachments.names {
             names.insert(file_name(draft_file.number));
         }
-        // The new file has replaced one with the same number.
+        // If the new file replaced an open file, close the stale handle.
         if let Some(place) =
             self.attachments.open.iter().position(|(number, ..)| *number == draft_file.number)
         {

@@ -1,4 +1,4 @@
-//! Errors of the log. Each names the file that it is about.
+//! Errors from the write-ahead log.
 
 use std::fmt;
 use std::io;
@@ -10,10 +10,10 @@ use crate::identity::Identity;
 /// Why a log cannot be opened. The disk has not been changed.
 #[derive(Debug, thiserror::Error)]
 pub enum OpenError {
-    /// The folder belongs to another node.
+    /// The data directory belongs to another node.
     #[error("the data directory belongs to {found}, but this node is {wanted}")]
     WrongIdentity {
-        /// The node that it belongs to.
+        /// The node that owns the directory.
         found: Box<Identity>,
         /// The node that tried to open it.
         wanted: Box<Identity>,
@@ -55,13 +55,13 @@ pub enum Reason {
     /// There are zeros instead of data.
     #[error("there are only zeros")]
     Blank,
-    /// The bytes are no record, or the checksum is wrong.
+    /// The bytes aren't a record, or the checksum is wrong.
     #[error("the record is damaged")]
     Damaged,
-    /// The record was truncated earlier.
+    /// The record is left over from before the log was truncated.
     #[error("the record is left over from before a truncation")]
     Leftover,
-    /// The record is valid, but does not continue the one before.
+    /// The record is valid, but its index or term doesn't follow the previous record's.
     #[error("the record does not continue the log")]
     Discontinuous,
     /// The record is valid, but its entry cannot be decoded.
@@ -99,18 +99,18 @@ pub enum Reason {
     Identity,
 }
 
-/// Whether this kind of error means that the disk is full, or that the user's quota is.
+/// True if the error means that the disk is full or the user's quota is exceeded.
 pub fn is_for_lack_of_room(kind: io::ErrorKind) -> bool {
     matches!(kind, io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
 }
 
-/// An operation of the disk failed. It may have taken effect completely, in part or not at all.
+/// A failed disk operation. It may have taken effect completely, in part or not at all.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("{what}: {error}")]
 pub struct Failure {
     /// The operation and its file.
     pub what: String,
-    /// The system's error.
+    /// The operating system's error message.
     pub error: String,
     /// The kind of error.
     pub kind: io::ErrorKind,
@@ -121,7 +121,7 @@ impl Failure {
         Failure { what: what.into(), error: error.to_string(), kind: error.kind() }
     }
 
-    /// Whether the disk is full, or the user's quota is.
+    /// True if the disk is full or the user's quota is exceeded.
     pub fn is_for_lack_of_room(&self) -> bool {
         is_for_lack_of_room(self.kind)
     }

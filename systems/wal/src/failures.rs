@@ -1,11 +1,12 @@
-//! Remembers which changes of a disk failed, for an owner that waits for them.
+//! Records failed disk changes, so that `Disk::wait` can report them.
 
 use std::collections::BTreeMap;
 use std::io;
 
 use crate::disk::Ticket;
 
-/// After the first change that fails, all later ones fail with the same error. Only drafts may fail alone.
+/// A disk's failures. Once a change fails, all later changes fail with the same error. A failed change to a
+/// draft is the exception, and doesn't affect later changes.
 #[derive(Debug, Default)]
 pub(crate) struct Failures {
     first: Option<(Ticket, Why)>,
@@ -34,18 +35,18 @@ impl Failures {
         }
     }
 
-    /// Fails if no more changes may be made.
+    /// Returns the first fatal error, if there has been one.
     pub(crate) fn check(&self) -> io::Result<()> {
         self.first.as_ref().map_or(Ok(()), |(_, why)| Err(why.error()))
     }
 
-    /// The result of a change that is done.
+    /// Returns the result of a completed change.
     pub(crate) fn result_of(&self, ticket: Ticket) -> io::Result<()> {
         let first = self.first.as_ref().filter(|(failed, _)| *failed <= ticket).map(|(_, why)| why);
         first.or_else(|| self.drafts.get(&ticket)).map_or(Ok(()), |why| Err(why.error()))
     }
 
-    /// A new draft is opened, so the results of earlier ones are no longer needed.
+    /// Discards the errors of earlier drafts. Called when a new draft is opened.
     pub(crate) fn forget_drafts(&mut self) {
         self.drafts.clear();
     }

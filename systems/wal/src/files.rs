@@ -1,4 +1,4 @@
-//! The files `identity` and `hard` at a start: found and read, or created.
+//! Reads or creates the `identity` and `hard` files on startup.
 
 use bytes::Bytes;
 
@@ -28,7 +28,8 @@ pub(crate) fn find_identity<D: Disk>(disk: &mut D) -> Result<Option<Identity>, O
     identity.map(Some).ok_or_else(|| corrupt(Identity::FILE, Reason::Identity).into())
 }
 
-/// Reads the file `hard`. Returns the newest state, and whether each slot is sufficient.
+/// Reads the `hard` file. Returns its handle, the newest state, and whether either slot alone is enough to
+/// recover safely.
 pub(crate) fn read_hard<D: Disk>(disk: &mut D) -> Result<(FileId, Hard, bool), OpenError> {
     if !exists(disk, hard::FILE)? {
         return Err(corrupt(hard::FILE, Reason::Missing).into());
@@ -40,9 +41,11 @@ pub(crate) fn read_hard<D: Disk>(disk: &mut D) -> Result<(FileId, Hard, bool), O
     }
 }
 
-/// Creates a new log. The file with the identity is created last, by renaming a complete draft. As long as it
-/// is missing, a folder with at most an initial `hard` was never used, so a crash before does no harm. The
-/// folder is synced before the renaming, because names reach the disk in any order, and after it.
+/// Creates a new log. The identity file is created last, by renaming a complete draft. A crash before that
+/// leaves at most the draft and an initial `hard` file, which the next start treats as an unused directory.
+///
+/// Directory entries can reach the disk in any order, so the directory is synced both before and after the
+/// rename.
 pub(crate) fn create<D: Disk>(disk: &mut D, identity: &Identity) -> Result<(FileId, Hard, bool), OpenError> {
     let making = |error| Failure::new("creating the data directory", &error);
     let names = disk.list().map_err(making)?;

@@ -431,7 +431,7 @@ mod tests {
         create(&inner, &mut sync).unwrap();
         let end = &synced[synced.len() - 2..];
         assert_eq!(end, [(top.path().to_owned(), true, false), (outer.clone(), true, true)]);
-        // The first process may have ended before it synced anything.
+        // The first process may have crashed before it synced anything.
         synced.clear();
         create(&inner, &mut |folder: &Path| {
             synced.push((folder.to_owned(), true, true));

@@ -1,7 +1,7 @@
 //! A group of changes that share one write and one sync.
 //!
-//! While a sync is under way, the core requests more changes. They all become the next group. Entries that
-//! are replaced within one group are never written.
+//! All changes that the core requests during a sync are merged into the next group. Entries that are replaced
+//! within a group are never written.
 
 use raft::{Entry, EntryId, HardState, Persist, Suffix};
 
@@ -45,7 +45,8 @@ impl Group {
         self.base.is_none() && self.hard.is_none() && self.run.is_none()
     }
 
-    /// The entry after which the group writes entries, if it does.
+    /// Returns the ID of the entry that precedes the group's entries, or `None` if the group has no log
+    /// suffix.
     pub fn after(&self) -> Option<EntryId> {
         self.run.as_ref().map(|run| run.after)
     }

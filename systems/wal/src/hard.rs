@@ -5,22 +5,25 @@
 //! That is the right state after a crash, because the new one was not acknowledged yet. The slots are a page
 //! apart, so that a torn page does not affect both.
 //!
-//! Later damage to a slot looks like a torn write. Returning to the older slot would then forget a vote that
-//! was already sent. So a new term or vote is written to *both* slots, to the second when the first is
-//! synced, and is sent only when both are synced. From then on, each slot is sufficient. If the slots
-//! disagree or one is damaged when the log is opened, the newer one is first copied over the other, because
-//! the node may rely on it from then on. This costs one more sync in elections, which are rare.
+//! A slot that is corrupted later looks like a torn write, and falling back to the older slot could forget a
+//! vote that was already sent. A new term or vote is therefore written and synced to *both* slots in turn
+//! before it is sent. Either slot is then enough to recover. If the slots disagree or one is damaged on
+//! startup, the newest valid slot is copied over the other before the node relies on it. This costs an extra
+//! sync in elections, which are rare.
 //!
-//! The [`Mark`] says two things about the log. Everything before its position was synced: if it cannot be
-//! read, it is corrupt, even if nothing follows. And after its position, only groups with a greater number
-//! than the mark's are valid: older ones were truncated, and are leftovers. So to truncate the log, the mark
-//! is moved back before a byte is overwritten. A crash at any moment then leaves a log that existed before,
-//! truncated or not, and never restores truncated entries.
+//! The [`Mark`] records two facts about the log:
 //!
-//! A mark that only moves forward is written once. If its slot is damaged, the previous mark is still true,
-//! but less precise.
+//! - Everything before its position was synced. Unreadable data there is corrupt, even if nothing follows it.
+//! - After its position, only groups with a greater number than the mark's are valid. Older groups are left
+//!   over from a truncation.
 //!
-//! Left out: a third copy. If both slots are damaged, the log refuses to open.
+//! Truncation moves the mark back before it overwrites any data. A crash therefore leaves either the old log
+//! or the truncated log, and never brings back truncated entries.
+//!
+//! A mark that moves forward is written to only one slot. If that slot is damaged, the previous mark is still
+//! correct, though less precise.
+//!
+//! There is no third copy. If both slots are damaged, opening the log fails.
 
 use bytes::{Buf, BufMut};
 use raft::{HardState, NodeId, Term};
@@ -49,7 +52,7 @@ pub struct Mark {
 /// The content of one slot.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Hard {
-    /// Counts the writes.
+    /// The sequence number, which increases with each write.
     pub sequence: u64,
     /// The term and the vote.
     pub state: HardState,
@@ -68,7 +71,7 @@ const MAGIC: [u8; 4] = *b"hard";
 const VERSION: u8 = 1;
 
 impl Hard {
-    /// The offset of its slot, which is never that of the previous state.
+    /// Returns the file offset of this state's slot. Consecutive states use different slots.
     pub fn offset(&self) -> u64 {
         (self.sequence % 2) * SLOT_DISTANCE
     }
@@ -109,8 +112,7 @@ impl Hard {
         })
     }
 
-    /// Whether each slot of this file is sufficient: if either is damaged, nothing that was acknowledged is
-    /// forgotten.
+    /// True if either slot could be lost without losing any acknowledged state.
     pub fn is_held_twice(file: &[u8]) -> bool {
         match Hard::slots(file) {
             [Some(one), Some(other)] if one.sequence > other.sequence => !one.withdraws(&other),
@@ -119,7 +121,7 @@ impl Hard {
         }
     }
 
-    /// Whether `before` contains something that is no longer true, so that it must not be used again.
+    /// True if this state invalidates `before`, because the term or vote changed or the mark moved back.
     pub(crate) fn withdraws(&self, before: &Hard) -> bool {
         self.state != before.state || self.mark.synced < before.mark.synced
     }
@@ -129,8 +131,8 @@ impl Hard {
         [file, second].map(|slot| slot.get(..SLOT_LENGTH).and_then(Hard::decode))
     }
 
-    /// The newest valid slot. `None` if the file is blank, which means that nothing was ever synced to it. An
-    /// error if it is not blank and no slot is valid.
+    /// Returns the newest valid slot, or `None` if the file is blank because it was never synced. Fails if
+    /// the file has data but no valid slot.
     pub fn newest(file: &[u8]) -> Result<Option<Hard>, NoSoundSlot> {
         match Hard::slots(file).into_iter().flatten().max_by_key(|hard| hard.sequence) {
             Some(hard) => Ok(Some(hard)),

@@ -1,6 +1,6 @@
-//! What makes a disk slower or less reliable than it is: for measurements and tests.
+//! Injects disk latency and faults for benchmarks and tests.
 
-// `folder.rs` and `lossy.rs` call this on threads of their own.
+// `folder.rs` and `lossy.rs` call this module from their worker threads.
 #![expect(clippy::disallowed_methods, reason = "the thread of a slow disk sleeps")]
 
 use std::io;
@@ -12,7 +12,7 @@ use machine::disk::{FaultyDisk, Request};
 
 use crate::folder::FolderError;
 
-/// How a disk differs from the one that it is on. By default, it does not.
+/// The latency and faults to inject into a disk. The default injects nothing.
 #[derive(Clone, Debug, Default)]
 pub struct Hardware {
     sync_delay: Duration,
@@ -20,11 +20,11 @@ pub struct Hardware {
 }
 
 impl Hardware {
-    /// A disk on which each sync of a file takes `sync_delay` longer, and that fails as a testbed says in the folder
-    /// `faults`.
+    /// Adds `sync_delay` to each file sync, and injects the faults that a test harness requests through the
+    /// `faults` directory.
     ///
     /// # Errors
-    /// That folder cannot be used.
+    /// Fails if the `faults` directory can't be used.
     pub fn new(sync_delay: Duration, faults: Option<&Path>) -> Result<Hardware, FolderError> {
         let open = |folder: &Path| {
             let disk = FaultyDisk::open(folder);
@@ -33,25 +33,25 @@ impl Hardware {
         Ok(Hardware { sync_delay, faults: faults.map(open).transpose()? })
     }
 
-    /// A disk that is only slower.
+    /// Adds `sync_delay` to each file sync, without injecting faults.
     pub(crate) fn slower(sync_delay: Duration) -> Hardware {
         Hardware { sync_delay, faults: None }
     }
 
-    /// Waits as long as a sync of a file takes longer.
+    /// Sleeps for the sync delay.
     pub(crate) fn delay(&self) {
         std::thread::sleep(self.sync_delay);
     }
 
-    /// Returns when a change may be made; at once, unless a testbed has made the disk slow.
+    /// Blocks until a change may proceed. Returns immediately unless an injected fault slows the disk down.
     ///
     /// # Errors
-    /// The change fails, and must not be made.
+    /// Returns an injected error. The caller must not execute the change.
     pub(crate) fn admit(&self, request: impl FnOnce() -> Request, is_draft: bool) -> io::Result<()> {
         self.faults.as_ref().map_or(Ok(()), |faults| faults.admit(request(), is_draft))
     }
 
-    /// Lets a disk end although it is stuck.
+    /// Unblocks a stalled disk so that it can shut down.
     pub(crate) fn give_up(&self) {
         self.faults.iter().for_each(|faults| faults.give_up());
     }

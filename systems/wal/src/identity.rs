@@ -1,13 +1,13 @@
-//! The identity of the node that a data folder belongs to.
+//! The identity of the node that owns a data directory.
 //!
-//! If a folder were used by another node, for example because it was mounted on the wrong machine, the votes
-//! and entries of one node would count for another. So the first start saves the node's identity in the
-//! folder, and each later start compares it. The file is text, so that operators can read it.
+//! If a node used another node's directory, for example because it was mounted on the wrong machine, votes
+//! and entries would count for the wrong node. To prevent this, a node saves its identity on the first start,
+//! and verifies it on every later start. The file is plain text, so that operators can read it.
 //!
-//! The identity includes the member list of the first start. The log begins with these members, so a node
-//! that is restarted with another list would count another majority: if it were alone on its list, it would
-//! become leader and acknowledge writes that no other node has. A node that joined later has no list, and
-//! learns the members from the log.
+//! The identity includes the initial member list, because a node restarted with a different list would
+//! compute different majorities. For example, a node that listed only itself would become leader and
+//! acknowledge unreplicated writes. A node that joined later has no list, and learns the membership from the
+//! log.
 
 use std::fmt::{self, Write as _};
 use std::io;
@@ -22,9 +22,8 @@ const RECOVERED: char = '#';
 /// The identity of a node.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Identity {
-    /// The cluster's name or token, which is the same for all its nodes. A cluster that was recovered after
-    /// the loss of its quorum has another name, given by [`recovered`](Identity::recovered), so that nodes of
-    /// the old cluster cannot take part.
+    /// The cluster's name or token, which is the same on all its nodes. Recovery from quorum loss changes the
+    /// name (see [`recovered`](Identity::recovered)), so that nodes of the old cluster can't join.
     pub cluster: String,
     /// The node's name in the member list.
     pub name: String,
@@ -40,12 +39,12 @@ impl Identity {
     /// The name of the file while it is being written.
     pub(crate) const DRAFT: &'static str = "identity.draft";
 
-    /// The cluster's original name, without the suffix of recoveries.
+    /// The cluster's original name, without the recovery suffix.
     pub fn token(&self) -> &str {
         self.cluster.rsplit_once(RECOVERED).map_or(&self.cluster, |(token, _)| token)
     }
 
-    /// How often the cluster was recovered after the loss of its quorum.
+    /// The number of times that the cluster has been recovered from quorum loss.
     pub fn epoch(&self) -> u64 {
         let (_, behind) = self.cluster.rsplit_once(RECOVERED).unwrap_or_default();
         let epoch = behind.split_once('-').map_or(behind, |(epoch, _)| epoch);
@@ -58,13 +57,13 @@ impl Identity {
         format!("{}{RECOVERED}{}-{random:08x}", self.token(), self.epoch() + 1)
     }
 
-    /// Whether the name is allowed for a new cluster: it must not look like that of a recovered one.
+    /// True if `name` is valid for a new cluster. It must not contain `#`, which marks a recovered cluster.
     pub fn is_token(name: &str) -> bool {
         !name.contains(RECOVERED)
     }
 
-    /// Reads the identity in a folder, which may be in use. `None` if the folder does not belong to a node
-    /// yet.
+    /// Reads the identity from a data directory, even while it is in use. Returns `None` if no node owns the
+    /// directory yet.
     ///
     /// # Errors
     /// The file cannot be read, or is damaged.

@@ -1,4 +1,5 @@
-//! The log: requests become steps, and a step begins when the previous one is on disk.
+//! The write-ahead log. Each request is planned as a sequence of steps, and a step starts only when the
+//! previous step is durable.
 //!
 //! The order of the steps is the safety argument:
 //!
@@ -14,8 +15,8 @@
 //! that end before a snapshot are removed one by one from the front, and each removal is synced, so that a
 //! power failure leaves no gap.
 //!
-//! A group is reported as durable only after all its steps. One group is under way at a time; the owner
-//! collects the next one meanwhile. After a failure, no group is ever reported again.
+//! A group is reported as durable only after all its steps. Only one group is in flight at a time, while the
+//! caller collects the next group. After a failure, no further group is reported as durable.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
@@ -40,8 +41,8 @@ use crate::snapshot::{self, Draft, Source, Stored};
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
 pub struct GroupNumber(pub u64);
 
-/// What follows the mark is written again at the next start. So the mark moves on after this many bytes, even if the
-/// log is never idle.
+/// The number of bytes after which the mark advances even if the log is never idle. Startup rewrites
+/// everything after the mark, so this limits that work.
 const FAR: u64 = 4 << 20;
 
 impl GroupNumber {
@@ -83,13 +84,13 @@ pub enum Completion {
     Failed(Failure),
     /// Everything that was added to this draft is written; more can be added.
     Written(Source),
-    /// This draft cannot be written, and was given up. The log is not affected.
+    /// This draft couldn't be written and was abandoned. The log is not affected.
     GivenUp(Source, Failure),
     /// This snapshot is durable: entries up to it are no longer needed.
     Snapshot(Source, Checkpoint),
     /// Everything that was added to this attachment is written; more can be added.
     Filed(Source),
-    /// This attachment cannot be written, and its draft was given up. The log is not affected.
+    /// This attachment couldn't be written, and its draft was abandoned. The log is not affected.
     FilingGivenUp(Source, Failure),
     /// The attachment with this number is durable.
     Attached(Source, u64, Attachment),
@@ -100,12 +101,13 @@ pub struct Wal<D: Disk> {
     pub(crate) disk: D,
     options: Options,
     pub(crate) cluster: [u8; 16],
-    /// The snapshots on disk, the latest last.
+    /// The snapshots on disk, from oldest to newest.
     pub(crate) snapshots: Vec<Stored>,
     pub(crate) drafts: BTreeMap<Source, Draft>,
     pub(crate) attachments: Attachments,
     hard_file: FileId,
-    /// As after all planned steps. The same holds for the fields below.
+    /// The hard state. This field and the log layout below describe the state after all planned steps have
+    /// run.
     hard: Hard,
     /// The entry before the first one in the log.
     before: Before,
@@ -247,12 +249,12 @@ impl<D: Disk> Wal<D> {
         self.failed.clone().map_or(Ok(()), Err)
     }
 
-    /// Writes everything again that may not have reached the disk, and syncs it.
+    /// Rewrites and syncs all data that may not have reached the disk.
     ///
-    /// A sync alone is not enough. If one fails, the kernel keeps the pages that it could not write, but
-    /// marks them as clean. The next process reads them, and its sync succeeds, but they are lost in a power
-    /// failure. Everything before the mark was synced without a failure. For what follows it, and for the
-    /// file with the mark itself, that is unknown.
+    /// A sync alone is not enough. After a failed sync, the kernel keeps the unwritten pages but marks them
+    /// as clean. The next process can read them and its sync succeeds, but a power failure still loses them.
+    /// Only the data before the mark is known to be durable, so the rest of the log and the `hard` file are
+    /// rewritten.
     fn rewrite_end(&mut self) -> Result<(), Failure> {
         let failed = |error| Failure::new("rewriting the end of the log", &error);
         let mark = self.hard.mark.synced;
@@ -279,7 +281,7 @@ impl<D: Disk> Wal<D> {
     /// Begins to write a group, and returns its number. [`completed`](Wal::completed) returns the number
     /// again when the group is durable.
     ///
-    /// The group must not be empty, and no other group may be under way.
+    /// The group must not be empty, and no other group may be in flight.
     pub fn append(&mut self, group: Group) -> Result<GroupNumber, Failure> {
         if let Some(failure) = &self.failed {
             return Err(failure.clone());
@@ -304,12 +306,12 @@ impl<D: Disk> Wal<D> {
         self.failed.clone().map_or(Ok(self.group), Err)
     }
 
-    /// Whether a group is under way.
+    /// True if a group is in flight.
     pub fn is_busy(&self) -> bool {
         self.under_way.is_some()
     }
 
-    /// Processes a result of the disk. Tickets that do not belong to the log are ignored.
+    /// Handles the result of a disk operation. Ignores tickets that don't belong to the log.
     pub fn completed(&mut self, ticket: Ticket, result: std::io::Result<()>) -> Option<Completion> {
         if let Some(draft) = self.draft_of(ticket) {
             return self.draft_completed(draft, ticket, &result);
@@ -329,8 +331,8 @@ impl<D: Disk> Wal<D> {
         if self.waiting.is_empty() { self.advance() } else { None }
     }
 
-    /// Moves the mark to the end of the log, so that damage to the last group is detected, too. To be called
-    /// when nothing was appended for a while (10 ms). Does nothing if the mark is there already.
+    /// Moves the mark to the end of the log, so that corruption of the last group can be detected too. Call
+    /// this when the log has been idle for a while (10 ms). Does nothing if the mark is already at the end.
     pub fn idle(&mut self) {
         if self.under_way.is_some() || self.failed.is_some() {
             return;
@@ -341,7 +343,7 @@ impl<D: Disk> Wal<D> {
         }
     }
 
-    /// Waits until nothing is under way, and returns the result of the last group.
+    /// Blocks until all planned steps have finished, and returns the last completion.
     pub fn settle(&mut self) -> Option<Completion> {
         let mut completion = if self.waiting.is_empty() { self.advance() } else { None };
         while let Some((&ticket, _)) = self.waiting.first_key_value() {
@@ -356,7 +358,7 @@ impl<D: Disk> Wal<D> {
         self.waiting.first_key_value().map(|(&ticket, _)| ticket)
     }
 
-    /// Stops: waits for the group that is under way, and moves the mark to the end.
+    /// Waits for the in-flight group, moves the mark to the end, and returns the disk.
     pub fn close(mut self) -> Result<D, Failure> {
         self.settle();
         self.idle();
@@ -380,7 +382,7 @@ impl<D: Disk> Wal<D> {
         self.place(index).map(|place| place.chain)
     }
 
-    /// The entry before the first one in the log. Its term may be unknown.
+    /// Returns the index just before the log's first entry.
     pub fn before(&self) -> Index {
         self.before.id.index
     }
@@ -446,7 +448,7 @@ impl<D: Disk> Wal<D> {
         &self.disk
     }
 
-    // --- planning: decides at once on all steps, based on the log as it will be -----------------------
+    // --- planning: queues all steps up front, based on the log's future state ---
 
     fn end(&self) -> Position {
         self.places.last().map_or(Position::default(), |place| place.end)
@@ -476,9 +478,8 @@ impl<D: Disk> Wal<D> {
         self.plan_entries(&entries, complete);
     }
 
-    /// Restarts the log after an entry whose snapshot is on disk. The mark moves back first, which makes
-    /// all existing entries invalid; then the segments are removed. Whenever the power fails, the snapshot is
-    /// there.
+    /// Resets the log to start after `base`. Moves the mark back to invalidate all existing entries, and then
+    /// removes the segments. This is crash-safe because the snapshot at `base` is already durable.
     fn plan_new_log(&mut self, base: EntryId) {
         self.plan_new_log_after(base, self.group);
     }
@@ -493,8 +494,8 @@ impl<D: Disk> Wal<D> {
         }
     }
 
-    /// Removes entries from the front of a run that the log already has. Writing them again would first
-    /// truncate the log, and a crash in between would lose acknowledged entries.
+    /// Drops a run's leading entries if the log already has them. Rewriting them would first truncate the
+    /// log, and a crash in between would lose acknowledged entries.
     fn without_existing_entries(&self, mut run: Run) -> Run {
         assert_eq!(
             self.id_at(run.after.index),
@@ -532,7 +533,7 @@ impl<D: Disk> Wal<D> {
         self.segments.drain(kept..).map(OpenSegment::into_file).collect()
     }
 
-    /// Writes this state to one slot, or to both if the current state must not be used again.
+    /// Plans a write of `next` to one slot, or to both slots if it invalidates the current state.
     fn plan_hard(&mut self, next: Hard) {
         let withdraws = next.withdraws(&self.hard);
         self.plan_hard_once(next);
@@ -585,8 +586,8 @@ impl<D: Disk> Wal<D> {
         self.plan_write(start, records);
     }
 
-    /// Whether the next record still fits into the last segment. This depends only on the entries, so that
-    /// all nodes begin segments at the same ones. An existing segment has at least one entry.
+    /// True if the next record fits in the last segment. This depends only on the entries, so all nodes get
+    /// the same segment boundaries. An existing segment has at least one entry.
     fn fits(&self, size: u64) -> bool {
         !self.segments.is_empty() && self.end().offset + size <= self.options.segment_size
     }
@@ -594,8 +595,8 @@ impl<D: Disk> Wal<D> {
     fn plan_segment(&mut self, first: EntryId, size: u64, complete: GroupNumber) {
         let synced = self.end();
         if synced > self.hard.mark.synced {
-            // The old segment may contain a part of the group that is under way, so only the group before it
-            // is complete.
+            // The old segment may contain part of the in-flight group, so only the previous group is
+            // complete.
             self.plan_hard(Hard { mark: Mark { synced, group: complete }, ..self.hard });
         }
         self.plan_clear_leftovers(synced.offset);
@@ -616,10 +617,11 @@ impl<D: Disk> Wal<D> {
         self.steps.push_back(Step::Create { number, length, header });
     }
 
-    /// Clears leftovers after the last record of a segment that is complete. As the mark moves on with the
-    /// log, it could no longer distinguish such leftovers from entries. Before this step, the mark has moved
-    /// to the end of the segment: until then it identifies the leftovers, and after that everything before it
-    /// is known to be complete.
+    /// Zeroes stale data after the last record of a full segment. Once the mark moves on to a later segment,
+    /// it can no longer distinguish that data from live entries.
+    ///
+    /// The mark must already be at the end of the segment's last record. If this step is interrupted, the
+    /// mark then shows that the earlier records are complete and that the rest is stale.
     fn plan_clear_leftovers(&mut self, end: u64) {
         let Some(segment) = self.segments.last_mut().filter(|segment| segment.leftovers > end) else {
             return;

@@ -1,26 +1,25 @@
-//! A real folder that loses all unsynced changes when its process ends: for tests.
+//! A test disk that uses a real directory, but loses all unsynced changes when its process exits.
 //!
 //! # The problem
 //! `kill -9` never reveals a missing sync: data that a process has written is in the kernel's cache, which
 //! outlives the process. Only a power failure would lose it, and tests cannot cut the power of their machine.
 //!
-//! # The idea
-//! So the cache is in the process. Changes are kept in memory, where reads see them, and are written to a
-//! [`FolderDisk`] when they are synced: the content of a file by [`sync`](Disk::sync), names by
-//! [`sync_dir`](Disk::sync_dir). When the process ends, for whatever reason, exactly the unsynced changes are
-//! lost. A new file has a private name in the folder until its name is synced; files with such names are
-//! removed at the next start.
+//! # The approach
+//! This disk keeps the cache inside the process. Changes stay in memory, where reads see them, until a sync
+//! writes them to a [`FolderDisk`]. [`sync`](Disk::sync) writes a file's contents, and
+//! [`sync_dir`](Disk::sync_dir) writes directory entries. However the process exits, it loses exactly the
+//! unsynced changes. A new file has a temporary name until the directory is synced, and files with temporary
+//! names are removed on startup.
 //!
-//! A sync that is under way when the process ends may or may not take effect, as on any disk.
+//! As on any disk, an interrupted sync may or may not take effect.
 //!
 //! # Evidence
 //! The number of bytes that are only in memory is also written to the small file [`COUNT`], without a sync.
-//! It survives `kill -9`, and shows how much was lost, or slightly more if a sync was under way.
+//! That file survives `kill -9` and shows how much was lost. It may overcount if a sync was in progress.
 //!
-//! # Left out
-//! Partial losses: a power failure tears writes, and keeps some names but not others. The simulator's disk
-//! does that; here, a change is kept or lost as a whole. Also left out are crashes of the machine, which
-//! would lose the count, too.
+//! # Out of scope
+//! Each change is kept or lost as a whole. The simulator's disk models torn writes and partially synced
+//! directories. Machine crashes aren't covered either, and would lose the count too.
 
 // A real disk, like `folder.rs`.
 #![expect(clippy::disallowed_types, reason = "a file counts the unsynced bytes")]
@@ -45,10 +44,10 @@ use crate::hardware::Hardware;
 
 /// The file with the number of unsynced bytes, in decimal digits.
 pub const COUNT: &str = ".unsynced";
-/// The beginning of the private names of files whose name is not synced yet.
+/// The prefix of the temporary name that a new file has until the directory is synced.
 const PRIVATE: &str = ".unnamed-";
 
-/// A folder whose unsynced changes are lost when this value is dropped or its process ends.
+/// A directory whose unsynced changes are lost when this value is dropped or the process exits.
 pub struct LossyDisk {
     shared: Arc<Shared>,
     queue: Option<Sender<(Ticket, Change)>>,
@@ -66,7 +65,7 @@ struct Shared {
     lost_before: u64,
 }
 
-/// The progress of the thread, for callers that wait.
+/// The worker thread's progress, for callers that wait for a change.
 #[derive(Default)]
 struct Progress {
     done: Option<Ticket>,
@@ -83,12 +82,12 @@ impl Shared {
     }
 }
 
-/// The state that the process sees: the underlying folder, and the changes that are not in it yet.
+/// The process's view of the disk, which is the underlying directory plus the unsynced changes.
 struct Cache {
     below: FolderDisk,
     files: BTreeMap<FileId, CachedFile>,
     names: BTreeMap<String, FileId>,
-    /// The changes that lead from the names in the folder to the current ones.
+    /// The pending renames and removals, in order.
     unsynced_names: Vec<Change>,
     private: u64,
     count: Count,
@@ -111,8 +110,9 @@ struct Count {
 }
 
 impl LossyDisk {
-    /// Locks the folder, and creates it if it does not exist. Each sync takes `sync_delay` longer, during
-    /// which its data is still only in memory. `report` is called as by [`FolderDisk`].
+    /// Creates the directory if necessary, and locks it. Each file sync is delayed by `sync_delay`, during
+    /// which its data is still only in memory. `report` receives the result of each change, as with
+    /// [`FolderDisk`].
     pub fn open(
         folder: impl Into<PathBuf>,
         sync_delay: Duration,
@@ -121,8 +121,8 @@ impl LossyDisk {
         LossyDisk::open_on(folder, Hardware::slower(sync_delay), report)
     }
 
-    /// Like [`open`](LossyDisk::open), on a disk that is made slower or less reliable. The data of a sync that it
-    /// fails is lost.
+    /// Opens the directory like [`open`](LossyDisk::open), with the delays and faults that `hardware`
+    /// injects. An injected sync failure loses the unsynced data.
     pub fn open_on(
         folder: impl Into<PathBuf>,
         hardware: Hardware,
@@ -152,7 +152,7 @@ impl LossyDisk {
         Ok(LossyDisk { shared, queue: Some(queue), last_ticket: 0, hardware, worker: Some(worker) })
     }
 
-    /// How many bytes the last process that used this folder has lost.
+    /// The number of bytes lost by the previous process that used this directory.
     pub fn lost_before(&self) -> u64 {
         self.shared.lost_before
     }
@@ -162,13 +162,13 @@ impl LossyDisk {
         Arc::clone(&self.shared.unsynced)
     }
 
-    /// The durations of the syncs of the underlying folder.
+    /// The sync latencies of the underlying disk.
     pub fn sync_times(&self) -> Arc<SyncTimes> {
         Arc::clone(&self.shared.sync_times)
     }
 
-    /// The number of unsynced bytes according to the file in a folder, also while the folder is in use.
-    /// `None` if there is no such file.
+    /// Reads the number of unsynced bytes from a directory's [`COUNT`] file, even while the directory is in
+    /// use. Returns `None` if the file is missing or unreadable.
     pub fn unsynced_in(folder: &Path) -> Option<u64> {
         std::fs::read_to_string(folder.join(COUNT)).ok()?.trim().parse().ok()
     }
@@ -178,7 +178,7 @@ impl LossyDisk {
     }
 }
 
-/// As on the real disk, no change is tried after a failure.
+/// Runs the worker thread. As with `FolderDisk`, no change is attempted after a fatal error.
 fn work(
     changes: &Receiver<(Ticket, Change)>,
     shared: &Shared,
@@ -191,7 +191,7 @@ fn work(
         }
         let may_try = shared.progress().failures.check();
         let draft = shared.cache().is_draft(&change);
-        // Without the lock: others can read while the disk is stuck.
+        // Don't hold the cache lock while waiting, so that reads still work while the disk is stalled.
         let admitted = may_try.and_then(|()| hardware.admit(|| shared.cache().request_for(&change), draft));
         let result = admitted.and_then(|()| shared.cache().execute(change));
         let mut progress = shared.progress();
@@ -221,7 +221,7 @@ impl Count {
         self.write()
     }
 
-    /// The text always has the same length, so that a reader never sees digits of another number.
+    /// Writes the count with a fixed width, so that no digits of the previous value remain.
     fn write(&self) -> io::Result<()> {
         let text = format!("{:020}\n", self.bytes.load(Ordering::Relaxed));
         self.file.write_all_at(text.as_bytes(), 0)
@@ -229,7 +229,7 @@ impl Count {
 }
 
 impl Cache {
-    /// Opens all files in the folder, and removes those with private names.
+    /// Opens all files in the directory, and removes files with temporary names.
     fn new(mut below: FolderDisk, count: Count) -> io::Result<Cache> {
         let (mut files, mut names) = (BTreeMap::new(), BTreeMap::new());
         for name in below.list()? {
@@ -254,7 +254,7 @@ impl Cache {
             return Ok(file);
         }
         self.private += 1;
-        // In the underlying folder, too, a draft may fail alone.
+        // Keep the draft suffix, so that the underlying disk also treats this file's failures as non-fatal.
         let kind = if name.ends_with(DRAFT) { DRAFT } else { "" };
         let private = format!("{PRIVATE}{}{kind}", self.private);
         let file = self.below.open(&private)?;
@@ -336,7 +336,7 @@ impl Cache {
         self.close_unnamed_files()
     }
 
-    /// Closes files without a name: they cannot be opened again.
+    /// Closes unlinked files, which can't be opened again.
     fn close_unnamed_files(&mut self) -> io::Result<()> {
         let named: Vec<FileId> = self.names.values().copied().collect();
         let unnamed: Vec<FileId> = self.files.keys().copied().filter(|file| !named.contains(file)).collect();
@@ -397,7 +397,7 @@ impl Disk for LossyDisk {
         self.cache().open(path)
     }
 
-    /// The file stays open in the underlying folder as long as it has a name, because it may have unsynced
+    /// Does nothing. The underlying file stays open until it is unlinked, because it may have unsynced
     /// changes.
     fn close(&mut self, _file: FileId) {}
 
@@ -425,12 +425,12 @@ impl Disk for LossyDisk {
 }
 
 impl Drop for LossyDisk {
-    /// Executes the changes that were requested. Those that remain unsynced are lost.
+    /// Waits for the queued changes to finish. Any that remain unsynced are lost.
     fn drop(&mut self) {
         self.queue = None;
         self.hardware.give_up();
         if let Some(worker) = self.worker.take() {
-            // A panic of the callback has already been printed.
+            // Ignore a panic in the `report` callback, because its message has already been printed.
             let _ = worker.join();
         }
     }

@@ -1,12 +1,13 @@
-//! A disk in memory that can lose unsynced changes: for tests, and for nodes without a folder.
+//! An in-memory disk that can lose unsynced changes. It is used in tests and by nodes without a data
+//! directory.
 //!
-//! For each file, it keeps the durable content and, in order, the changes since the last sync. Cutting the
-//! power keeps the durable content and a selection of the unsynced changes, piece by piece, because real
-//! disks write the pages of one request in any order. Names are treated in the same way: a creation, removal
-//! or renaming may be lost until the folder is synced.
+//! Each file has its durable contents and a list of the changes since the last sync. A simulated power
+//! failure keeps the durable contents and an arbitrary subset of the unsynced pieces, because real disks
+//! write a request's pages in any order. Likewise, a file creation, removal or rename may be lost until the
+//! directory is synced.
 //!
-//! Changes wait in a queue until [`run_one`](MemoryDisk::run_one) executes them, so a test decides how slow
-//! the disk is. A value is a handle: clones refer to the same disk, and a test keeps one to cut the power.
+//! Changes are queued until [`run_one`](MemoryDisk::run_one) executes them, so a test controls the disk's
+//! speed. Clones share the same disk, so a test can keep a clone to cut the power.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::io;
@@ -17,7 +18,7 @@ use bytes::Bytes;
 use crate::disk::{Change, DRAFT, Disk, Edit, FileId, Ticket};
 use crate::failures::Failures;
 
-/// The kind of a change, to select which ones fail.
+/// A kind of disk operation, used to select the operations that fail.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum Operation {
     /// Writing bytes.
@@ -30,7 +31,7 @@ pub enum Operation {
     Rename,
     /// Removing a file.
     Remove,
-    /// Syncing the folder.
+    /// Syncing the directory.
     SyncDir,
 }
 
@@ -42,7 +43,7 @@ pub struct MemoryDisk {
 
 #[derive(Debug, Default)]
 struct State {
-    /// The names that a running process sees; below, those after a power failure.
+    /// The directory as a running process sees it. `durable_names` is the directory as of the last sync.
     names: BTreeMap<String, FileId>,
     durable_names: BTreeMap<String, FileId>,
     files: BTreeMap<FileId, File>,
@@ -50,7 +51,7 @@ struct State {
     last_file: u64,
     last_ticket: u64,
     failures: Failures,
-    /// The kind of operation that fails, the number of successes before, and the error.
+    /// The kind of operation to fail, the number of successes still allowed, and the error to return.
     failing: Option<(Operation, usize, io::ErrorKind)>,
     capacity: Option<u64>,
     lies_about_sync: bool,
@@ -96,8 +97,8 @@ impl File {
         self.unsynced.push(edit);
     }
 
-    /// Pages that could not be written are marked as clean: they can be read until the power fails, but no
-    /// later sync writes them.
+    /// Simulates a failed sync, which marks the unwritten pages as clean. They stay readable until the power
+    /// fails, but no later sync writes them.
     fn fail_sync(&mut self) {
         self.unsynced.clear();
     }
@@ -108,7 +109,7 @@ impl File {
         }
     }
 
-    /// The power fails: `keep` decides for each unsynced piece whether it is kept.
+    /// Simulates a power failure. `keep` decides whether each unsynced piece survives.
     fn lose_unsynced(&mut self, keep: &mut dyn FnMut() -> bool) {
         const PIECE: usize = 7;
         for edit in std::mem::take(&mut self.unsynced) {
@@ -149,8 +150,8 @@ impl MemoryDisk {
         Some((ticket, result))
     }
 
-    /// The power fails. Queued changes are discarded, and of each unsynced change, only those pieces remain
-    /// for which `keep` returns true. The disk must then be opened again by a new owner.
+    /// Simulates a power failure. Queued changes are discarded, and each piece of an unsynced change survives
+    /// only if `keep` returns true. The log must then be reopened.
     pub fn cut_power(&self, mut keep: impl FnMut() -> bool) {
         let mut state = self.state();
         state.queue.clear();
@@ -161,18 +162,18 @@ impl MemoryDisk {
         }
     }
 
-    /// The process is killed, but the machine keeps running: executed changes remain, whether they were
-    /// synced or not.
+    /// Simulates a process crash. Queued changes are discarded, but executed changes remain, even if they
+    /// weren't synced.
     pub fn kill(&self) {
         self.state().queue.clear();
     }
 
-    /// After `successes` more of them, all operations of this kind fail.
+    /// Lets `successes` more operations of this kind succeed, and fails the rest.
     pub fn fail(&self, operation: Operation, successes: usize, with: io::ErrorKind) {
         self.state().failing = Some((operation, successes, with));
     }
 
-    /// The process is killed, and the next one finds a disk without failures.
+    /// Simulates a process crash, and clears the injected and recorded failures.
     pub fn kill_and_repair(&self) {
         self.kill();
         let mut state = self.state();
@@ -206,7 +207,7 @@ impl MemoryDisk {
         file.durable[range].fill(0);
     }
 
-    /// Removes a file, or creates one, durably.
+    /// Durably creates or replaces a file, or removes it if `bytes` is `None`.
     pub fn put(&self, path: &str, bytes: Option<&[u8]>) {
         let mut state = self.state();
         state.names.remove(path);
@@ -307,7 +308,7 @@ impl State {
         if total as u64 > capacity { Err(io::ErrorKind::StorageFull.into()) } else { Ok(()) }
     }
 
-    /// Each name that has changed since the last sync of the folder is either kept or reset.
+    /// Keeps or reverts each directory entry that has changed since the last directory sync.
     fn settle_names(&mut self, keep: &mut dyn FnMut() -> bool) {
         let touched: Vec<String> = self.names.keys().chain(self.durable_names.keys()).cloned().collect();
         for name in touched {

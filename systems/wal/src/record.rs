@@ -9,9 +9,9 @@
 //! 24  the entry, in the core's encoding: its id and stamp come first
 //! ```
 //!
-//! The checksum includes the offset: a valid record at another place, such as a copy of a log inside a
-//! client's value, is not a record of this log. With the beginning of the group, recovery can tell whether a
-//! valid record after a damaged one was written in the same write or later.
+//! The checksum covers the offset, so a record is invalid at any other position. For example, a copy of a log
+//! inside a client's value isn't mistaken for records. The group's start offset tells recovery whether a
+//! valid record after a damaged record belongs to the same write or to a later write.
 
 use bytes::{Buf, BufMut, Bytes};
 use raft::{Entry, codec};
@@ -21,7 +21,7 @@ use crate::log::GroupNumber;
 
 /// The size of the data before the entry.
 pub const HEADER: usize = 24;
-/// The value that a search looks for. Its last byte is the type.
+/// The magic number that `search` looks for. Its last byte is the record type.
 const MAGIC: [u8; 4] = *b"rec\x01";
 
 /// A record whose checksum is correct.
@@ -41,8 +41,7 @@ impl Record<'_> {
         HEADER + self.encoded.len()
     }
 
-    /// Decodes the entry. The result does not share memory with the segment, which would be kept in memory as
-    /// a whole.
+    /// Decodes the entry. The bytes are copied, so that the entry doesn't keep the whole segment in memory.
     pub fn entry(&self) -> Result<Entry, Reason> {
         let mut bytes = Bytes::copy_from_slice(self.encoded);
         let entry = codec::decode_entry(&mut bytes)?;
@@ -93,8 +92,8 @@ pub(crate) fn parse(bytes: &[u8]) -> Option<Record<'_>> {
     Some(Record { group, group_start, encoded: &whole[HEADER..] })
 }
 
-/// All valid records that begin anywhere in `bytes`, with their offsets. They need not be contiguous or
-/// aligned: this is for searching behind damage.
+/// Returns all valid records in `bytes`, with their offsets. They need not be contiguous or aligned, so
+/// recovery can find records after a damaged region.
 pub fn search(bytes: &[u8], offset: u64) -> impl Iterator<Item = (u64, Record<'_>)> {
     let mut place = 0;
     std::iter::from_fn(move || {
@@ -120,7 +119,7 @@ pub fn is_blank(bytes: &[u8]) -> bool {
     bytes.chunks(PAGE).all(|page| page == &BLANK[..page.len()])
 }
 
-/// The distance to the next place that has the magic at its byte 4.
+/// Returns the offset of the next possible record, which has the magic number at byte 4.
 fn next_magic(bytes: &[u8]) -> Option<usize> {
     let mut begin = 0;
     while begin < bytes.len() {

@@ -1,34 +1,33 @@
 //! Reads a log after a restart, and decides whether it can be trusted.
 //!
-//! Records are read from the first one until one does not continue the log. There, the log either ends,
-//! because the power failed, or has a hole, because data was damaged. The difference is in what follows:
+//! Recovery reads records in order until a record doesn't continue the log. That point is either the end of
+//! the log or a hole caused by corruption:
 //!
-//! - Everything before the [`Mark`]'s position was synced: a failure there is a hole.
-//! - A valid record of a **later group** follows. That group was begun only after everything before it was
-//!   synced: a hole. Within one segment, a record of the *same* group proves nothing, because a disk may keep
-//!   the end of a write and lose its beginning. Each record has the offset in its segment at which its group
-//!   begins, so the two cases can be distinguished even if the broken record is unreadable. The header of a
-//!   segment is synced before any record is written after it, so after a damaged header, a record of the same
-//!   group proves as much as a later one.
-//! - Otherwise the log ends there. Anything that follows is **torn**: it was not acknowledged, and is cut
-//!   off.
+//! - It is a hole if it is before the [`Mark`]'s position, because all data before the mark was synced.
+//! - It is a hole if a valid record from a **later group** follows, because a group starts only after all
+//!   earlier data is synced.
+//! - Otherwise, the log ends there. Anything after it is a **torn** write, which was never acknowledged and
+//!   is truncated.
 //!
-//! Records from before a truncation may still be on disk. These are **leftovers**, and prove nothing. They
-//! are recognised by their group number, since numbers only grow: it is smaller than that of the record
-//! before, or, after the mark's position, not greater than the mark's.
+//! Within a segment, a later record from the *same* group proves nothing, because a disk may keep the end of
+//! a write and lose its start. Each record stores its group's start offset, so the groups can be told apart
+//! even if the damaged record is unreadable. A segment header is synced before any of its records are
+//! written, so after a damaged header, even a record from the same group proves corruption.
 //!
-//! If there is a snapshot, the log need not start with entry 1: its first segment must begin where the
-//! snapshot ends, or before. A log that ends before the snapshot does, or has a different entry there, is
-//! outdated: all of it is in the snapshot, or was never committed. Then the log starts over after the
-//! snapshot.
+//! Records from before a truncation may still be on disk. These **leftovers** are ignored. Group numbers only
+//! increase, so a record is a leftover if its group is lower than the previous record's. After the mark's
+//! position, it is also a leftover if its group isn't greater than the mark's.
 //!
-//! Only the segments from the one with the snapshot's last entry on are read. The others are removed, in log
+//! With a snapshot, the log need not start at entry 1, but there must be no gap after the snapshot. A log
+//! that ends before the snapshot's last entry or conflicts with it is stale, because each of its entries is
+//! either in the snapshot or was never committed. Such a log is reset to start after the snapshot.
+//!
+//! Reading starts at the segment that holds the snapshot's last entry. Earlier segments are removed in log
 //! order, so that a power failure leaves no gap.
 //!
-//! Reading changes nothing. When the log is found valid, its end is written again and synced, because a
-//! process that was killed, or whose sync failed, leaves writes that can be read but are lost in a power
-//! failure. Then the mark moves to the end, which turns everything torn into leftovers. Then useless segments
-//! are removed.
+//! Nothing is modified until the log is known to be valid. Its tail is then rewritten and synced, because a
+//! crash or a failed sync can leave data that is readable but not durable. Next, the mark moves to the end,
+//! which turns torn records into leftovers. Finally, unneeded segments are removed.
 
 use raft::{Bug, Bugs, Checkpoint, Entry, EntryId, HardState, Index};
 
@@ -48,7 +47,7 @@ pub struct Recovered {
     pub snapshot: Option<Checkpoint>,
     /// The entries after the snapshot, or from entry 1.
     pub entries: Vec<Entry>,
-    /// What was cut off the end: traces of a write that a power failure interrupted.
+    /// The start of the torn write that was truncated, if any.
     pub cut: Option<Cut>,
 }
 
@@ -163,8 +162,8 @@ pub(crate) fn scan<D: Disk>(
     Ok(Scan { covered, ..reader.into_scan(&tail) })
 }
 
-/// How many of these segments come before the one with the snapshot's last entry. Segments after the mark do not
-/// count: they may be leftovers of a truncated log.
+/// Counts the segments before the segment that holds the snapshot's last entry. Ignores segments after the
+/// mark, which may be left over from a truncation.
 fn count_covered<D: Disk>(
     disk: &mut D,
     numbers: &[SegmentNumber],
@@ -220,8 +219,8 @@ pub(crate) fn read_file<D: Disk>(disk: &mut D, name: &str) -> Result<(FileId, Ve
     Ok((file, bytes))
 }
 
-/// Finds the damaged one of two segments if the second does not continue the first. Either the first is
-/// complete and the second is damaged, or the first has lost its end and a valid second one begins too late.
+/// Decides which segment to report when two segments don't connect. Either the second segment is damaged, or
+/// the first has lost its tail, which leaves a gap before a valid second segment.
 fn which_is_broken(before: Break, header: Break, segment: &Segment, last: Index) -> Break {
     let begins_too_late =
         || Header::decode(&segment.bytes).is_ok_and(|header| header.first.index > last.next());
@@ -242,7 +241,7 @@ struct Reader {
     before: Before,
     /// The group of the last valid record.
     group: GroupNumber,
-    /// Those after the snapshot.
+    /// The entries after the snapshot.
     entries: Vec<Entry>,
     places: Vec<Place>,
     files: Vec<(SegmentNumber, FileId)>,
@@ -267,8 +266,8 @@ impl Reader {
         self.places.last().map_or(Position::default(), |place| place.end)
     }
 
-    /// Checks that this segment continues the log that was read so far. A valid header of another cluster or
-    /// format version is an error at once.
+    /// Checks that this segment continues the log read so far. Fails immediately if a valid header has a
+    /// different cluster or format version.
     fn enter(&mut self, segment: &Segment) -> Result<Result<(), Break>, Corrupt> {
         let stop = |segment, reason| Break { at: Position { segment, offset: 0 }, reason };
         let expected = self.last().index.next();
@@ -362,10 +361,9 @@ impl Reader {
         last.end.offset = last.end.offset.max(written);
     }
 
-    /// Whether a valid record follows that was written after the missing data had been synced. That is a
-    /// record of a later group, or one of the last group after the header of another segment, which was
-    /// synced before any record was written to it. A later segment is created only after the previous one is
-    /// synced, so any valid record in it is proof.
+    /// True if a later valid record proves that the data at `stopped` was synced. A record from a later group
+    /// is proof. So is any current record after a damaged header or in a later segment, because a segment's
+    /// header and all earlier segments are synced before its records are written.
     fn is_followed(&self, stopped: Position, tail: &[Segment]) -> bool {
         let valid = |group| group >= self.group && group > self.mark.group;
         tail.iter().any(|segment| {
@@ -380,8 +378,8 @@ impl Reader {
         })
     }
 
-    /// If the log ends cleanly, but the mark shows that it continues in the next segment, and there is none:
-    /// reports that segment as missing.
+    /// Reports the next segment as missing if the log ends cleanly, the mark is in a later segment, and the
+    /// next segment doesn't exist. Otherwise, returns `stopped`.
     fn or_missing(&self, stopped: Break) -> Break {
         let next = self.end().segment.next();
         let there = self.files.iter().any(|&(number, _)| number == next);

@@ -42,7 +42,7 @@ impl SegmentNumber {
         format!("{self}.seg")
     }
 
-    /// The segment with this file name.
+    /// Parses a segment's file name.
     pub fn from_file_name(name: &str) -> Option<SegmentNumber> {
         let number = SegmentNumber(name.strip_suffix(".seg")?.parse().ok()?);
         (number.0 > 0 && number.file_name() == name).then_some(number)
@@ -60,7 +60,7 @@ impl fmt::Display for SegmentNumber {
 pub struct Chain(pub [u8; 32]);
 
 impl Chain {
-    /// The chain of a log that starts over after this entry, without those before it.
+    /// Returns the initial hash for a log that is reset to start after `id`.
     pub fn behind(id: EntryId) -> Chain {
         if id == EntryId::default() {
             return Chain::default();
@@ -69,7 +69,7 @@ impl Chain {
         Chain(hash.finalize().into())
     }
 
-    /// The chain with one more encoded entry.
+    /// Extends the chain with an encoded entry.
     #[must_use]
     pub fn with(self, entry: &[u8]) -> Chain {
         Chain(Sha256::new().chain_update(self.0).chain_update(entry).finalize().into())

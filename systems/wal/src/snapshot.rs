@@ -10,27 +10,27 @@
 //! ```
 //!
 //! # The order of writes
-//! 1. The file is written under another name, as a *draft*, and synced. If the power fails before, the draft
-//!    is removed at the next start.
-//! 2. It is renamed, and the folder is synced. After that, a start finds it; if the power fails before, the
-//!    previous snapshot and the whole log after it are still there.
-//! 3. Only then are files removed: the log up to the snapshot's entry, and the previous snapshot.
+//! 1. The file is written and synced under a temporary name, as a *draft*. After a crash, the next start
+//!    removes the draft.
+//! 2. The file is renamed, and the directory is synced. Until then, recovery can still use the previous
+//!    snapshot and the log after it.
+//! 3. Only then are the previous snapshot and the covered log segments removed.
 //!
-//! So the latest file with its final name is complete, unless it was damaged later. In that case the node
-//! does not start: an older snapshot would only do if the log after it still existed, and step 3 removes
-//! that.
+//! The latest file with a final name is therefore complete, unless it was corrupted later. In that case, the
+//! node fails to start. It can't fall back to an older snapshot, because step 3 removes the log entries that
+//! it would need.
 //!
-//! The log and the drafts share one queue of the disk. So a draft is synced repeatedly while it grows: a
-//! single sync at the end would delay writes of the log.
+//! The log and the drafts share one disk queue. A draft is synced periodically as it grows, because one large
+//! sync at the end would delay log writes.
 //!
-//! Nothing depends on a draft. If it cannot be written, because the disk is full, it is given up, and the log
-//! continues.
+//! Nothing depends on a draft. If it can't be written, for example because the disk is full, it is abandoned
+//! and the log keeps working.
 //!
 //! # Damage while the node runs
-//! A file is read again when a peer fetches it, perhaps months after it was written. Everything that is sent
-//! is compared with checksums in memory, one for each 16 KiB. If one differs, the snapshot is marked as
-//! damaged and no longer sent. Its owner, whose state is not affected, has to write another one in its place,
-//! under the same name if no entry was executed since.
+//! A peer may fetch a snapshot months after it was written, so each 16 KiB block is verified against a
+//! checksum in memory before it is sent. On a mismatch, the snapshot is marked as damaged and is no longer
+//! sent. The node's in-memory state is unaffected, and the caller must write a replacement. The replacement
+//! has the same name if no entries have been applied since.
 
 use std::collections::BTreeSet;
 
@@ -41,7 +41,7 @@ use crate::disk::{Disk, FileId, Ticket};
 use crate::error::{Corrupt, Failure, OpenError, Reason};
 use crate::log::{Completion, Wal};
 
-/// The origin of a snapshot. There is at most one draft of each.
+/// The origin of a snapshot or attachment. Each source can have one draft of each at a time.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum Source {
     /// Taken from this node's own state.
@@ -58,8 +58,8 @@ impl Source {
         }
     }
 
-    /// How many bytes of a draft may be unsynced. What is fetched waits for a sync before the next piece is
-    /// requested, so small syncs would slow it down.
+    /// The number of unsynced bytes that triggers a sync of a draft. A fetch waits for each sync before it
+    /// requests more data, so it uses a higher threshold.
     pub(crate) fn unsynced(self) -> u64 {
         match self {
             Source::Taken => 256 << 10,
@@ -75,7 +75,7 @@ const PREAMBLE: usize = 8 + 2 + 2 + 16;
 /// The size of length and checksum, which precede each piece.
 const PIECE_HEADER: u64 = 4 + 4;
 const FOOTER: u64 = 4 + 8 + 4;
-/// How many bytes are read at once.
+/// The size of each read when verifying a snapshot, in bytes.
 const READ: usize = 1 << 20;
 /// The size of the blocks that have a checksum in memory.
 pub(crate) const BLOCK: usize = 16 << 10;
@@ -104,8 +104,8 @@ pub(crate) struct Draft {
     whole: bool,
 }
 
-/// The length of the data so far, the checksum of everything but the last four bytes, and the checksums of
-/// its blocks.
+/// The running length and checksums of a byte stream. `crc` excludes the last four bytes, which may be the
+/// stored checksum. `blocks` has one checksum per block.
 #[derive(Default)]
 pub(crate) struct Sum {
     pub(crate) length: u64,
@@ -197,7 +197,7 @@ fn read_header(bytes: &[u8]) -> Result<([u8; 16], Checkpoint, u64), Reason> {
     Ok((cluster, codec::decode_checkpoint(&mut encoded)?, length as u64 + 4))
 }
 
-/// The latest snapshot in the folder, and the files that are no longer needed.
+/// The latest snapshot in the directory, and the files that are no longer needed.
 pub(crate) struct Found {
     pub(crate) latest: Option<Stored>,
     pub(crate) useless: Vec<String>,
@@ -267,8 +267,8 @@ impl<D: Disk> Wal<D> {
         self.drafts.get(&source).map(|draft| &draft.checkpoint)
     }
 
-    /// Begins a draft. There must be no other one from this source. [`Completion::Written`] reports when more
-    /// can be added.
+    /// Starts a draft. Each source can have only one draft at a time. [`Completion::Written`] reports when
+    /// more data can be added.
     ///
     /// # Errors
     /// The file cannot be created.
@@ -307,7 +307,7 @@ impl<D: Disk> Wal<D> {
         self.drafts[&Source::Fetched].sum.length
     }
 
-    /// The first piece of a draft, once it is written, if it is valid.
+    /// Reads a draft's first piece. Returns `None` if it isn't written yet or is invalid.
     pub fn first_piece(&self, source: Source) -> Option<Bytes> {
         let draft = self.drafts.get(&source)?;
         let begin = draft.header.len() as u64;
@@ -324,7 +324,7 @@ impl<D: Disk> Wal<D> {
     /// Completes a draft. It is synced and renamed, which [`Completion::Snapshot`] reports.
     ///
     /// # Errors
-    /// The fetched file is not the expected snapshot. The draft is given up.
+    /// Fails and abandons the draft if a fetched file has the wrong header or checksum.
     pub fn finish_draft(&mut self, source: Source) -> Result<(), Reason> {
         if source == Source::Taken {
             let sum = &self.drafts[&source].sum;
@@ -346,8 +346,8 @@ impl<D: Disk> Wal<D> {
         Ok(())
     }
 
-    /// Waits for the next report about a draft: that it is written so far, that it is a snapshot now, or that
-    /// it was given up. `None` if there is nothing to wait for.
+    /// Blocks until the next completion, for example when the draft's queued data is written, or the draft is
+    /// renamed or abandoned. Returns `None` if there is nothing to wait for.
     pub fn settle_draft(&mut self, source: Source) -> Option<Completion> {
         loop {
             let of_draft = self.drafts.get(&source).and_then(|draft| draft.waiting.first().copied());
@@ -359,20 +359,21 @@ impl<D: Disk> Wal<D> {
         }
     }
 
-    /// Gives up a draft, unless it is complete and about to be renamed.
+    /// Abandons a draft, unless its rename is already queued.
     pub fn give_up_draft(&mut self, source: Source) {
         if self.names_draft(source) {
             return;
         }
         if let Some(draft) = self.drafts.remove(&source) {
-            // Truncated and not removed: a removal is queued behind other steps, and might remove the next
-            // draft with this name.
+            // Truncate the file instead of removing it. A removal would be queued behind other steps, and
+            // could delete the next draft with this name.
             self.disk.set_len(draft.file, 0);
             self.disk.close(draft.file);
         }
     }
 
-    /// Removes all snapshots except the latest, and undamaged ones for which `wanted` returns true.
+    /// Removes old snapshots. Keeps the latest snapshot, and any undamaged snapshot for which `wanted`
+    /// returns true.
     pub fn drop_snapshots(&mut self, mut wanted: impl FnMut(EntryId) -> bool) {
         let latest = self.snapshot().map(|checkpoint| checkpoint.id);
         let (keep, old) = std::mem::take(&mut self.snapshots).into_iter().partition(|stored| {
@@ -446,7 +447,7 @@ impl<D: Disk> Wal<D> {
         self.drafts.iter().find(|(_, draft)| draft.waiting.contains(&ticket)).map(|(source, _)| *source)
     }
 
-    /// Processes a result of the disk for a draft.
+    /// Handles the result of a disk operation on a snapshot's draft.
     pub(crate) fn draft_completed(
         &mut self,
         source: Source,
@@ -476,7 +477,7 @@ impl<D: Disk> Wal<D> {
         let draft = self.drafts.remove(&source).expect("a renamed draft exists");
         let Draft { checkpoint, file, sum, .. } = draft;
         let done = Completion::Snapshot(source, checkpoint.clone());
-        // The new file has replaced one with the same name.
+        // If the new file replaced a snapshot with the same name, close the stale handle.
         if let Some(place) = self.snapshots.iter().position(|stored| stored.checkpoint.id == checkpoint.id) {
             self.disk.close(self.snapshots.remove(place).file);
         }
