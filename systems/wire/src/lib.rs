@@ -29,29 +29,29 @@ pub mod authpb {
     include!("generated/authpb.rs");
 }
 
-/// The locks of the etcd v3 API.
+/// The `Lock` service of the etcd v3 API.
 pub mod v3lockpb {
     #![expect(clippy::pedantic, missing_docs, unused_qualifications, reason = "generated code")]
     #![expect(clippy::allow_attributes_without_reason, reason = "generated code")]
     include!("generated/v3lockpb.rs");
 }
 
-/// The elections of the etcd v3 API.
+/// The `Election` service of the etcd v3 API.
 pub mod v3electionpb {
     #![expect(clippy::pedantic, missing_docs, unused_qualifications, reason = "generated code")]
     #![expect(clippy::allow_attributes_without_reason, reason = "generated code")]
     include!("generated/v3electionpb.rs");
 }
 
-/// What a key holds in the etcd v3 API.
+/// The key-value types of the etcd v3 API.
 pub mod mvccpb {
     #![expect(clippy::pedantic, missing_docs, reason = "generated code")]
     include!("generated/mvccpb.rs");
 }
 
-/// The client API of `KurrentDB` (`EventStoreDB`), as far as it is served.
+/// The supported subset of the `KurrentDB` (`EventStoreDB`) client API.
 pub mod event_store {
-    /// What its services have in common.
+    /// The services and their shared message types.
     pub mod client {
         #![expect(missing_docs, reason = "generated code")]
         include!("generated/event_store.client.rs");
@@ -64,14 +64,14 @@ pub mod event_store {
             include!("generated/event_store.client.streams.rs");
         }
 
-        /// Who is in the cluster.
+        /// Cluster member discovery.
         pub mod gossip {
             #![expect(clippy::pedantic, missing_docs, unused_qualifications, reason = "generated code")]
             #![expect(clippy::allow_attributes_without_reason, reason = "generated code")]
             include!("generated/event_store.client.gossip.rs");
         }
 
-        /// What a server can do.
+        /// Discovery of the features that a server supports.
         pub mod server_features {
             #![expect(clippy::pedantic, missing_docs, unused_qualifications, reason = "generated code")]
             #![expect(clippy::allow_attributes_without_reason, reason = "generated code")]
@@ -86,14 +86,14 @@ pub mod event_store {
             include!("generated/event_store.client.groups.rs");
         }
 
-        /// Appending to several streams in one step.
+        /// Atomic appends to multiple streams.
         pub mod appends {
             #![expect(clippy::pedantic, missing_docs, unused_qualifications, reason = "generated code")]
             #![expect(clippy::allow_attributes_without_reason, reason = "generated code")]
             include!("generated/kurrentdb.protocol.v2.streams.rs");
         }
 
-        /// The projections that `KurrentDB` comes with.
+        /// The API for the built-in projections of `KurrentDB`.
         pub mod projections {
             #![expect(clippy::pedantic, missing_docs, unused_qualifications, reason = "generated code")]
             #![expect(clippy::allow_attributes_without_reason, reason = "generated code")]
@@ -107,7 +107,7 @@ pub mod event_store {
             include!("generated/event_store.client.users.rs");
         }
 
-        /// The part of [`groups`] that earlier releases had.
+        /// A subset of [`groups`], kept for compatibility with earlier releases.
         #[doc(hidden)]
         pub mod persistent_subscriptions {
             #![expect(clippy::pedantic, unused_qualifications, reason = "generated code")]
@@ -124,14 +124,14 @@ pub mod read_models {
     include!("generated/events.v1.rs");
 }
 
-/// How `event-store backup` copies the data of a running node.
+/// The service that `event-store backup` uses to copy a running node's data.
 pub mod backup {
     #![expect(clippy::pedantic, unused_qualifications, reason = "generated code")]
     #![expect(clippy::allow_attributes_without_reason, reason = "generated code")]
     include!("generated/events.backup.v1.rs");
 }
 
-/// The link between the nodes of one of our clusters.
+/// The protocol between the nodes of a cluster.
 pub mod peer {
     #![expect(clippy::pedantic, unused_qualifications, reason = "generated code")]
     #![expect(clippy::allow_attributes_without_reason, reason = "generated code")]

@@ -1,28 +1,28 @@
-//! The fields of etcd's messages as data, for translating them to JSON and back.
+//! Descriptors of etcd's messages, for converting them to and from JSON.
 
 /// A method of a service.
 #[derive(Clone, Copy, Debug)]
 pub struct Method {
-    /// Its path in gRPC, such as `/etcdserverpb.KV/Range`.
+    /// The gRPC path, such as `/etcdserverpb.KV/Range`.
     pub path: &'static str,
-    /// Its request, as an index of [`MESSAGES`].
+    /// The request type, as an index into [`MESSAGES`].
     pub request: usize,
-    /// Its response.
+    /// The response type, as an index into [`MESSAGES`].
     pub response: usize,
-    /// Whether it has a stream of responses.
+    /// True if the method streams its responses.
     pub streams: bool,
 }
 
 /// A field of a message.
 #[derive(Clone, Copy, Debug)]
 pub struct Field {
-    /// Its name in JSON.
+    /// The field's name in JSON.
     pub name: &'static str,
-    /// Its number.
+    /// The protobuf field number.
     pub number: u32,
-    /// Its type.
+    /// The field's type.
     pub kind: Kind,
-    /// Whether it is repeated.
+    /// True for a `repeated` field.
     pub is_list: bool,
 }
 

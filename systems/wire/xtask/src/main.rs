@@ -1,7 +1,7 @@
 //! Writes `systems/wire/src/generated` from `systems/wire/proto`, or checks that it is up to date.
 //!
-//! A workspace of its own: what compiles .proto files (a parser, a code generator, a pretty printer)
-//! takes longer to build than all that it generates, and nobody else needs it.
+//! This is a separate workspace because the protobuf compiler takes longer to build than the generated code,
+//! and no other crate needs it.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -43,12 +43,12 @@ fn main() -> Result<ExitCode> {
     }
 }
 
-/// What the .proto files say today, by file name.
+/// Generates code from the `.proto` files, keyed by output file name.
 fn generate(proto: &Path) -> Result<BTreeMap<String, String>> {
     let mut files = compile(configure(), proto, &SOURCES)?;
     files.insert("schema.rs".to_owned(), schema::of(proto)?);
 
-    // This file has the same package as `persistent_subscriptions.proto`, so it is compiled apart.
+    // This file has the same package as `persistent_subscriptions.proto`, so it is compiled separately.
     let groups = compile(configure(), proto, &["kurrent/groups.proto"])?
         .remove("event_store.client.persistent_subscriptions.rs");
     files.insert("event_store.client.groups.rs".to_owned(), groups.context("groups.proto has that package")?);
@@ -75,8 +75,8 @@ fn compile(builder: Builder, proto: &Path, sources: &[&str]) -> Result<BTreeMap<
     read(scratch.path())
 }
 
-/// Lets the server's method with this request answer "unimplemented" by default, so that servers which were written
-/// before it existed still compile.
+/// Gives the server method that takes `request` a default body that returns "unimplemented", so that older
+/// implementations of the trait still compile.
 fn add_default(code: &mut String, request: &str) -> Result<()> {
     let method = code
         .find(&format!(" request: tonic::Request<super::{request}>,"))
@@ -111,7 +111,7 @@ fn write(target: &Path, fresh: &BTreeMap<String, String>) -> Result<()> {
     Ok(())
 }
 
-/// Names every file that is missing, left over or out of date.
+/// Reports every generated file that is missing, obsolete or out of date.
 fn check(target: &Path, fresh: &BTreeMap<String, String>) -> Result<ExitCode> {
     let present = read(target)?;
     let differs = |name: &&String| present.get(*name) != fresh.get(*name);
