@@ -83,7 +83,7 @@ impl Rules {
 
     /// The rules from a metadata event in the log. Invalid metadata has no effect.
     pub(crate) fn of(text: &Bytes) -> Rules {
-        // A copy: a slice would keep the whole log entry in memory.
+        // Copy the bytes, because a slice would keep the whole log entry in memory.
         Rules::parse(&Bytes::copy_from_slice(text)).unwrap_or_default()
     }
 
@@ -92,7 +92,7 @@ impl Rules {
         &self.text
     }
 
-    /// The same metadata with another `$tb`.
+    /// Returns the metadata with `$tb` set to `before`.
     pub(crate) fn truncated(&self, before: u64) -> Bytes {
         let mut all: Object = serde_json::from_slice(&self.text).unwrap_or_default();
         all.insert("$tb".to_owned(), to_raw_value(&before).expect("a number is JSON"));

@@ -16,8 +16,9 @@ use crate::view::View;
 
 /// Events for several streams. Either all of them are appended, in this order, or none.
 ///
-/// The reply has the last revision of each of the [`streams`](MultiAppend::streams). If all events are among the latest
-/// ones, by their ids, the request is a retry: it succeeds without an effect, whatever the conditions say by now.
+/// The reply has the last revision of each of the [`streams`](MultiAppend::streams). If all event IDs match
+/// recent events, the request is a retry. It then succeeds without effect, even if its conditions no longer
+/// hold.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 #[non_exhaustive]
 pub struct MultiAppend {
@@ -93,8 +94,8 @@ impl MultiAppend {
         events.chain(conditions).sum()
     }
 
-    /// Checks everything that does not depend on the state of the store. Only an append that passes may enter the log.
-    /// It may have up to `most` bytes.
+    /// Runs all checks that don't depend on the store's state, including the size limit of `most` bytes. An
+    /// append must pass before it enters the log.
     ///
     /// # Errors
     /// The append is invalid.

@@ -15,7 +15,7 @@ pub enum Reply {
         /// The position of the last appended event. If there was none to append, the position of the store.
         position: u64,
     },
-    /// The command was refused, and nothing has changed.
+    /// The command was rejected, and nothing has changed.
     Refused(Refusal),
     /// The members of the cluster have changed.
     Members,
@@ -23,7 +23,7 @@ pub enum Reply {
     View(View),
 }
 
-/// Why a command was refused.
+/// The reason why a command was rejected.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, thiserror::Error)]
 pub enum Refusal {
     /// A stream is not in the expected state.
@@ -36,7 +36,7 @@ pub enum Refusal {
         /// The first revision after the stream was last deleted; 0 if it never was.
         since: u64,
     },
-    /// The stream is deleted, and the command needs one that is not.
+    /// The command can't be applied to a deleted stream.
     #[error("stream {} is deleted", .0.escape_ascii())]
     Deleted(Bytes),
     /// The log entry is not a valid command.

@@ -276,7 +276,7 @@ impl Thawing {
                 view.tail = Tail::new(view.tail.number + 1, last + 1);
             }
             STREAMS => {
-                // A copy: a slice would keep the whole piece in memory.
+                // Copy the name, because a slice would keep the whole piece in memory.
                 let name = Bytes::copy_from_slice(&get_short(from)?);
                 let row = Stream {
                     revision: from.try_get_u64_le()?,

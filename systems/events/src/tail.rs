@@ -1,4 +1,4 @@
-//! Events in memory, which are in no event file yet.
+//! In-memory events that have not been written to an event file yet.
 
 use bytes::{Buf as _, Bytes, BytesMut};
 use chunks::List;
@@ -9,7 +9,7 @@ use crate::event::Event;
 /// Records are stored in blocks of this size, in bytes. Memory is allocated and freed by the block: freeing a full tail
 /// record by record would block a server for a tenth of a second.
 const BLOCK: usize = 64 << 10;
-/// Larger records get their own memory, since the rest of a block would stay unused.
+/// Records above this size get their own allocation, to avoid wasting the rest of a block.
 const LARGE: usize = 8 << 10;
 
 /// The size at which a tail is full, and becomes an event file. The limits are part of the replicated state, and
@@ -44,15 +44,17 @@ pub(crate) struct Tail {
 
 /// An event in memory, with links to earlier events of its stream.
 ///
-/// One link leads to the event before, and one further back. With the long links, the number of steps to any revision
-/// is logarithmic in the length of the stream. A link to an event that is no longer in memory is not followed.
+/// One link points to the previous event, and a skip link points further back. The skip links make finding a
+/// revision logarithmic in the stream's length. Links to events that are no longer in memory are not
+/// followed.
 #[derive(Clone, Debug)]
 pub(crate) struct Kept {
     pub(crate) record: Bytes,
-    /// The position of the event before it in its stream; 0 if there is none, or if a snapshot was restored that does
-    /// not have it in memory.
+    /// The position of the stream's previous event. It is 0 if there is none, or if this event was restored
+    /// from a snapshot that didn't include the previous event.
     pub(crate) previous: u64,
-    /// The position of an event further back; its own position if there is none in memory.
+    /// The skip link: the position of an earlier event, or this event's own position if there is no target in
+    /// memory.
     pub(crate) far: u64,
 }
 
@@ -81,7 +83,8 @@ impl Kept {
     }
 }
 
-/// Copies of records for a reader. With the records themselves, a slow reader would keep all their blocks in memory.
+/// A buffer for copies of records. A slow reader that held the originals would keep their whole blocks in
+/// memory.
 #[derive(Default)]
 pub(crate) struct Copies(BytesMut);
 

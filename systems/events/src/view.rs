@@ -38,7 +38,7 @@ pub struct View {
     pub(crate) rules: Map<Rules>,
     /// For each stream with erased events, the revision after the last one. See `scavenge.rs`.
     pub(crate) erased: Arc<Map<u64>>,
-    /// The consumer groups, by the texts of their ids.
+    /// The consumer groups, keyed by the string form of their IDs.
     pub(crate) groups: Map<Arc<Group>>,
     pub(crate) last_group_version: u64,
     pub(crate) access: Arc<AccessControl>,
@@ -58,8 +58,8 @@ pub struct View {
     pub(crate) bugs: Bugs,
 }
 
-/// Whether the limits come from a command or a snapshot, and not from the settings of this node. Stores that differ in
-/// nothing else are equal.
+/// True if the limits come from a command or a snapshot rather than from this node's settings. Equality
+/// comparisons ignore this flag.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Common(pub(crate) bool);
 
@@ -150,7 +150,7 @@ impl View {
         }
     }
 
-    /// The revision of the last event of a stream, whatever has become of the stream.
+    /// Returns the revision of a stream's last event, even if the stream was deleted.
     pub fn revision(&self, stream: &[u8]) -> Option<u64> {
         self.streams.get(stream).map(|row| row.revision)
     }
@@ -248,7 +248,7 @@ impl View {
         Ok(events)
     }
 
-    /// Reads some events, from the first of these positions on. That one must be in a file.
+    /// Reads the events for a prefix of the positions in `at`. The first position must be in an event file.
     fn stored_events(
         &self,
         archive: &Archive<impl Files>,
@@ -348,8 +348,9 @@ impl View {
         Err(trouble.unwrap_or_else(missing))
     }
 
-    /// Finds the events of an append that was refused. If they directly follow the expected state, the append was
-    /// applied before: the result is the revision and the position of its last event. `since` comes from the refusal.
+    /// Checks whether a rejected append was already applied, which is the case if its events directly follow
+    /// the expected revision. If so, returns the revision and position of its last event. `since` comes from
+    /// the rejection.
     ///
     /// # Errors
     /// The part of the stream where the events would be cannot be read.
@@ -383,8 +384,8 @@ impl View {
         Ok(Some((end - 1, last)))
     }
 
-    /// Reads some events after a position, in order. They keep the memory around them, so a reader must not keep them for
-    /// long.
+    /// Reads a page of events after a position, in order. The events keep larger shared buffers alive, so
+    /// callers must not hold them for long.
     ///
     /// # Errors
     /// The first event cannot be read.
@@ -433,7 +434,8 @@ impl View {
         Ok(self.events(archive, &[position], 1, true)?.pop())
     }
 
-    /// The position of the last event up to this time; 0 if there is none. Times never fall from one event to the next.
+    /// Returns the position of the last event at or before `time`, or 0 if there is none. Event timestamps
+    /// never decrease.
     ///
     /// # Errors
     /// An event cannot be read.
@@ -463,7 +465,7 @@ impl View {
             (row.since, row.files.0) = (before.since, before.files.0);
             *before = row;
         } else {
-            // A copy: a slice would keep the whole log entry in memory.
+            // Copy the name, because a slice would keep the whole log entry in memory.
             self.streams.insert(Bytes::copy_from_slice(&event.stream), row);
         }
         self.keep(event, previous);
@@ -508,8 +510,9 @@ impl View {
         self.sealed.push(Arc::new(std::mem::replace(&mut self.tail, next)));
     }
 
-    /// The long link of the event that follows `previous` in its stream. If the long link of `previous` and the one
-    /// after it are equally long, the new link is as long as both together. Otherwise, it leads to `previous`.
+    /// Computes the skip link of the event that follows `previous` in its stream. If the two successive skip
+    /// links from `previous` span the same distance, the new link jumps over both. Otherwise it points to
+    /// `previous`.
     fn far(&self, previous: u64) -> Option<u64> {
         let first = self.kept(previous)?;
         let second = self.kept(first.far)?;
@@ -525,7 +528,7 @@ impl View {
         Some(Writing::new(Arc::clone(tail), before.map_or([0; 32], |before| before.attachment.hash)))
     }
 
-    /// The oldest full tail without a file has its file now.
+    /// Replaces the oldest sealed tail with the event file that now stores it.
     pub(crate) fn stored(&mut self, attachment: Attachment) {
         if !self.sealed.is_empty() {
             let tail = self.sealed.remove(0);

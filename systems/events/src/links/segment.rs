@@ -24,7 +24,7 @@ const MAGIC: &[u8] = b"evt-idx1";
 /// Collects the offsets of consecutive events, by selection.
 #[derive(Debug, Default)]
 pub(super) struct Builder {
-    /// How many events it has.
+    /// The number of events added so far.
     length: u32,
     offsets: FxHashMap<Key, Vec<u32>>,
 }
@@ -80,7 +80,7 @@ impl Counts {
         Some(Counts(rows.iter().map(row).collect()))
     }
 
-    /// Where the offsets of a selection are.
+    /// Returns the range that a selection occupies in the list of offsets.
     pub(super) fn range(&self, key: &Key) -> Range<usize> {
         let Counts(rows) = self;
         let Ok(row) = rows.binary_search_by_key(key, |(key, _)| *key) else { return 0..0 };

@@ -8,10 +8,10 @@ use crate::event::Event;
 use crate::store::TOMBSTONE;
 use crate::view::View;
 
-/// Stands for a selection in an index. Its size does not depend on the name.
+/// A fixed-size hash that identifies a selection in an index.
 pub(super) type Key = [u8; 16];
 
-/// What the events of a selection have in common.
+/// The property that the events of a selection share.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub(super) enum Kind {
     /// The name of the stream before its first dash.
@@ -107,7 +107,7 @@ fn category(stream: &[u8]) -> Option<(Kind, &[u8])> {
     Some((Kind::Category, &stream[..dash]))
 }
 
-/// Clients choose the names, so the hash must be one for which they cannot find a collision.
+/// Hashes a selection. Clients choose the names, so the hash must be collision-resistant.
 pub(super) fn key(kind: Kind, name: &[u8]) -> Key {
     let digest = Sha256::new().chain_update([kind as u8]).chain_update(name).finalize();
     std::array::from_fn(|byte| digest[byte])

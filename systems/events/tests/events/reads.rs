@@ -171,8 +171,8 @@ fn long_streams_are_followed_without_a_gap() {
     assert!(view.positions(b"a", 2000, 1).is_empty());
 }
 
-/// Applies the same appends to two stores. One of them is restored from a snapshot after each append. Some appends
-/// change the size of the files, and some of these are refused.
+/// Applies the same appends to two stores, and restores one store from a snapshot after each append. Some
+/// appends change the file size limits, and some of those are rejected.
 #[test]
 fn event_files_do_not_depend_on_snapshots() {
     let limits = Limits { bytes: 5_000, events: 40 };

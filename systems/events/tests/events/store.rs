@@ -110,7 +110,7 @@ fn retried_append_gets_the_first_reply() {
         assert_eq!(append(&mut store, "a", expected, events), first);
         assert_eq!(store.view().position(), position);
     }
-    // Some of the events, or all in another order: this is a different append with ids that are already used.
+    // A partial or reordered match is not a retry, but a different append that reuses IDs.
     for events in [&[2, 1][..], &[2, 50], &[50, 2], &[1, 3]] {
         assert_eq!(append(&mut store, "a", Expected::Any, events), unexpected(Some(5), 0), "{events:?}");
     }
@@ -146,7 +146,7 @@ fn retried_append_gets_the_first_reply_after_a_deletion() {
     }
 }
 
-/// Version 2 of the commands, which is only read. With it, events of a deleted stream count as new.
+/// Version 2 commands are no longer written, but must still treat the events of a deleted stream as new.
 #[test]
 fn commands_of_version_2_keep_their_effect() {
     let mut store = Store::new();

@@ -62,7 +62,7 @@ pub(crate) struct Node {
 }
 
 impl Node {
-    /// A node whose event files have so many events.
+    /// Creates a node that starts a new event file after `events` events.
     pub(crate) fn new(events: u64) -> Node {
         let store = Store::with(Limits { events, ..Limits::default() });
         Node { store, archive: Archive::new(Disk::default()), now: Wall(1), last: 0 }
