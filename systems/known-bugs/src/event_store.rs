@@ -1,6 +1,7 @@
 //! The bugs of the event store. Most of them look like a plausible implementation.
 //!
-//! Three concern event files on disk. The crates that have them know them by the same names in [`raft`](crate::raft).
+//! Three of the bugs affect event files on disk. The crates that implement them use the bugs of the same
+//! names in [`raft`](crate::raft).
 
 crate::bugs! {
     /// A known bug of the event store.

@@ -13,12 +13,12 @@ pub mod kv;
 pub mod kv_added;
 pub mod raft;
 
-/// What is known of a bug.
+/// The name and description of a bug.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct KnownBug {
-    /// Its name on command lines.
+    /// The bug's command-line name.
     pub name: &'static str,
-    /// A short second name, such as `R7`.
+    /// A short alias, such as `R7`.
     pub number: Option<&'static str>,
     /// What the system does wrong, in one sentence.
     pub description: &'static str,
@@ -32,7 +32,7 @@ pub struct KnownBug {
 pub struct UnknownBug(String);
 
 impl UnknownBug {
-    /// For a list of names that is not here.
+    /// Creates the error, for bug lists that are defined outside this crate.
     pub fn new(name: &str) -> UnknownBug {
         UnknownBug(name.to_owned())
     }
@@ -59,12 +59,12 @@ macro_rules! bugs {
         }),*];
 
         impl Bug {
-            /// Everything that is known of it.
+            /// Returns the bug's names and descriptions.
             pub fn known(self) -> &'static $crate::KnownBug {
                 &KNOWN[self as usize]
             }
 
-            /// Its name on command lines.
+            /// Returns the bug's command-line name.
             pub fn name(self) -> &'static str {
                 self.known().name
             }
@@ -89,7 +89,7 @@ macro_rules! bugs {
         impl std::str::FromStr for Bug {
             type Err = $crate::UnknownBug;
 
-            /// Parses the name or number of one of [`Bug::ALL`], in any case.
+            /// Parses the name or number of a bug in [`Bug::ALL`], ignoring case.
             fn from_str(text: &str) -> Result<Bug, $crate::UnknownBug> {
                 let is_meant = |bug: &Bug| {
                     let known = bug.known();

@@ -1,7 +1,7 @@
-//! The bugs of Raft: of the protocol, its log on disk, and its replies to clients.
+//! Raft bugs in the protocol, the on-disk log, and the replies to clients.
 //!
-//! Each is one that a real system shipped, or that is common in implementations written to learn Raft. Sections are
-//! those of the Raft paper, extended version; "dissertation" is Ongaro's.
+//! Each bug has shipped in a real system, or is common in student implementations. Section numbers refer to
+//! the extended Raft paper, and "dissertation" means Ongaro's dissertation.
 
 crate::bugs! {
     /// A known bug of Raft. `R…` is a second name, which command lines accept too.
@@ -185,13 +185,13 @@ crate::bugs! {
 }
 
 impl Bug {
-    /// The bugs that can show with every state machine.
+    /// The bugs that can affect any state machine.
     pub const ALL: [Bug; 44] = *BUGS.first_chunk().unwrap();
 
     /// The bugs of attachments. A state machine that has attachments lists them with its own.
     pub const ATTACHMENTS: [Bug; 3] = *BUGS.last_chunk().unwrap();
 
-    /// Its second name, `R…`, if it has one.
+    /// Returns the bug's `R…` alias, if it has one.
     pub fn number(self) -> Option<&'static str> {
         self.known().number
     }
@@ -219,7 +219,7 @@ impl Bug {
     }
 }
 
-/// Names of earlier releases.
+/// Method names kept for compatibility with earlier releases.
 #[doc(hidden)]
 impl Bug {
     pub fn room(self) -> &'static str {
