@@ -1,14 +1,14 @@
-//! Alarms: marks in the replicated state that stop requests until an operator removes them.
+//! Alarms: flags in the replicated state that block requests until an operator clears them.
 
 use crate::command::Command;
 use crate::lease::LeaseCommand;
 use crate::reply::{Answer, Refusal};
 use crate::store::Store;
 
-/// What is wrong.
+/// The cause of an alarm.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum Trouble {
-    /// The store has reached its quota. Commands that [add data](Command::grows) are refused.
+    /// The store has reached its quota. Commands that [add data](Command::grows) are rejected.
     NoSpace,
     /// The data cannot be trusted. Keys are neither read nor written.
     Corrupt,
@@ -17,9 +17,9 @@ pub enum Trouble {
 /// An alarm. It concerns the whole cluster.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct Alarm {
-    /// The member for which it was raised, by the id that clients know.
+    /// The client-visible ID of the member for which the alarm was raised.
     pub member: u64,
-    /// What is wrong.
+    /// The cause of the alarm.
     pub trouble: Trouble,
 }
 
@@ -29,13 +29,13 @@ impl Store {
         !self.alarms.is_empty()
     }
 
-    /// Raises or removes an alarm. One that was not raised is not in the answer.
+    /// Raises or clears an alarm. Clearing an alarm that wasn't raised returns an empty list.
     pub(crate) fn set_alarm(&mut self, alarm: Alarm, is_on: bool) -> Answer {
         let was_on = if is_on { !self.alarms.insert(alarm) } else { self.alarms.remove(&alarm) };
         Answer::Alarms((is_on || was_on).then_some(alarm).into_iter().collect())
     }
 
-    /// Checks that no alarm stops this command; with `None`, a read of keys.
+    /// Checks that no alarm blocks the command. `None` stands for a read of keys.
     pub(crate) fn check_alarms(&self, command: Option<&Command>) -> Result<(), Refusal> {
         self.alarms.iter().try_for_each(|alarm| match (alarm.trouble, command) {
             (_, Some(Command::Alarm { .. } | Command::Lease(LeaseCommand::Renew(_)))) => Ok(()),

@@ -7,10 +7,10 @@ use raft::Bugs;
 
 /// A bug of either list.
 pub(crate) trait StoreBug: Copy {
-    /// Its bit among the bugs of the state machine.
+    /// Returns the bug's bit in the state machine's bug mask.
     fn bit(self) -> u64;
 
-    /// Whether it is in the set.
+    /// True if the bug is enabled in `bugs`.
     fn is_in(self, bugs: Bugs) -> bool {
         bugs.machine_bugs() & self.bit() != 0
     }

@@ -1,5 +1,4 @@
-//! Checks of requests that do not need the state. Invalid requests are refused before they take an entry in
-//! the log.
+//! Stateless request validation, which rejects invalid requests before they enter the log.
 //!
 //! The difficult rule is that a transaction must not write a key twice. Two steps collide if one puts a key
 //! that the other puts or deletes, and both can be executed: steps in the two branches of one transaction
@@ -60,8 +59,8 @@ fn txn(txn: &Txn) -> Result<(), Refusal> {
     Ok(())
 }
 
-/// Checks that keys are not empty, and that there are not too many ops. `left` is the number that the outer
-/// transactions leave.
+/// Checks that no key is empty and that there are not too many operations. `left` is the part of the limit
+/// that the enclosing transactions haven't used.
 fn keys_and_size(txn: &Txn, left: usize) -> Result<(), Refusal> {
     let ops = txn.conditions.len().max(txn.success.len()).max(txn.failure.len());
     let left = left.checked_sub(ops).ok_or(Refusal::TooManyOps)?;
@@ -147,7 +146,8 @@ impl<'a> Writes<'a> {
         first.is_some_and(|key| to.is_none_or(|to| *key < to))
     }
 
-    /// Adds writes without a check: alternatives to these, or writes that do not collide.
+    /// Adds writes without checking them. They must come from an alternative branch, or be known not to
+    /// collide.
     fn add(&mut self, other: Writes<'a>) {
         let (mut small, mut large) = (other, std::mem::take(self));
         if small.size() > large.size() {
@@ -166,7 +166,8 @@ impl<'a> Writes<'a> {
     }
 }
 
-/// Disjoint ranges of keys that do not touch: the first key of each, and its end unless it is open.
+/// Disjoint, non-adjacent key ranges. Maps each range's first key to its end, or to `None` if it is
+/// unbounded.
 #[derive(Default)]
 struct Ranges<'a>(BTreeMap<&'a [u8], Option<&'a [u8]>>);
 

@@ -1,8 +1,8 @@
 //! The binary format of commands in the log.
 //!
-//! Numbers are little-endian and of fixed width. The first byte is a version; a reader refuses unknown ones.
-//! Decoding any bytes yields a command or an error: no memory is reserved for a count that is not backed by
-//! data, and nesting is limited. Decoded keys and values share the buffer they came in.
+//! Numbers are little-endian and fixed-width. The first byte is a version, and unknown versions are rejected.
+//! Arbitrary input is safe to decode: counts are not trusted for preallocation, and nesting is limited.
+//! Decoded keys and values share the input buffer.
 
 use bytes::{Buf, BufMut, Bytes};
 use raft::Term;
@@ -32,7 +32,7 @@ pub enum Malformed {
     /// A type number is unknown.
     #[error("has a {what} of unknown kind {kind}")]
     Kind {
-        /// What the number is the type of.
+        /// The item that has the unknown type, such as `command` or `step`.
         what: &'static str,
         /// The number.
         kind: u8,
@@ -104,7 +104,7 @@ pub fn decode(mut from: Bytes) -> Result<Command, Malformed> {
     if from.has_remaining() { Err(Malformed::Trailing(from.remaining())) } else { Ok(command) }
 }
 
-// --- one type number each, never reused; the same for commands and for steps ----------------------
+// --- type tags, shared by commands and steps; never reuse one ---
 
 const RANGE: u8 = 1;
 const PUT: u8 = 2;

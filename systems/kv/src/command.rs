@@ -52,7 +52,8 @@ pub enum Keys {
 }
 
 impl Keys {
-    /// From etcd's notation: an empty `end` means one key, a zero byte means all greater keys.
+    /// Converts from etcd's notation: an empty `end` means a single key, and a zero byte means no upper
+    /// bound.
     pub fn new(key: Bytes, end: Bytes) -> Keys {
         match end[..] {
             [] => Keys::One(key),
@@ -79,7 +80,7 @@ impl Keys {
         }
     }
 
-    /// Whether this key is one of them.
+    /// True if the range contains `key`.
     pub fn contains(&self, key: &[u8]) -> bool {
         match self {
             Keys::One(one) => **one == *key,
@@ -123,7 +124,7 @@ pub enum Command {
 }
 
 impl Command {
-    /// Whether it may add a value or a lease.
+    /// True if the command may add a value or a lease.
     pub fn grows(&self) -> bool {
         match self {
             Command::Put(_) | Command::Lease(LeaseCommand::Grant(..)) => true,
@@ -164,9 +165,9 @@ pub enum Query {
 pub struct Put {
     /// The key.
     pub key: Bytes,
-    /// The new value. `None` keeps the current one, and is refused if there is none.
+    /// The new value. `None` keeps the current value, and is rejected if the key does not exist.
     pub value: Option<Bytes>,
-    /// The new lease. `None` keeps the current one, and is refused if the key does not exist.
+    /// The new lease. `None` keeps the current lease, and is rejected if the key does not exist.
     pub lease: Option<LeaseId>,
     /// Whether to return the previous value.
     pub previous: bool,
@@ -194,7 +195,7 @@ pub struct Range {
     pub sort: Option<Sort>,
     /// Whether to omit the values.
     pub keys_only: bool,
-    /// Whether to return only their number.
+    /// Whether to return only the number of keys.
     pub count_only: bool,
     /// Only keys last changed at this revision or later; 0 for no bound.
     pub min_mod: Revision,
@@ -233,7 +234,7 @@ pub struct Sort {
     pub order: Order,
 }
 
-/// What keys are sorted by.
+/// The field to sort by.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum SortBy {
     /// The key.
@@ -257,9 +258,9 @@ pub enum Order {
     Descending,
 }
 
-/// Executes `success` if all conditions hold, and else `failure`, in one revision. All conditions, also those
-/// of nested transactions, are evaluated on the state before the first step. Steps see the writes of earlier
-/// steps.
+/// A transaction, which executes `success` if all conditions hold and `failure` otherwise, in one revision.
+/// All conditions, including nested ones, are evaluated before the first step. Steps see the writes of
+/// earlier steps.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub struct Txn {
     /// The conditions.

@@ -120,7 +120,7 @@ impl Version {
 }
 
 impl Live {
-    /// The form in which clients see it.
+    /// Converts this version to the form that clients receive.
     pub(crate) fn show(&self, key: &Bytes, modified: Revision) -> KeyValue {
         KeyValue {
             key: key.clone(),

@@ -34,34 +34,34 @@ pub struct KeyValue {
 pub struct Reply {
     /// The store's revision after the request.
     pub revision: Revision,
-    /// The answer, or why the request was refused.
+    /// The result, or the reason why the request was rejected.
     pub result: Result<Answer, Refusal>,
 }
 
-/// The answer to a request: one variant for each kind.
+/// The result of a successful request.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub enum Answer {
-    /// To a range.
+    /// The result of a range read.
     Range(Kvs),
-    /// To a put.
+    /// The result of a put.
     Put(Replaced),
-    /// To a delete.
+    /// The result of a delete.
     DeleteRange(Deleted),
-    /// To a transaction.
+    /// The result of a transaction.
     Txn(TxnAnswer),
-    /// To a compaction.
+    /// The compaction succeeded.
     Compacted,
-    /// To a membership change: the new members.
+    /// The members after a membership change.
     Members(Arc<Membership>),
     /// The approximate size in bytes of keys, values and history.
     Size(usize),
     /// The whole store.
     Image(Image),
-    /// To a grant, a renewal or a query of a lease: the lease, and its keys if they were requested.
+    /// The lease that was granted, renewed or queried, and its keys if they were requested.
     Lease(Lease, Vec<Bytes>),
-    /// To a query: all leases. To a revocation: those that have ended.
+    /// All leases for a query, or the leases that a command revoked.
     Leases(Vec<LeaseId>),
-    /// To a query: all alarms. To a command: the one that was raised or removed.
+    /// All alarms for a query, or the alarm that a command raised or cleared.
     Alarms(Vec<Alarm>),
 }
 
@@ -118,11 +118,12 @@ pub struct Deleted {
 pub struct TxnAnswer {
     /// Whether all conditions held.
     pub succeeded: bool,
-    /// The answer to each executed step, and the revision after it.
+    /// The result of each executed step, and the revision after that step.
     pub answers: Vec<(Revision, Answer)>,
 }
 
-/// Why a request was refused. The texts are exactly etcd's, because its clients compare them.
+/// The reason why a request was rejected. The messages match etcd's exactly, because its clients compare
+/// them.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, thiserror::Error)]
 pub enum Refusal {
     /// A key is empty.
@@ -149,7 +150,7 @@ pub enum Refusal {
     /// A lease with this id exists.
     #[error("etcdserver: lease already exists")]
     LeaseExists,
-    /// The time of a lease is above [`LONGEST_LEASE`](crate::LONGEST_LEASE).
+    /// The lease's TTL exceeds [`LONGEST_LEASE`](crate::LONGEST_LEASE).
     #[error("etcdserver: too large lease TTL")]
     LeaseTooLong,
     /// There is an alarm for [`NoSpace`](crate::Trouble::NoSpace).

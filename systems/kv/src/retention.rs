@@ -1,6 +1,6 @@
 //! Automatic compaction: how much of the history is kept.
 //!
-//! The history is compacted in steps of a tenth of what is kept, so that each step is short.
+//! The history is compacted in steps of a tenth of the retention window, so that each compaction is short.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -12,10 +12,10 @@ use crate::store::Store;
 
 const STEPS: u32 = 10;
 
-/// How much of the history is kept at least.
+/// The minimum amount of history to keep.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Retention {
-    /// The changes of this time. A node counts it from its start.
+    /// Keep changes for this long. A node counts only the time since it started.
     Time(Duration),
     /// This many revisions.
     Revisions(i64),
@@ -30,7 +30,7 @@ pub struct Compactor {
 }
 
 impl Compactor {
-    /// One that keeps this much.
+    /// Creates a compactor with the given retention policy.
     pub fn new(retention: Retention) -> Compactor {
         Compactor { retention, samples: VecDeque::new() }
     }

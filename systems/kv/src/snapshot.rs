@@ -1,9 +1,8 @@
 //! The binary format of the store and its replies in snapshots.
 //!
-//! The store is encoded in pieces. The first holds the revisions. Only if there have been leases or alarms, these
-//! follow. The next pieces hold versions of keys, in order, and then the changes.
-//! A piece ends when it has reached [`PIECE`] bytes, so that bound and the
-//! largest value limit its size.
+//! The store is encoded in pieces. The first holds the revisions. Alarms and leases follow, if the store has
+//! alarms or has ever granted a lease. Then come the versions of the keys, in order, and finally the changes.
+//! A piece ends once it reaches [`PIECE`] bytes, so its size is bounded by that limit and the largest value.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -232,7 +231,7 @@ const LEASE: u8 = 7;
 const LEASE_IDS: u8 = 8;
 const ALARMS: u8 = 9;
 
-/// The largest depth of nested answers: that of nested transactions.
+/// The maximum nesting depth of results, which is the same as for transactions.
 const MAX_DEPTH: usize = crate::check::MAX_OPS + 1;
 
 pub(crate) fn put_reply(reply: &Reply, out: &mut Vec<u8>) {
@@ -356,7 +355,7 @@ fn get_kv(from: &mut Bytes) -> Result<KeyValue, Malformed> {
     Ok(KeyValue { key, value, create, modified, version, lease })
 }
 
-/// Refusals without further data. Encoded refusals hold an index into this table.
+/// The errors that carry no data. Each is encoded as its index in this table.
 const REFUSALS: [Refusal; 11] = [
     Refusal::EmptyKey,
     Refusal::KeyNotFound,

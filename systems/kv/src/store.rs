@@ -47,7 +47,7 @@ pub struct Store {
     pub(crate) local: Local,
 }
 
-/// What a store has beside the replicated state. No reply to a command depends on it.
+/// Node-local state, which is not replicated. No reply to a command depends on it.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Local {
     /// The last events that were compacted, for watches.
@@ -83,7 +83,7 @@ impl Store {
         Store { keys, changes, revision, compacted, bytes: 0, leases, alarms, local }
     }
 
-    /// The same store with [these bugs](crate::bug) switched on.
+    /// Enables the given [bugs](crate::bug).
     #[must_use]
     pub fn with_bugs(mut self, bugs: Bugs) -> Store {
         self.local.bugs = bugs;
@@ -161,8 +161,8 @@ impl Store {
         digest.0
     }
 
-    /// A hash of the store at `revision` (0 or less: the latest), as far as it is not compacted. Replicas
-    /// with the same compacted revision have equal hashes, also if one of them has executed more of the log.
+    /// Hashes the uncompacted history up to `revision` (0 or less means the latest). Replicas with the same
+    /// compacted revision get the same hash, even if one has applied more of the log.
     ///
     /// # Errors
     /// The revision is compacted, or does not exist yet.
@@ -184,7 +184,7 @@ impl Store {
         Ok(u32::try_from(high ^ low).expect("both are halves"))
     }
 
-    /// Executes a command. A command that is refused changes nothing.
+    /// Executes a command. A rejected command changes nothing.
     pub fn execute(&mut self, command: &Command) -> Reply {
         let result = self.check_alarms(Some(command)).and_then(|()| match command {
             Command::Put(put) => self.put(put).map(Answer::Put),
@@ -237,8 +237,9 @@ impl Store {
         Ok(())
     }
 
-    /// Skips so many revisions, and compacts all earlier ones. After a restore, clients may hold revisions that the
-    /// store has never reached. They then get an error instead of other data under the same numbers.
+    /// Advances the revision by `count`, and compacts all earlier revisions. After a restore, clients may
+    /// hold revisions that this store never reached. They then get an error instead of different data under
+    /// the same revision.
     pub fn skip_revisions(&mut self, count: u64) {
         self.revision = Revision(self.revision.0.saturating_add_unsigned(count));
         // This fails only if everything is compacted already.
@@ -284,7 +285,7 @@ impl Store {
         keys.bounds().into_iter().flat_map(|bounds| self.keys.range(bounds))
     }
 
-    /// The latest versions of those of `keys` that exist.
+    /// Returns the latest version of each existing key in `keys`.
     pub(crate) fn existing<'a>(&'a self, keys: &'a Keys) -> impl Iterator<Item = KeyValue> + 'a {
         self.histories(keys)
             .filter_map(|(key, history)| history.now().map(|(modified, live)| live.show(key, modified)))
@@ -296,15 +297,15 @@ impl Store {
     }
 }
 
-/// A group of changes that share one revision. Each change takes effect at once, so later reads of the group
-/// see it. Other requests run only after [`Write::finish`].
+/// A group of changes that share one revision. Each change takes effect immediately, so later reads in the
+/// group see it. Other requests run only after [`Write::finish`].
 pub(crate) struct Write<'a> {
     pub(crate) store: &'a mut Store,
     changes: u32,
 }
 
 impl Write<'_> {
-    /// The revision as this group sees it: the next one as soon as it has changed something.
+    /// Returns the store's revision, or the next revision once this group has made a change.
     pub(crate) fn revision(&self) -> Revision {
         if self.changes == 0 { self.store.revision } else { self.store.revision.next() }
     }
@@ -331,7 +332,7 @@ impl Write<'_> {
         Replaced { previous: shown }
     }
 
-    /// Deletes all existing keys of the given ones.
+    /// Deletes all existing keys in the range.
     pub(crate) fn delete(&mut self, delete: &DeleteRange) -> Deleted {
         let deleted: Vec<KeyValue> = self.store.existing(&delete.keys).collect();
         for kv in &deleted {
@@ -365,7 +366,7 @@ impl Write<'_> {
 }
 
 impl Change {
-    /// Without the key, which it shares with the map.
+    /// Returns the size in bytes, excluding the key, which is shared with the map.
     fn size(&self) -> usize {
         size_of_val(self)
     }
@@ -382,7 +383,7 @@ impl StateMachine for Store {
 
     fn check(&self, command: &Bytes) -> Result<(), Unreadable> {
         match codec::decode(command.clone()) {
-            // No version can execute a truncated command, so all nodes refuse it alike.
+            // No version can execute a truncated command, so every node rejects it.
             Ok(_) | Err(codec::Malformed::Short) => Ok(()),
             Err(why) => Err(Unreadable(format!("a command of the key-value store {why}"))),
         }

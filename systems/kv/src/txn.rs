@@ -1,9 +1,8 @@
 //! Transactions: evaluate the conditions, check the steps, execute them.
 //!
-//! All conditions, also those of nested transactions, are evaluated on the state before the first step. The
-//! result is a [`Plan`], which is then checked as a whole: if one step is refused, the whole transaction is
-//! refused before anything has changed. Executing a checked plan cannot fail, so nothing ever needs to be
-//! rolled back.
+//! All conditions, including nested ones, are evaluated before the first step. The result is a [`Plan`],
+//! which is then checked as a whole. If any step is invalid, the transaction is rejected before anything
+//! changes. Executing a checked plan cannot fail, so there is no need for rollback.
 
 use std::cmp::Ordering;
 
@@ -48,7 +47,8 @@ impl Store {
     pub(crate) fn read_txn(&self, txn: &ReadOnly) -> Result<TxnAnswer, Refusal> {
         let plan = self.plan(txn.txn());
         self.check_plan(&plan)?;
-        // As in etcd. A transaction that writes takes such a revision for the latest, or old logs would have another meaning.
+        // As in etcd, a negative revision can count as compacted. A transaction that writes treats it as the
+        // latest revision instead, because existing logs must replay with the same results.
         if plan.reads_before(self.compacted().min(Revision(0))) {
             return Err(Refusal::Compacted);
         }

@@ -1,12 +1,13 @@
 //! Leases: keys that are deleted when their client stops renewing them.
 //!
-//! The store has no clock. It numbers all grants and renewals, which are entries of the log. Each node notes when it
-//! first sees a number ([`LeaseTimers`]), and when the lease's time has passed, the leader proposes to end the lease *if
-//! that is still its last renewal*. So a lease lasts at least its time, by the leader's clock, from the moment when the
-//! client sent the last renewal that was acknowledged. A renewal that overtakes the proposal makes it void.
+//! The store has no clock. Grants and renewals are log entries, and each gets a sequence number. Each node
+//! starts a timer when it first sees a number ([`LeaseTimers`]). When the TTL has elapsed, the leader
+//! proposes to expire the lease *if that number is still its last renewal*, so a renewal that enters the log
+//! first cancels the expiry. By the leader's clock, a lease therefore lasts at least its TTL from when the
+//! client sent the last acknowledged renewal.
 //!
-//! A client cannot renew while there is no leader. So each new leader starts all times anew, and the proposal of an
-//! earlier leader does not count.
+//! A client cannot renew while there is no leader. Each new leader therefore restarts all timers, and an
+//! expiry is ignored if it enters the log in a later term.
 //!
 //! etcd keeps renewals in the leader's memory. That is cheaper, but a deposed leader can acknowledge them.
 
@@ -24,10 +25,10 @@ use crate::reply::{Answer, Refusal};
 use crate::store::Store;
 pub use timers::{Leadership, LeaseTimers};
 
-/// The longest time of a lease in seconds, as in etcd.
+/// The maximum lease TTL in seconds, as in etcd.
 pub const LONGEST_LEASE: u64 = 9_000_000_000;
 
-/// The number of a grant or a renewal. All leases of a store share one count.
+/// The sequence number of a grant or a renewal. All leases in a store share one counter.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
 pub struct Renewal(pub u64);
 
@@ -36,7 +37,7 @@ pub struct Renewal(pub u64);
 pub struct Lease {
     /// Its id.
     pub id: LeaseId,
-    /// How long it lasts after each renewal.
+    /// The TTL, which restarts with each renewal.
     pub seconds: u64,
     /// Its last renewal.
     pub renewal: Renewal,
@@ -45,13 +46,14 @@ pub struct Lease {
 /// A change of leases.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub enum LeaseCommand {
-    /// Create a lease that lasts so many seconds.
+    /// Create a lease with a TTL in seconds.
     Grant(LeaseId, u64),
-    /// Start its time anew.
+    /// Restart a lease's TTL.
     Renew(LeaseId),
-    /// End it, and delete its keys in one revision.
+    /// Revoke a lease, and delete its keys in one revision.
     Revoke(LeaseId),
-    /// Revoke those of these leases that have had no later renewal. Void if it enters the log in another term.
+    /// Revoke each listed lease unless it has been renewed since. Ignored if it enters the log in a different
+    /// term.
     Expire(Term, Vec<(LeaseId, Renewal)>),
 }
 
@@ -60,7 +62,7 @@ pub enum LeaseCommand {
 pub(crate) struct Leases {
     pub(crate) by_id: Map<Lease>,
     by_renewal: Map<Lease>,
-    /// An id, followed by a key of that lease.
+    /// The attached keys, each prefixed with its lease ID.
     keys: Map<()>,
     pub(crate) last: Renewal,
 }
@@ -108,7 +110,7 @@ impl Leases {
         entry.starts_with(&id).then(|| entry.slice(id.len()..))
     }
 
-    /// Moves a key from one lease to another. Each may be none.
+    /// Moves a key from one lease to another. Either can be `LeaseId::NONE`.
     pub(crate) fn attach(&mut self, key: &[u8], from: LeaseId, to: LeaseId) {
         let entry = |lease: LeaseId| [&lease.0.to_be_bytes(), key].concat();
         if from != to && from != LeaseId::NONE {
@@ -155,7 +157,7 @@ impl Store {
         lease.id
     }
 
-    /// Finds the keys of all leases. A snapshot only has the lease of each key.
+    /// Rebuilds the index from leases to keys. A snapshot stores only each key's lease ID.
     pub(crate) fn attach_keys(&mut self) {
         for (key, history) in self.keys.iter() {
             self.leases.attach(

@@ -1,4 +1,4 @@
-//! The time of each lease, by the clock of one node.
+//! Lease expiry timers, which run on one node's clock.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -10,12 +10,12 @@ use crate::bug::{AddedBug, Bug};
 use crate::command::{Command, LeaseId};
 use crate::store::Store;
 
-/// The end of a lease is proposed again after this time. Less than a second, so that it has no whole second left.
+/// The interval at which an expiry is proposed again. It is under a second, so the reported TTL stays at 0.
 const AGAIN: Duration = Duration::from_millis(500);
-/// How many leases one command ends at most.
+/// The maximum number of leases that one command expires.
 const BATCH: usize = 10_000;
 
-/// What a node knows of the leader.
+/// A node's view of the current leader.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Leadership {
     /// The node itself.
@@ -26,7 +26,8 @@ pub struct Leadership {
     pub leader: Option<NodeId>,
 }
 
-/// When leases end. Followers count, too, so that they can tell clients.
+/// The deadlines of all leases. Followers track them too, so that they can report the remaining TTL to
+/// clients.
 #[derive(Clone, Debug, Default)]
 pub struct LeaseTimers {
     leadership: Option<Leadership>,
@@ -37,8 +38,8 @@ pub struct LeaseTimers {
 }
 
 impl LeaseTimers {
-    /// Starts the time of new renewals. On the leader, returns the command that ends the leases whose time is over.
-    /// `now` must have been read after the store had this state.
+    /// Starts timers for new renewals. On the leader, returns a command that expires the overdue leases.
+    /// `now` must have been read after the store reached this state.
     pub fn tick(&mut self, store: &Store, leadership: Leadership, now: Mono) -> Option<Command> {
         let is_new = self.leadership != Some(leadership);
         if is_new {

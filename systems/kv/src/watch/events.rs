@@ -1,8 +1,8 @@
 //! The history of the store as events.
 //!
-//! A node can apply a change and the compaction that removes it in one step, before any watch has seen the change. So the
-//! last events that a compaction removes are *spared*: watches that exist go on with them. They are also why a watch can
-//! begin at the compacted revision itself. They are in no snapshot.
+//! A node can apply a change and compact it in the same step, before any watch has seen the change. The most
+//! recently compacted events are therefore kept (*spared*), so that existing watches can still read them.
+//! They also let a watch start at the compacted revision itself. Snapshots don't include them.
 
 use std::collections::VecDeque;
 
@@ -14,13 +14,13 @@ use crate::history::Live;
 use crate::reply::KeyValue;
 use crate::store::{Change, Store};
 
-/// How many events are spared at most, and how many bytes of them.
+/// The maximum number of spared events, and their maximum total size in bytes.
 const SPARED: (usize, usize) = (4096, 4 << 20);
 
 /// A change of a key.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Event {
-    /// The key after the change. Of a deleted one, only `key` and `modified` are set.
+    /// The key after the change. For a deletion, only `key` and `modified` are set.
     pub kv: KeyValue,
     /// The key before the change, if it existed and the watch asks for it.
     pub previous: Option<KeyValue>,
@@ -42,7 +42,7 @@ impl Event {
     }
 }
 
-/// An event that is only put together if a watch needs it.
+/// A reference to an event, which is built only if a watch needs it.
 #[derive(Clone, Copy)]
 pub(super) enum Stored<'a> {
     Spared(&'a Event),
@@ -109,7 +109,8 @@ impl Store {
         Event { kv: versions[place].live.as_ref().unwrap_or(&deleted).show(key, *revision), previous: before }
     }
 
-    /// Spares the last events up to this revision, which is about to be compacted. No revision is spared in part.
+    /// Saves the latest events up to `revision`, which is about to be compacted. Only whole revisions are
+    /// kept.
     pub(crate) fn spare_events(&mut self, revision: Revision) {
         let end = self.changes.partition_point(|change| change.revision <= revision);
         let too_old = end.checked_sub(SPARED.0 + 1).and_then(|place| self.changes.get(place));

@@ -1,7 +1,7 @@
-//! Finds the watches that a change may concern, without looking at all of them.
+//! Finds the watches that may match a change, without scanning all watches.
 //!
-//! All keys of a range begin with the prefix that its two ends share. So a watch is filed under that prefix, and a key is
-//! looked up once for each length that some prefix has.
+//! Every key in a range starts with the common prefix of the range's bounds. Each watch is indexed by that
+//! prefix, and a changed key is looked up once per distinct prefix length.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -46,7 +46,7 @@ impl Index {
         }
     }
 
-    /// All watches of this key, and some others.
+    /// Returns all watches that cover `key`, possibly with false positives.
     pub(super) fn candidates<'a>(&'a self, key: &'a [u8]) -> impl Iterator<Item = Entry> + 'a {
         let lengths = self.by_length.range(..=key.len());
         lengths.filter_map(|(length, prefixes)| prefixes.get(&key[..*length])).flatten().copied()

@@ -1,12 +1,13 @@
-//! Watches: each change of some keys, once and in the order of revisions.
+//! Watches, which deliver each change to a range of keys exactly once, in revision order.
 //!
-//! A watch is a cursor into the store's history, which is the same on all nodes. So a client that continues on another
-//! node, after the last revision that it has seen, misses nothing and sees nothing twice. No event is queued: a slow client
-//! only has an old cursor, and is told if the history before it is compacted.
+//! A watch is a cursor into the store's history, which is the same on all nodes. A client can therefore
+//! resume on another node after the last revision that it saw, without gaps or duplicates. Events are not
+//! queued. A slow client just has an old cursor, and is notified if its unread events are compacted.
 //!
-//! A watch is *idle* or *due*. An idle one has no event up to the revision that [`Watchers::advance`] has last seen, and
-//! costs nothing. A change of its keys makes it due, until [`Watchers::take`] has brought its cursor to the present. A
-//! progress note says that all events up to a revision were sent, so only idle watches get one.
+//! A watch is *idle* or *due*. An idle watch has no pending events up to the last revision that
+//! [`Watchers::advance`] saw, and needs no work. A change to its keys makes it due until [`Watchers::take`]
+//! catches it up. A progress notification promises that all events up to a revision were sent, so only idle
+//! watches get one.
 
 mod events;
 mod index;
@@ -22,9 +23,10 @@ use crate::store::Store;
 pub use events::Event;
 use index::Index;
 
-/// How much one call of [`Watchers::take`] returns, in bytes. It can be more, since a revision is never split.
+/// The byte budget for one call of [`Watchers::take`]. A call can exceed it, because a revision is never
+/// split.
 const PAGE: usize = 256 << 10;
-/// What it counts as to look at a change, in bytes.
+/// The cost of scanning a change that yields no event, in bytes of that budget.
 const LOOK: usize = 32;
 
 /// A connection of a client, which carries any number of watches.
@@ -35,7 +37,7 @@ pub struct StreamId(pub u64);
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
 pub struct WatchId(pub i64);
 
-/// What a client wants to be told.
+/// The parameters of a watch.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[expect(clippy::struct_excessive_bools, reason = "the options are independent")]
 pub struct Watch {
@@ -49,7 +51,7 @@ pub struct Watch {
     pub deletions: bool,
     /// Whether events have the previous value.
     pub previous: bool,
-    /// Whether it gets [progress notes](Watchers::progress_notes) without asking each time.
+    /// Whether the watch gets periodic [progress notifications](Watchers::progress_notes).
     pub progress: bool,
 }
 
@@ -63,15 +65,16 @@ impl Watch {
 /// A message for a client.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Notice {
-    /// The next events of a watch. With them, it has all up to the revision.
+    /// The next events of a watch, which bring it up to the given revision.
     Events(WatchId, Vec<Event>, Revision),
-    /// A watch, or each of the stream, has all events up to the revision.
+    /// A watch has received all events up to the revision. `None` means every watch in the stream.
     Progress(Option<WatchId>, Revision),
-    /// A watch has ended, since its next events are compacted. Another one can begin at the revision.
+    /// A watch was cancelled because its next events are compacted. A new watch can start at the given
+    /// revision.
     Compacted(WatchId, Revision),
 }
 
-/// Why a watch is not created. The texts are etcd's.
+/// The reason why a watch was rejected. The messages match etcd's.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum BadWatch {
     /// Its range ends before it begins.
@@ -88,14 +91,14 @@ struct Cursor {
     /// No event before this revision is left to send. `None` if the watch began in the compacted past.
     next: Option<Revision>,
     is_due: bool,
-    /// Whether it has had events since the last round of progress notes.
+    /// True if the watch has had events since the last round of progress notifications.
     was_active: bool,
 }
 
 #[derive(Clone, Debug, Default)]
 struct Stream {
     cursors: BTreeMap<WatchId, Cursor>,
-    /// The watches that are due, in turn.
+    /// The watches that are due, in round-robin order.
     due: VecDeque<WatchId>,
     free_id: WatchId,
 }
@@ -108,16 +111,16 @@ pub struct Watchers {
     /// Idle watches have no event up to this revision.
     seen: Revision,
     term: Term,
-    /// The streams that wait for a progress note.
+    /// The streams that are waiting for a progress notification.
     asking: BTreeSet<StreamId>,
-    /// The streams that got something to take.
+    /// The streams to wake, because they may have new messages.
     woken: Vec<StreamId>,
-    /// The bugs of the store, for calls that are made without it.
+    /// A copy of the store's enabled bugs, for methods that don't receive the store.
     bugs: Bugs,
 }
 
 impl Watchers {
-    /// Makes the watches due that the store's latest changes concern.
+    /// Marks the watches that match the store's latest changes as due.
     pub fn advance(&mut self, store: &Store) {
         let from = mem::replace(&mut self.seen, store.revision()).next();
         if from > self.seen {
@@ -127,7 +130,8 @@ impl Watchers {
         if self.index.is_empty() || is_new_term && store.has(Bug::SkipEventsAtFailover) {
             return;
         }
-        // This node may have reached the start of their watches now.
+        // Wake the streams that requested progress, because this node may now have reached their start
+        // revisions.
         self.woken.extend(&self.asking);
         if !store.has_events_from(from) {
             for (id, stream) in &mut self.streams {
@@ -144,12 +148,13 @@ impl Watchers {
         }
     }
 
-    /// The streams that have got something to [take](Watchers::take) since the last call, because of changes.
+    /// Returns the streams that may have new messages to [take](Watchers::take) because of changes since the
+    /// last call.
     pub fn woken(&mut self) -> impl Iterator<Item = StreamId> {
         self.woken.drain(..)
     }
 
-    /// Adds a watch to a stream, which begins with its first watch. Without an `id`, it gets a free one.
+    /// Adds a watch, and creates its stream if necessary. If `id` is `None`, assigns an unused ID.
     pub fn create(
         &mut self,
         store: &Store,
@@ -193,7 +198,7 @@ impl Watchers {
         }
     }
 
-    /// Asks for one progress note for the whole stream. It follows the events that are due.
+    /// Requests one progress notification for the whole stream, to be sent after any pending events.
     pub fn request_progress(&mut self, stream: StreamId) {
         self.streams.entry(stream).or_default();
         self.asking.insert(stream);
@@ -206,7 +211,7 @@ impl Watchers {
         self.streams.get(&id).is_some_and(is_due)
     }
 
-    /// The next messages of a stream. There may be none although it is still due.
+    /// Returns a stream's next messages. The result can be empty even if the stream is still due.
     pub fn take(&mut self, store: &Store, stream_id: StreamId) -> Vec<Notice> {
         self.advance(store);
         let (mut notices, mut left) = (Vec::new(), PAGE);
@@ -231,7 +236,8 @@ impl Watchers {
         notices
     }
 
-    /// A note for each watch of the stream that wants them, and has had no event since the last call.
+    /// Returns a progress notification for each idle watch that wants them and has had no events since the
+    /// last call.
     pub fn progress_notes(&mut self, stream: StreamId) -> Vec<Notice> {
         let cursors = self.streams.get_mut(&stream).into_iter().flat_map(|stream| &mut stream.cursors);
         let note = |(id, cursor): (&WatchId, &mut Cursor)| {
@@ -280,8 +286,8 @@ impl Stream {
         WatchId(self.free_id.0 - 1)
     }
 
-    /// Notes a change of a key, or of unknown keys from that revision on. Returns whether the stream was idle before, and
-    /// is not any more.
+    /// Marks a watch as due if it matches a change to `key`. `None` means that any key may have changed from
+    /// `revision` on. Returns true if the stream went from idle to due.
     fn make_due(&mut self, id: WatchId, revision: Revision, key: Option<&[u8]>) -> bool {
         let cursor = self.cursors.get_mut(&id).expect("the index has only existing watches");
         let concerns = |key| cursor.next <= Some(revision) && cursor.watch.keys.contains(key);
@@ -299,14 +305,14 @@ impl Stream {
 }
 
 impl Cursor {
-    /// Whether a progress note may name this revision, the latest. Clients go on behind that of a note, so it must not be
-    /// before the start of the watch.
+    /// True if a progress notification can report `revision`, the store's latest. Clients resume after the
+    /// reported revision, which must not take them back before the watch's start.
     fn is_at(&self, revision: Revision) -> bool {
         !self.is_due && self.next <= Some(revision.next())
     }
 
-    /// Reads whole revisions until `left` is used up. Returns their events and the last of them; `None` if they are
-    /// compacted.
+    /// Reads whole revisions until the budget in `left` is used up. Returns the events and the last revision
+    /// covered, or `None` if the events are compacted.
     fn read(&mut self, store: &Store, left: &mut usize) -> Option<(Vec<Event>, Revision)> {
         self.is_due = false;
         let (watch, next) = (&self.watch, self.next.filter(|next| store.has_events_from(*next))?);

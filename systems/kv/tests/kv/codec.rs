@@ -61,7 +61,7 @@ fn deep_nesting_is_refused() {
     assert_eq!(decode(encode(&Command::Txn(nested(130)))), Err(Malformed::Deep));
 }
 
-/// The format is on disks. If this test fails, the change needs a new version.
+/// Existing logs use this format. If this test fails, the change needs a new format version.
 #[test]
 fn version_1_has_this_format() {
     let put = kv::Put {

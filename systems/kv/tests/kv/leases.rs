@@ -21,12 +21,12 @@ fn at(seconds: f64) -> Mono {
     Mono(0).after(Duration::from_secs_f64(seconds))
 }
 
-/// What node 1 knows in this term.
+/// Returns node 1's view of the leader in the given term.
 fn led_by(leader: u16, term: u64) -> Leadership {
     Leadership { node: NodeId(1), term: Term(term), leader: Some(NodeId(leader)) }
 }
 
-/// A store with two keys of a lease of 10 s, and the timers of a leader that has seen it at time 0.
+/// Creates a store with two keys on a 10 s lease, and a leader's timers that started at time 0.
 fn leased() -> (Store, LeaseTimers) {
     let (mut store, mut timers) = (Store::new(), LeaseTimers::default());
     for command in [Command::Lease(LeaseCommand::Grant(LEASE, 10)), put("a", LEASE), put("b", LEASE)] {
@@ -52,7 +52,7 @@ fn keys(store: &Store) -> Vec<kv::KeyValue> {
 }
 
 #[test]
-fn keys_go_with_their_lease_in_one_revision() {
+fn lease_expiry_deletes_keys_in_one_revision() {
     let (mut store, mut timers) = leased();
     assert_eq!(timers.tick(&store, led_by(1, 1), at(9.9)), None);
     let expiry = timers.tick(&store, led_by(1, 1), at(10.0));
@@ -70,7 +70,7 @@ fn renewal_that_overtakes_the_expiry_makes_it_void() {
 }
 
 #[test]
-fn new_leader_starts_the_time_anew() {
+fn new_leader_restarts_lease_timers() {
     let (mut store, mut timers) = leased();
     let of_old_term = timers.tick(&store, led_by(1, 1), at(10.0));
     assert_eq!(apply(&mut store, 2, of_old_term), 2);

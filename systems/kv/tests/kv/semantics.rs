@@ -1,4 +1,4 @@
-//! etcd's semantics, one rule a test.
+//! Tests of etcd's semantics, with one rule per test.
 
 use bytes::Bytes;
 use kv::{

@@ -131,7 +131,7 @@ pub(crate) fn command() -> impl Strategy<Value = Command> {
     ]
 }
 
-/// The same, with leases and alarms.
+/// Like `command`, but also generates lease and alarm commands.
 pub(crate) fn any_command() -> impl Strategy<Value = Command> {
     let id = || (7..9_i64).prop_map(LeaseId);
     let of_lease = prop_oneof![

@@ -44,7 +44,7 @@ fn read(store: &Store, keys: &Keys) -> Vec<KeyValue> {
 }
 
 proptest! {
-    /// The client may be slow, the history is compacted, and other watches come before.
+    /// This must hold with a slow client, compactions, and other watches that were created earlier.
     #[test]
     fn events_turn_each_state_into_the_next(
         steps in vec((any_command(), any::<bool>()), 0..60),
