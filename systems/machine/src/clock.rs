@@ -1,11 +1,11 @@
-//! Wrong clocks.
+//! Clock faults: jumps, drift and strobes.
 //!
-//! [`WrongClocks`] is a function from the true time to what a node reads. The testbed writes it to the file
-//! `clock`, and the node applies it whenever it reads the time. So a change takes effect at once, without an
-//! answer of the node, and outlasts its process. What the node did with its clocks is in the file `clock.used`.
+//! [`WrongClocks`] maps the true time to the time that a node sees. The testbed writes it to the file
+//! `clock`, and the node applies it whenever it reads the time. A change therefore takes effect immediately,
+//! needs no response from the node, and survives restarts. The node reports its clock usage in `clock.used`.
 //!
-//! The wall clock can be set to any time. The monotonic clock only runs too fast or too slow, and then keeps the
-//! offset that it has collected: it never jumps, and [`NodeClocks`] never lets it go back.
+//! The wall clock can be set to any time. The monotonic clock can only drift, and keeps the accumulated
+//! offset afterwards. It never jumps, and [`NodeClocks`] prevents it from going backwards.
 
 use std::fs;
 use std::io;
@@ -15,11 +15,12 @@ use std::time::Duration;
 
 use crate::record::Record;
 
-/// The file of the testbed.
+/// The file that the testbed writes.
 const WRONG: &str = "clock";
-/// The file of the node.
+/// The file that the node writes.
 const USED: &str = "clock.used";
-/// The slowest clock runs at a tenth of the true speed: a clock that stands still would end no wait.
+/// The minimum drift in percent, which is a tenth of the true speed. Timers would never fire on a stopped
+/// clock.
 const SLOWEST: i64 = -90;
 
 /// A moment, or the offsets of both clocks from the true time, in nanoseconds.
@@ -40,23 +41,23 @@ pub struct Strobe {
     pub every: u64,
 }
 
-/// How the clocks of a node are wrong. The default is clocks that are right.
+/// The faults applied to a node's clocks. The default has no faults.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct WrongClocks {
-    /// Since when this holds, on the true monotonic clock.
+    /// The true monotonic time at which these settings took effect.
     since: u64,
     /// The offsets at that moment.
     offsets: Both<i64>,
-    /// How much too fast both clocks run, in percent.
+    /// The drift of both clocks, in percent. Positive values make them run fast.
     drift: i64,
-    /// The first jump was at `since`.
+    /// The active strobe, whose first jump was at `since`.
     strobe: Option<Strobe>,
-    /// How often the wall clock had jumped until `since`.
+    /// The number of wall clock jumps up to `since`.
     jumps: u64,
 }
 
 impl WrongClocks {
-    /// What a node reads when the true time is `truth`.
+    /// Returns the time that a node sees when the true time is `truth`.
     pub fn read(&self, truth: Both<u64>) -> Both<u64> {
         let offsets = self.offsets(truth.mono);
         Both {
@@ -65,7 +66,7 @@ impl WrongClocks {
         }
     }
 
-    /// How far the clocks are ahead at this moment of the true monotonic clock.
+    /// Returns the offsets of both clocks at the true monotonic time `now`.
     pub fn offsets(&self, now: u64) -> Both<i64> {
         let passed = i64::try_from(now.saturating_sub(self.since)).unwrap_or(i64::MAX);
         let drifted = passed.saturating_mul(self.drift) / 100;
@@ -76,7 +77,7 @@ impl WrongClocks {
         }
     }
 
-    /// How often the wall clock has jumped since it was last right.
+    /// Returns the number of wall clock jumps since the last reset.
     pub fn jumps(&self, now: u64) -> u64 {
         self.jumps + self.strobes(now)
     }
@@ -112,35 +113,34 @@ impl WrongClocks {
         WrongClocks { strobe: Some(strobe), ..self.at(now) }
     }
 
-    /// From `now` on, the wall clock is right, and both clocks have the right speed. The monotonic clock keeps its
-    /// offset.
+    /// Resets the wall clock and stops the drift at `now`. The monotonic clock keeps its offset.
     #[must_use]
     pub fn set_right(&self, now: u64) -> WrongClocks {
         let mono = self.offsets(now).mono;
         WrongClocks { since: now, offsets: Both { mono, wall: 0 }, ..WrongClocks::default() }
     }
 
-    /// The same clocks, described from `now` on. Ends a strobe where it is.
+    /// Rebases the settings to `now`. A strobe stops at its current offset.
     fn at(&self, now: u64) -> WrongClocks {
         let (offsets, jumps) = (self.offsets(now), self.jumps(now));
         WrongClocks { since: now, offsets, drift: self.drift, strobe: None, jumps }
     }
 }
 
-/// What a node did with its clocks.
+/// Statistics on a node's use of its clocks.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct ClockUse {
-    /// How often it used the time of its wall clock.
+    /// The number of wall clock timestamps that the node used.
     pub stamps: u64,
     /// How many timers expired on its monotonic clock.
     pub timers: u64,
     /// The offsets when it last read its clocks.
     pub offsets: Both<i64>,
-    /// When that was, on the true monotonic clock.
+    /// The true monotonic time of the last read.
     pub read_at: u64,
 }
 
-/// The two files about the clocks of a node.
+/// The files that hold a node's clock faults and usage statistics.
 #[derive(Debug)]
 pub struct ClockFiles {
     wrong: Record<7>,
@@ -148,13 +148,13 @@ pub struct ClockFiles {
 }
 
 impl ClockFiles {
-    /// Opens the files in this folder, and creates what is missing.
+    /// Opens the files in a directory, creating them if necessary.
     pub fn open(folder: &Path) -> io::Result<ClockFiles> {
         fs::create_dir_all(folder)?;
         Ok(ClockFiles { wrong: Record::open(&folder.join(WRONG))?, used: Record::open(&folder.join(USED))? })
     }
 
-    /// How the clocks are wrong.
+    /// Reads the current clock faults.
     pub fn wrong(&self) -> io::Result<WrongClocks> {
         let Some([since, mono, wall, drift, by, every, jumps]) = self.wrong.read()? else {
             return Ok(WrongClocks::default());
@@ -164,7 +164,7 @@ impl ClockFiles {
         Ok(WrongClocks { since, offsets, drift: drift.cast_signed(), strobe, jumps })
     }
 
-    /// Makes the clocks wrong, or right.
+    /// Sets or clears the clock faults.
     pub fn set_wrong(&self, clocks: &WrongClocks) -> io::Result<()> {
         let WrongClocks { since, offsets, drift, strobe, jumps } = *clocks;
         let (by, every) = strobe.map_or((0, 0), |strobe| (strobe.by, strobe.every.max(1)));
@@ -173,7 +173,7 @@ impl ClockFiles {
         self.wrong.write([since, mono, wall, drift, by, every, jumps])
     }
 
-    /// What the node did with them, in all its processes.
+    /// Reads the node's clock usage, accumulated across restarts.
     pub fn used(&self) -> io::Result<ClockUse> {
         let Some([stamps, timers, mono, wall, read_at]) = self.used.read()? else {
             return Ok(ClockUse::default());
@@ -182,7 +182,7 @@ impl ClockFiles {
         Ok(ClockUse { stamps, timers, offsets, read_at })
     }
 
-    /// Says what the node did with them. Only for the node, and for what stands in for it.
+    /// Records the node's clock usage. Only the node, or code that acts for it, should call this.
     pub fn set_used(&self, used: &ClockUse) -> io::Result<()> {
         let ClockUse { stamps, timers, offsets, read_at } = *used;
         self.used.write([stamps, timers, offsets.mono.cast_unsigned(), offsets.wall.cast_unsigned(), read_at])
@@ -204,22 +204,22 @@ struct State {
 }
 
 impl NodeClocks {
-    /// Opens the files in this folder. The counts of earlier processes continue.
+    /// Opens the files in a directory. The counters continue from earlier processes.
     pub fn open(folder: &Path) -> io::Result<NodeClocks> {
         let files = ClockFiles::open(folder)?;
         let state = Mutex::new(State { used: files.used()?, mono: 0 });
         Ok(NodeClocks { files, state })
     }
 
-    /// What the node reads when the true time is `truth`.
+    /// Returns the time that the node sees when the true time is `truth`.
     ///
     /// # Errors
     /// The files cannot be read or written.
     pub fn read(&self, truth: Both<u64>) -> io::Result<Both<u64>> {
         let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
         let wrong = self.files.wrong()?;
-        // The testbed takes the time before it writes the file. A clock that it slows down would go back by what it
-        // has counted too much in between.
+        // The testbed reads the time before it writes the file, so a slowdown applies retroactively. Clamp
+        // the monotonic clock so that this can't move it backwards.
         let read = wrong.read(truth);
         state.mono = state.mono.max(read.mono);
         (state.used.offsets, state.used.read_at) = (wrong.offsets(truth.mono), truth.mono);

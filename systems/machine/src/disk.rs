@@ -1,8 +1,8 @@
 //! A disk that is slow, stuck or full, or fails a sync.
 //!
-//! The testbed writes to the file `disk` what is [wrong](Troubles). The node [asks](FaultyDisk::admit) before each
-//! change of its disk, and writes to the file `disk-counts` [what came of it](Counts), before it sees the result
-//! itself. So the counts are complete whenever and however the node ends.
+//! The testbed writes the active [faults](Troubles) to the file `disk`. The node [checks](FaultyDisk::admit)
+//! them before each change to its disk, and records their [effects](Counts) in `disk-counts` before acting on
+//! the result. The counts are therefore complete even if the node crashes.
 
 use std::fs;
 use std::io;
@@ -14,44 +14,45 @@ use std::time::{Duration, Instant};
 
 use crate::Record;
 
-/// The longest time until a waiting request notices that the disk works again.
+/// The interval at which a waiting request checks whether the fault has been healed.
 const POLL: Duration = Duration::from_millis(5);
-/// The system's number for "No space left on device".
+/// The errno for "No space left on device".
 const ENOSPC: i32 = 28;
-/// The system's number for "Input/output error".
+/// The errno for "Input/output error".
 const EIO: i32 = 5;
 
-/// What is wrong with a disk. By default, nothing is.
+/// The faults injected into a disk. The default has no faults.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Troubles {
     /// Each sync takes this much longer.
     pub sync_delay: Duration,
     /// No request completes.
     pub is_stuck: bool,
-    /// No write finds space, not even one over existing data, as on file systems that copy what is changed.
-    /// Removing and truncating files still works.
+    /// Every write fails with `ENOSPC`, even an overwrite, as on a copy-on-write file system. Removing and
+    /// truncating files still works.
     pub is_full: bool,
     /// Syncs fail until [`Counts::failed_syncs`] has reached this number.
     pub failing_syncs: u64,
 }
 
-/// What a disk did because of its troubles, since the beginning.
+/// Cumulative counts of the effects of disk faults.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Counts {
-    /// Requests that took longer, or have not been completed.
+    /// Requests that were delayed or are still blocked.
     pub slowed: u64,
-    /// Writes that found no space.
+    /// Writes that failed because the disk was full.
     pub refused_writes: u64,
     /// Syncs that failed.
     pub failed_syncs: u64,
-    /// How many of these errors the node cannot continue after: all but those of drafts.
+    /// The number of these errors that are fatal to the node, which is all except those on temporary files
+    /// (drafts).
     pub fatal: u64,
     /// Bytes that failed syncs should have made durable, and that are lost when the process ends.
     pub lost: u64,
 }
 
 impl Counts {
-    /// What has been added since then.
+    /// Returns the increase since the earlier counts `then`.
     #[must_use]
     pub fn since(self, then: Counts) -> Counts {
         Counts {
@@ -78,7 +79,7 @@ pub enum Request {
     Other,
 }
 
-/// The testbed's side.
+/// The testbed's handle for injecting disk faults and reading their effects.
 #[derive(Debug)]
 pub struct Control {
     troubles: Record<4>,
@@ -86,35 +87,35 @@ pub struct Control {
 }
 
 impl Control {
-    /// Opens the files of a node in this folder, and creates what is missing.
+    /// Opens a node's fault files in a directory, creating them if necessary.
     pub fn open(folder: &Path) -> io::Result<Control> {
         fs::create_dir_all(folder)?;
         let [troubles, counts] = ["disk", "disk-counts"].map(|name| folder.join(name));
         Ok(Control { troubles: Record::open(&troubles)?, counts: Record::open(&counts)? })
     }
 
-    /// What is wrong at present.
+    /// Reads the active faults.
     pub fn troubles(&self) -> io::Result<Troubles> {
         let [sync_delay, is_stuck, is_full, failing_syncs] = self.troubles.read()?.unwrap_or_default();
         let sync_delay = Duration::from_nanos(sync_delay);
         Ok(Troubles { sync_delay, is_stuck: is_stuck > 0, is_full: is_full > 0, failing_syncs })
     }
 
-    /// Applies to all requests that are not completed yet.
+    /// Sets the active faults. They also apply to requests that are already waiting.
     pub fn set(&self, troubles: Troubles) -> io::Result<()> {
         let Troubles { sync_delay, is_stuck, is_full, failing_syncs } = troubles;
         let sync_delay = u64::try_from(sync_delay.as_nanos()).unwrap_or(u64::MAX);
         self.troubles.write([sync_delay, is_stuck.into(), is_full.into(), failing_syncs])
     }
 
-    /// What the disk has done so far.
+    /// Reads the effects of the faults so far.
     pub fn counts(&self) -> io::Result<Counts> {
         let [slowed, refused_writes, failed_syncs, fatal, lost] = self.counts.read()?.unwrap_or_default();
         Ok(Counts { slowed, refused_writes, failed_syncs, fatal, lost })
     }
 }
 
-/// The node's side.
+/// The node's handle, which applies the injected faults to its requests.
 #[derive(Debug)]
 pub struct FaultyDisk {
     control: Control,
@@ -123,18 +124,19 @@ pub struct FaultyDisk {
 }
 
 impl FaultyDisk {
-    /// Opens the files in this folder, and creates what is missing.
+    /// Opens the fault files in a directory, creating them if necessary.
     pub fn open(folder: &Path) -> io::Result<FaultyDisk> {
         let control = Control::open(folder)?;
         let counts = Mutex::new(control.counts()?);
         Ok(FaultyDisk { control, counts, given_up: AtomicBool::new(false) })
     }
 
-    /// Must be called before each change of the disk. Returns when the change may be made: at once, unless the disk is
-    /// slow or stuck. The failure of a draft is not fatal, since nothing depends on it.
+    /// Applies the active faults to a request, and must be called before each change to the disk. Blocks if
+    /// the disk is slow or stuck. Set `is_draft` for a temporary file: nothing depends on it, so a failure
+    /// isn't fatal.
     ///
     /// # Errors
-    /// The disk refuses the change, with the error of a real disk.
+    /// A fault makes the request fail, with the error that a real disk would return.
     pub fn admit(&self, request: Request, is_draft: bool) -> io::Result<()> {
         let troubles = self.wait(request)?;
         match request {
@@ -157,12 +159,12 @@ impl FaultyDisk {
         }
     }
 
-    /// Makes requests fail that a stuck disk holds, now and later: the process ends, and would wait for them.
+    /// Fails all current and future blocked requests, so that the process can exit without waiting for them.
     pub fn give_up(&self) {
         self.given_up.store(true, Ordering::Relaxed);
     }
 
-    /// Waits as long as the disk needs for this request. Returns what else is wrong.
+    /// Blocks while a fault delays this request, and then returns the active faults.
     fn wait(&self, request: Request) -> io::Result<Troubles> {
         let mut began = None;
         loop {

@@ -7,8 +7,8 @@ use std::path::Path;
 use std::thread;
 use std::time::Duration;
 
-/// How often an incomplete record is read again. A writer needs one system call for a record, so a second try
-/// is nearly always enough.
+/// The maximum number of attempts to read a torn record. A write is a single system call, so a second attempt
+/// nearly always succeeds.
 const ATTEMPTS: u32 = 100;
 
 /// Each pause between attempts is longer by this much, in case the writer was preempted within its system call. All
@@ -28,7 +28,7 @@ impl<const N: usize> Record<N> {
         Ok(Record { file })
     }
 
-    /// The numbers, or none if none were written.
+    /// Reads the numbers, or returns `None` if nothing has been written yet.
     pub fn read(&self) -> io::Result<Option<[u64; N]>> {
         let mut bytes = vec![0; 8 * N + 4];
         for attempt in 0..ATTEMPTS {
