@@ -1,4 +1,4 @@
-//! What an event changes.
+//! The changes that one event makes to a projection.
 
 use std::sync::Arc;
 
@@ -11,32 +11,32 @@ use crate::fold::Record;
 use crate::memory;
 use crate::value::Value;
 
-/// The most data that the events have that one event can lead to, in bytes.
+/// The maximum total size of the data emitted for one input event, in bytes.
 const LARGEST: usize = 1 << 20;
-/// How many events one event can lead to.
+/// The maximum number of events emitted for one input event.
 const MOST: usize = 1_000;
 
-/// What an event changes, and which events follow from it. All of it is known before the first record changes, so an event
-/// is applied as a whole or not at all.
+/// The record changes and emitted events for one input event. They are collected before any record changes,
+/// so that the event is applied atomically.
 #[derive(Debug)]
 pub struct Changes<'a> {
     /// The state before the event.
     pub(crate) records: Map<Arc<Record>>,
-    /// The key, the field, and what happens to it. Without a field, the whole record is removed.
+    /// The key, field and change of each update. Removing a record uses an empty field name.
     pub(crate) list: Vec<(String, &'a str, Change)>,
     pub(crate) emitted: Vec<Emitted>,
     /// Whether the projection emits events at this position.
     pub(crate) emits: bool,
     /// See [`Version::needs_output_for`](crate::Version::needs_output_for).
     pub(crate) needs_output: bool,
-    /// The most memory that the changes can take, in bytes. Changes beyond that are not kept, so that a single event cannot
-    /// take more.
+    /// The memory budget for the changes, in bytes. Changes beyond it are dropped, so that a single event
+    /// can't exceed the budget.
     room: u64,
-    /// How much they take.
+    /// The memory that the changes need, in bytes.
     memory: u64,
 }
 
-/// How many changes there were at some moment.
+/// A savepoint to which the changes can be rolled back.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Mark {
     changes: usize,
@@ -80,19 +80,19 @@ impl<'a> Changes<'a> {
         Changes { records, list: Vec::new(), emitted: Vec::new(), emits, needs_output, room, memory: 0 }
     }
 
-    /// The changes so far.
+    /// Returns a savepoint for `undo`.
     pub(crate) fn mark(&self) -> Mark {
         Mark { changes: self.list.len(), emitted: self.emitted.len(), memory: self.memory }
     }
 
-    /// Forgets all later changes.
+    /// Rolls back to a savepoint.
     pub(crate) fn undo(&mut self, Mark { changes, emitted, memory }: Mark) {
         self.list.truncate(changes);
         self.emitted.truncate(emitted);
         self.memory = memory;
     }
 
-    /// Whether the changes take too much memory. Then some are missing.
+    /// True if the changes exceed the memory budget, in which case some were dropped.
     pub(crate) fn is_too_large(&self) -> bool {
         self.memory > self.room
     }
@@ -114,12 +114,12 @@ impl<'a> Changes<'a> {
         self.records.get(key.as_bytes()).map(|record| &**record)
     }
 
-    /// Sets a field of a record. There is a record from its first field on.
+    /// Sets a field, and creates the record if necessary.
     pub fn set(&mut self, key: impl Into<String>, field: &'a str, value: impl Into<Value>) {
         self.push(key.into(), field, Change::Set(value.into()));
     }
 
-    /// Adds a number to a field. A field that is missing counts as 0; one that is no number is replaced.
+    /// Adds a number to a field. A missing field counts as 0, and a non-numeric value is replaced.
     pub fn add(&mut self, key: impl Into<String>, field: &'a str, number: impl Into<Value>) {
         self.push(key.into(), field, Change::Add(number.into()));
     }
@@ -153,7 +153,7 @@ impl<'a> Changes<'a> {
 }
 
 impl Change {
-    /// Changes a field. `memory` is what the state takes.
+    /// Applies the change to a field, and updates the state's size in `memory`.
     pub(crate) fn apply(self, record: &mut Record, field: &str, memory: &mut u64) {
         let Some(old) = record.get_mut(field) else {
             let first = match self {

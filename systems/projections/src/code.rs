@@ -10,26 +10,26 @@ use crate::changes::Changes;
 
 /// A projection that is written in Rust.
 ///
-/// It must depend on nothing but its arguments: every node computes it for itself, and again after a restart.
+/// It must be deterministic, because every node runs it independently and replays events after a restart.
 pub trait Projection: Send + Sync + 'static {
-    /// Says what an event changes.
+    /// Records the effects of an event in `changes`.
     ///
     /// # Errors
-    /// Why the event cannot be applied. The projection stops before it.
+    /// The event cannot be applied. The projection stops before that event.
     fn apply(&self, event: &Event, changes: &mut Changes<'_>) -> Result<(), String>;
 
-    /// Converts an event of an old version into one of the current version, before [`apply`](Projection::apply) gets it.
-    /// `None` if it is one already.
+    /// Converts an event from an old schema version before it is passed to [`apply`](Projection::apply).
+    /// Returns `None` if the event already has the current version.
     ///
     /// # Errors
-    /// Why the event cannot be converted. The projection stops before it.
+    /// The event cannot be converted. The projection stops before that event.
     fn upcast(&self, event: &Event) -> Result<Option<Event>, String> {
         let _ = event;
         Ok(None)
     }
 }
 
-/// The projections in Rust that a program has, by name. A definition refers to one with `code = "NAME"`.
+/// A program's Rust projections, by name. A definition selects one with `code = "NAME"`.
 ///
 /// If you change what a projection computes, give it a new name, such as `orders-2`. Otherwise nodes with the old and the
 /// new program have different states.

@@ -1,6 +1,6 @@
 //! The encoding of records. Equal records have equal bytes, on every node and in every build.
 //!
-//! All numbers are little-endian. A text is its length (u32) and its bytes.
+//! All numbers are little-endian. A string is encoded as its length (u32) followed by its bytes.
 
 use std::sync::Arc;
 
@@ -17,10 +17,10 @@ const NUMBER: u8 = 4;
 const TEXT: u8 = 5;
 const LIST: u8 = 6;
 const OBJECT: u8 = 7;
-/// How deep values may be nested. JSON is refused before this.
+/// The maximum nesting depth of values. The JSON parser has a lower limit.
 const DEPTH: usize = 200;
 
-/// Bytes that are no record.
+/// The bytes are not a valid record.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("it has a malformed record")]
 pub(crate) struct Malformed;
@@ -92,7 +92,7 @@ fn get_text(from: &mut Bytes) -> Result<String, Malformed> {
     String::from_utf8(from.split_to(length).into()).map_err(|_| Malformed)
 }
 
-/// Takes a key and its record from the front.
+/// Decodes a key and its record from the start of `from`.
 pub(crate) fn get(from: &mut Bytes) -> Result<(String, Arc<Record>), Malformed> {
     let key = get_text(from)?;
     let mut record = Record::new();

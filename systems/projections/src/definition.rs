@@ -23,18 +23,18 @@ pub struct Definition {
     name: String,
     text: String,
     logic: Logic,
-    /// From where on the projection emits events, if the document says so.
+    /// The point at which the projection starts emitting events, if the document specifies it.
     pub(crate) emit_from: Option<EmitFrom>,
 }
 
-/// What computes the state.
+/// The rules or code that compute the state.
 #[derive(Clone, Debug)]
 enum Logic {
     Rules {
         rules: Vec<Rule>,
         needed: Needed,
     },
-    /// A projection in Rust of this name, if this program has it.
+    /// The name of a Rust projection, and its code if this program includes it.
     Code(String, Option<Code>),
 }
 
@@ -145,7 +145,7 @@ impl Definition {
         }
     }
 
-    /// Looks for the projection in Rust that the definition names, if it does.
+    /// Looks up the definition's Rust projection in `codes`, if it names one.
     #[must_use]
     pub fn with_code_of(mut self, codes: &Codes) -> Definition {
         if let Logic::Code(name, code) = &mut self.logic {
@@ -154,7 +154,7 @@ impl Definition {
         self
     }
 
-    /// The same with these bugs.
+    /// Enables the given bugs.
     #[must_use]
     pub(crate) fn with_bugs(mut self, bugs: Bugs) -> Definition {
         if let Logic::Rules { rules, .. } = &mut self.logic {
@@ -195,10 +195,10 @@ impl Definition {
         matches!(self.logic, Logic::Code(..))
     }
 
-    /// Says what an event changes.
+    /// Records the effects of an event in `changes`.
     ///
     /// # Errors
-    /// Why it cannot be applied.
+    /// The event cannot be applied.
     pub(crate) fn apply<'a>(&'a self, event: &Event, changes: &mut Changes<'a>) -> Result<(), String> {
         match &self.logic {
             Logic::Rules { rules, needed } => {
@@ -210,7 +210,7 @@ impl Definition {
                     Some(event) => code.apply(&event, changes),
                     None => code.apply(event, changes),
                 };
-                // The changes are ignored after an error, so it does not matter how many of them there are.
+                // This is unwind-safe, because partial changes are discarded after an error.
                 let applied = catch_unwind(AssertUnwindSafe(apply));
                 applied.unwrap_or_else(|_| Err("the projection's code panicked".to_owned()))
             }
@@ -223,14 +223,15 @@ impl Definition {
         matches!(self.logic, Logic::Code(_, None))
     }
 
-    /// Converts an event of an old version, once more than necessary: for [`mutants`](crate::mutants).
+    /// Upcasts an event, so that [`mutants`](crate::mutants) can apply the conversion twice.
     pub(crate) fn upcast(&self, event: &Event) -> Option<Event> {
         let Logic::Code(_, Some(Code(code))) = &self.logic else { return None };
         code.upcast(event).ok().flatten()
     }
 }
 
-/// A field that two rules change in different ways. Its value could be a text when a number is added to it.
+/// Finds a field that two rules change in different ways. For example, one rule could set it to a string
+/// while another adds a number to it.
 fn clash(rules: &[(Range<usize>, Rule)]) -> Option<(Range<usize>, &str)> {
     let mut known = BTreeMap::new();
     let mut steps = rules.iter().flat_map(|(at, rule)| rule.steps.iter().map(move |step| (at, step)));

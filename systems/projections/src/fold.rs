@@ -20,10 +20,10 @@ use crate::version::{Author, Version, Window};
 /// The fields of a key.
 pub type Record = BTreeMap<String, Value>;
 
-/// A state file is due after at least this many events,
+/// The minimum number of events between two state files.
 const LEAST_EVENTS: u64 = 1 << 17;
-/// and when they have so many times the bytes of the last state file. So all state files but the newest take at most a
-/// quarter of the space of the events.
+/// A state file is due only once the new events total this multiple of the last state file's size. All state
+/// files except the newest therefore take at most a quarter as much space as the events.
 const LEAST_BYTES: u64 = 4;
 
 /// A projection and its state. Clones are cheap, and share what has not changed.
@@ -56,7 +56,7 @@ struct Scanned {
     least: u64,
 }
 
-/// What a state file has.
+/// The contents of a state file.
 pub(crate) struct State {
     pub(crate) position: u64,
     pub(crate) last: (EventId, Wall),
@@ -100,7 +100,7 @@ impl Fold {
         Fold::resume(version, State { position: 0, last, emitted, records, memory: 0, size: 0 }, Scope::All)
     }
 
-    /// The state of a file, with the records in a scope.
+    /// Resumes from a stored state, computing only the records in `scope`.
     pub(crate) fn resume(version: Version, state: State, scope: Scope) -> Fold {
         let State { position, last, emitted, records, memory, size } = state;
         let since_file = Scanned { events: 0, bytes: 0, last_file: size, least: LEAST_EVENTS };
@@ -108,21 +108,22 @@ impl Fold {
         Fold { version, position, last, records, memory, emitted, scope, since_file, failure, is_too_large }
     }
 
-    /// The same state, which from now on only has records within a scope.
+    /// Restricts further changes to the records in `scope`.
     #[must_use]
     pub fn within(mut self, scope: Scope) -> Fold {
         self.scope = scope.for_definition(&self.version.definition);
         self
     }
 
-    /// The same state, whose files are due after at least this many events.
+    /// Sets the minimum number of events between state files.
     #[must_use]
     pub fn with_files_every(mut self, events: u64) -> Fold {
         self.since_file.least = events;
         self
     }
 
-    /// The same without its records: a copy that costs the next changes nothing.
+    /// Returns a copy without the records, so that holding it doesn't force later changes to copy shared
+    /// data.
     #[must_use]
     pub fn without_records(&self) -> Fold {
         Fold { records: Map::default(), ..self.clone() }
@@ -138,7 +139,7 @@ impl Fold {
         &self.version
     }
 
-    /// Which records it has.
+    /// Returns the scope of the records that the fold computes.
     pub fn scope(&self) -> &Scope {
         &self.scope
     }
@@ -168,8 +169,8 @@ impl Fold {
         self.failure.as_ref()
     }
 
-    /// Whether the fold has failed because its state would take more memory than this node allows. Then its records are gone,
-    /// and it may continue on other nodes.
+    /// True if the fold failed by exceeding this node's memory limit. Its records have been dropped, but the
+    /// projection may still run on other nodes.
     pub fn is_too_large(&self) -> bool {
         self.is_too_large
     }
@@ -189,7 +190,7 @@ impl Fold {
         &self.records
     }
 
-    /// The records in a scope, in the order of their keys, from behind this key on.
+    /// Returns the records in `scope` in key order, starting after the key `behind`.
     pub fn records_from<'a>(
         &'a self,
         behind: Option<&'a str>,
@@ -209,12 +210,13 @@ impl Fold {
         events >= least && bytes >= LEAST_BYTES * last_file
     }
 
-    /// A state file was due, and has this size. It does not matter whether it could be written.
+    /// Starts counting toward the next state file. `size` is the size of the file that was due, even if
+    /// writing it failed.
     pub fn count_file(&mut self, size: u64) {
         self.since_file = Scanned { events: 0, bytes: 0, last_file: size, ..self.since_file };
     }
 
-    /// Whether the state has emitted what this version of the projection has emitted by then.
+    /// True if this state's output matches what `version` would have emitted up to the same position.
     pub(crate) fn can_emit_as(&self, version: &Version) -> bool {
         !version.definition.emits() || version.continues(self.position, self.version.emits.after)
     }
@@ -223,7 +225,7 @@ impl Fold {
     /// position at which this version was paused, if it is.
     ///
     /// # Errors
-    /// What the definition has to say.
+    /// The replacement is unsafe. The message explains what to change.
     pub fn check_successor(&self, new: &Definition, paused_at: Option<u64>) -> Result<(), String> {
         let old = self.definition();
         // The new version would wait until the old one has emitted all its events, which no node may be able to do.
@@ -246,7 +248,7 @@ impl Fold {
                     .to_owned(),
             );
         }
-        // Code may emit nothing at all.
+        // A Rust projection may never emit, so it counts only once it has emitted an event.
         if old.emits_by_rules() || self.emitted > 0 {
             let Window { after, scavenged_upto, .. } = self.version.emits;
             let first = position.max(after.map_or(0, |after| after.max(scavenged_upto) + 1));
@@ -257,7 +259,7 @@ impl Fold {
         Ok(())
     }
 
-    /// For which events others are emitted.
+    /// Sets the range of input events for which the projection emits output.
     pub(crate) fn emit_for(&mut self, window: Window) {
         self.version.emits = window;
     }
@@ -300,7 +302,7 @@ impl Fold {
         let (changes, applied) = self.evaluate(&definition, event, is_erased);
         self.is_too_large = applied.is_ok() && changes.is_too_large();
         let Changes { list, emitted, records, .. } = changes;
-        // Otherwise, the records would be copied before they change.
+        // Drop the shared reference first, or changing the records would copy them.
         drop(records);
         let applied = if self.is_too_large { Err(self.give_up_records()) } else { applied };
         if let Err(why) = applied {
@@ -348,7 +350,7 @@ impl Fold {
         }
     }
 
-    /// Gives an emitted event its place in the output stream.
+    /// Builds the next output event, with an ID derived from its revision in the output stream.
     fn number(&mut self, source: &Event, Emitted { kind, data }: Emitted) -> NewEvent {
         let id = self.version.emitted_id(self.emitted);
         self.emitted += 1;
@@ -363,7 +365,7 @@ impl Fold {
         if is_own { Ok(()) } else { Err("the projection did not emit this event into its output".to_owned()) }
     }
 
-    /// The same state with the position of another one: for [`mutants`](crate::mutants).
+    /// Takes the position from `other` without changing the records. Used by [`mutants`](crate::mutants).
     pub(crate) fn at_position_of(mut self, other: &Fold) -> Fold {
         (self.position, self.last) = (other.position, other.last);
         self
