@@ -1,4 +1,5 @@
-//! The known bugs of projections, see [`events::Bug`]. Without a bug, each function returns what it was given.
+//! Switchable projection bugs (see [`events::Bug`]). These functions have no effect unless their bug is
+//! enabled.
 
 use std::borrow::Cow;
 
@@ -7,7 +8,7 @@ use raft::{Mono, Wall};
 
 use crate::fold::Fold;
 
-/// An event as a projection gets it.
+/// Returns the event to pass to a projection. Bugs may upcast it an extra time or replace its timestamp.
 pub(crate) fn received<'a>(event: &'a Event, fold: &Fold, now: Wall, bugs: Bugs) -> Cow<'a, Event> {
     let mut event = Cow::Borrowed(event);
     if bugs.has(Bug::UpcastTwice)
@@ -21,7 +22,7 @@ pub(crate) fn received<'a>(event: &'a Event, fold: &Fold, now: Wall, bugs: Bugs)
     event
 }
 
-/// The events that follow from one event, in the order in which they are emitted.
+/// Returns the events that one input event emits. A bug reverses their order in some processes.
 pub(crate) fn ordered(mut emitted: Vec<NewEvent>, process: u64, bugs: Bugs) -> Vec<NewEvent> {
     if bugs.has(Bug::StateDependsOnMapOrder) && process % 2 == 1 {
         emitted.reverse();
@@ -29,7 +30,7 @@ pub(crate) fn ordered(mut emitted: Vec<NewEvent>, process: u64, bugs: Bugs) -> V
     emitted
 }
 
-/// The state from which a process continues.
+/// Returns the state to resume from. A bug rewinds its position, so that one event is applied twice.
 pub(crate) fn resumed(mut fold: Fold, bugs: Bugs) -> Fold {
     if bugs.has(Bug::ReplayRepeatsOne) {
         fold.step_back();
@@ -37,17 +38,18 @@ pub(crate) fn resumed(mut fold: Fold, bugs: Bugs) -> Fold {
     fold
 }
 
-/// The state to keep before an event is applied, for [`stored`].
+/// Copies the state before an event is applied, if the bug in [`stored`] needs it.
 pub(crate) fn before(fold: &Fold, bugs: Bugs) -> Option<Fold> {
     bugs.has(Bug::PositionBeforeState).then(|| fold.clone())
 }
 
-/// The state to write into a state file.
+/// Returns the state to save. A bug combines the previous state with the current position.
 pub(crate) fn stored(fold: &Fold, before: Option<Fold>) -> Cow<'_, Fold> {
     before.map_or(Cow::Borrowed(fold), |before| Cow::Owned(before.at_position_of(fold)))
 }
 
-/// The append of emitted events.
+/// Returns the append for emitted events. A bug drops the revision check and changes the IDs, which allows
+/// duplicates.
 pub(crate) fn appended(mut append: Append, now: Mono, bugs: Bugs) -> Append {
     if bugs.has(Bug::EmitWithoutRevision) {
         for write in &mut append.writes {

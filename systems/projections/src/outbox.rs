@@ -1,7 +1,7 @@
-//! Emitted events on their way to the output stream of a projection.
+//! Queues a projection's emitted events until they are stored in its output stream.
 //!
-//! Every node computes the same events. Event number n is appended as revision n, so a second attempt is refused, also from
-//! another node. To save log entries, the nodes take [`Turns`].
+//! Every node computes the same events. Event n is appended at revision n, so no node can append it a second
+//! time. To avoid redundant log entries, the nodes take [`Turns`].
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -12,30 +12,31 @@ use raft::Mono;
 use crate::mutants;
 use crate::version::Version;
 
-/// How long a node waits before it tries again.
+/// The delay before retrying an append.
 const AGAIN: Duration = Duration::from_secs(1);
-/// After this time without progress, a node that does not lead tries as well,
+/// How long a follower waits without progress before it appends the events itself.
 const SILENCE: Duration = Duration::from_secs(5);
-/// and continues for this time: the leader may have no working disk for projections.
+/// How long a follower keeps appending in the leader's place. The leader's disk for projections may have
+/// failed.
 const DEPUTY: Duration = Duration::from_mins(1);
-/// If so many events wait, or so many bytes, the projection waits, too.
+/// The projection pauses while its outbox holds this many events, or `MOST_BYTES` bytes.
 const MOST: usize = 10_000;
 const MOST_BYTES: usize = 64 << 20;
-/// An append has at most this many events, and ends with the one that reaches this size, in bytes.
+/// The maximum number of events per append. A batch also ends once it reaches `ENOUGH` bytes.
 const AT_ONCE: usize = 1_000;
 const ENOUGH: usize = 256 << 10;
 
-/// Decides which node appends now: the leader, or another one if nothing moves.
+/// Decides when this node appends. Normally the leader appends, but a follower takes over if progress stalls.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Turns {
-    /// Since when nothing has moved, and whether this node has tried since then.
+    /// The start of the current wait, and whether this node has attempted an append since the last progress.
     since: Option<(Mono, bool)>,
-    /// Until when this node acts like a leader.
+    /// The time until which this node appends in the leader's place.
     deputy: Option<Mono>,
 }
 
 impl Turns {
-    /// Whether this node has to append now. There is something to append.
+    /// True if this node should append now. Call this only when there is something to append.
     pub(crate) fn is_due(&mut self, now: Mono, is_leader: bool) -> bool {
         let (since, has_tried) = *self.since.get_or_insert((now, false));
         let is_deputy = self.deputy.is_some_and(|until| now < until);
@@ -54,7 +55,7 @@ impl Turns {
         is_due
     }
 
-    /// Something was appended, by this node or another.
+    /// Records that an append by any node has succeeded.
     pub(crate) fn moved(&mut self) {
         self.since = None;
     }
@@ -63,13 +64,14 @@ impl Turns {
 /// The emitted events of a version that are not known to be stored.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Outbox {
-    /// The revision of the first one in the output stream.
+    /// The output stream revision of the first queued event.
     first: u64,
     waiting: VecDeque<NewEvent>,
-    /// The size of all that wait, in bytes.
+    /// The total size of the queued events, in bytes.
     size: usize,
     turns: Turns,
-    /// The output stream has an event from elsewhere, so nothing can follow. The projection stops at that event.
+    /// True if the output stream contains a foreign event, which blocks further appends. The projection stops
+    /// at that event.
     is_blocked: bool,
 }
 
@@ -79,7 +81,7 @@ fn size(event: &NewEvent) -> usize {
 }
 
 impl Outbox {
-    /// Begins after this many events, all of which are stored.
+    /// Creates an empty outbox for a version whose first `emitted` events are already stored.
     pub(crate) fn after(emitted: u64) -> Outbox {
         Outbox { first: emitted, ..Outbox::default() }
     }
@@ -107,7 +109,7 @@ impl Outbox {
         self.is_blocked
     }
 
-    /// Removes the events that the output stream has.
+    /// Removes the queued events that have been stored in the output stream.
     ///
     /// # Errors
     /// An event of the stream cannot be read.
@@ -150,7 +152,7 @@ impl Outbox {
         self.waiting.clear();
     }
 
-    /// The next append, if this node has to make it now.
+    /// Returns the next batch to append, if it is this node's turn.
     pub(crate) fn next(
         &mut self,
         version: &Version,

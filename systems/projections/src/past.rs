@@ -1,4 +1,5 @@
-//! The state of a projection at a moment in the past: the latest state file before it, and the events after that.
+//! Computes a projection's past state by loading the closest earlier state file and replaying the events
+//! after it.
 
 use events::{Archive, Bug, Damaged, Files, View};
 use raft::Wall;
@@ -25,13 +26,13 @@ pub enum NoMoment {
     NotYet {
         /// The position.
         wanted: u64,
-        /// The last one that exists.
+        /// The latest existing position.
         last: u64,
     },
     /// The time is later than now.
     #[error("the time is in the future")]
     Future,
-    /// No event is as old as that.
+    /// The time is before the first event.
     #[error("the time is before the first event")]
     TooEarly,
 }
@@ -50,7 +51,7 @@ impl Moment {
         let last = view.position();
         Ok(match self {
             Moment::Position(wanted) if wanted > last => Err(NoMoment::NotYet { wanted, last }),
-            // Both are rounded.
+            // Compare the times at microsecond precision.
             Moment::Time(time) if time.0 / 1_000 > now.0 / 1_000 => Err(NoMoment::Future),
             Moment::Position(position) => Ok(position),
             Moment::Time(time) => match view.position_at(archive, time)? {
@@ -61,8 +62,8 @@ impl Moment {
     }
 }
 
-/// The state after the event at a position, and how many events were applied to compute it. `goes_on` is asked from time to
-/// time whether the answer is still wanted.
+/// Returns the state as of `position`, and the number of events replayed to compute it. Calls `goes_on`
+/// before each batch, and stops early if it returns false.
 ///
 /// # Errors
 /// An event cannot be read.

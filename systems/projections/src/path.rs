@@ -7,7 +7,7 @@ use events::Event;
 use crate::selection::{Found, Selection};
 use crate::value::Value;
 
-/// Where a value of an event is.
+/// A reference to a value in an event, such as `data.amount`.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Path {
     source: Source,
@@ -17,7 +17,7 @@ pub(crate) struct Path {
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Source {
-    /// In this slot of the selected values.
+    /// A value in the event's data, identified by its slot in the selection.
     Data(usize),
     Metadata(usize),
     Stream,
@@ -26,7 +26,7 @@ enum Source {
     Position,
     Revision,
     Time,
-    /// The text of the path itself.
+    /// A string literal, stored in `Path::text`.
     Constant,
 }
 
@@ -40,7 +40,8 @@ pub(crate) struct Needed {
 const KNOWN: &str = "data, metadata, stream, type, id, position, revision and time";
 
 impl Path {
-    /// Parses a path such as `data.amount`, and adds its value to those that are needed. `=open` is the text `open`.
+    /// Parses a path such as `data.amount`, and registers its value in `needed`. `=open` is the string
+    /// literal `open`.
     pub(crate) fn parse(text: &str, needed: &mut Needed) -> Result<Path, String> {
         if let Some(constant) = text.strip_prefix('=') {
             return Ok(Path { source: Source::Constant, text: constant.to_owned() });
@@ -68,7 +69,7 @@ impl Path {
         Ok(Path { source, text: text.to_owned() })
     }
 
-    /// The value in this event.
+    /// Looks up the path's value in an event.
     pub(crate) fn find(&self, opened: &Opened<'_>) -> Result<Value, String> {
         let Opened { event, needed, data, metadata } = opened;
         let text = |bytes: &[u8]| Ok(Value::Text(String::from_utf8_lossy(bytes).into_owned()));
@@ -83,14 +84,14 @@ impl Path {
             Source::Id => return Ok(Value::Text(event.sent.id.to_string())),
             Source::Position => return Ok(Value::Integer(event.position.into())),
             Source::Revision => return Ok(Value::Integer(event.revision.into())),
-            // Whole milliseconds, as most languages count them.
+            // Use whole milliseconds, the usual timestamp unit in most languages.
             Source::Time => return Ok(Value::Integer((event.stamp.0 / 1_000_000).into())),
         };
         let found = found.as_ref().ok_or_else(|| format!("its {part} is not JSON"))?;
         found[slot].clone().ok_or_else(|| format!("it has no {}", self.text))
     }
 
-    /// Whether this is a text that does not depend on the event.
+    /// True if the path is a string literal.
     pub(crate) fn is_constant(&self) -> bool {
         self.source == Source::Constant
     }
@@ -101,7 +102,7 @@ impl Path {
     }
 }
 
-/// An event whose JSON is read when it is needed, and only once.
+/// An event whose JSON is parsed lazily, at most once.
 pub(crate) struct Opened<'a> {
     event: &'a Event,
     needed: &'a Needed,

@@ -1,6 +1,6 @@
 //! Selects events by their type or stream.
 
-/// A name, or the beginning of names if it ends with `*`.
+/// An exact name, or a prefix followed by `*`.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Pattern {
     text: String,

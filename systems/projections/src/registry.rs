@@ -1,4 +1,4 @@
-//! Which projections exist, as the events of the stream `$projections` tell.
+//! The set of projections, derived from the events in the `$projections` stream.
 
 use std::collections::BTreeMap;
 
@@ -33,16 +33,16 @@ pub(crate) struct OutputCheckpoint {
 /// A change of the projections, stored as an event.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Change {
-    /// This TOML document defines a projection. If there is one of that name, it is a new version, which is built beside
-    /// the old one.
+    /// Creates a projection from a TOML definition. If the name is taken, creates a new version that is built
+    /// alongside the current version.
     Created(String),
-    /// This version takes the place of the old one.
+    /// Makes this version current, replacing the old version.
     Replaced(Named),
-    /// The projection stops where it is.
+    /// Pauses the projection.
     Paused(Named),
-    /// It continues.
+    /// Resumes the projection.
     Resumed(Named),
-    /// The projection is gone; or only the new version, if this is its number.
+    /// Deletes the projection. If this names the version that is being built, deletes only that version.
     Deleted(Named),
     /// This version was replaced, and has emitted all its events.
     Finished(Named),
@@ -92,7 +92,8 @@ impl Change {
         }
     }
 
-    /// The change that an event stores, if any. Earlier versions let clients append anything to the stream.
+    /// Decodes a change, or returns `None` for any other event. Earlier releases let clients append arbitrary
+    /// events to the stream.
     pub fn read(event: &Event) -> Option<Change> {
         let data = std::str::from_utf8(&event.sent.data).ok()?;
         let named = || serde_json::from_str(data).ok();
@@ -121,7 +122,7 @@ impl Change {
     }
 }
 
-/// A projection that exists.
+/// A registered projection.
 #[derive(Clone, PartialEq, Debug)]
 pub struct Entry {
     /// The version that answers queries.
@@ -134,7 +135,7 @@ pub struct Entry {
     pub paused_at: Option<u64>,
 }
 
-/// All projections, after some events.
+/// All projections, as of the last applied event.
 #[derive(Clone, Debug)]
 pub struct Registry {
     entries: BTreeMap<String, Entry>,
@@ -145,7 +146,7 @@ pub struct Registry {
     /// The revision of the next event.
     next: u64,
     codes: Codes,
-    /// The most memory that a state can take on this node, in bytes.
+    /// The memory limit for each state on this node, in bytes.
     most_memory: u64,
     bugs: Bugs,
 }
@@ -157,13 +158,13 @@ impl Default for Registry {
 }
 
 impl Registry {
-    /// No projections. `codes` has those in Rust that definitions can refer to.
+    /// Creates an empty registry. `codes` holds the Rust projections that definitions can refer to.
     pub fn new(codes: Codes) -> Registry {
         let (entries, retired, rebuilds) = Default::default();
         Registry { entries, retired, rebuilds, next: 0, codes, most_memory: u64::MAX, bugs: Bugs::none() }
     }
 
-    /// The same, where each state can take this much memory, in bytes. Other nodes may have other limits.
+    /// Sets the memory limit for each state, in bytes. The limit may differ between nodes.
     #[must_use]
     pub fn with_most_memory(self, bytes: u64) -> Registry {
         Registry { most_memory: bytes, ..self }
@@ -174,7 +175,7 @@ impl Registry {
         self.bugs = bugs;
     }
 
-    /// Applies the events that the stream has in addition. Returns whether there were any.
+    /// Applies the stream's new events. Returns true if there were any.
     ///
     /// # Errors
     /// An event cannot be read.
@@ -208,7 +209,7 @@ impl Registry {
         &self.entries
     }
 
-    /// The revision of the next event that may change something.
+    /// Returns the revision of the next event to apply.
     pub fn next(&self) -> u64 {
         self.next
     }
@@ -219,8 +220,8 @@ impl Registry {
         version <= self.next && !self.versions().any(is_it)
     }
 
-    /// Applies the next event of the stream. One that changes nothing, or does not fit, such as the end of a projection
-    /// that is gone, is skipped.
+    /// Applies the stream's next event. Ignores invalid or obsolete events, such as the deletion of a
+    /// projection that no longer exists.
     pub fn apply(&mut self, event: &Event) {
         self.next = event.revision + 1;
         if let Some(change) = Change::read(event) {
@@ -272,7 +273,7 @@ impl Registry {
                     next.begin_to_emit(position);
                     let mut old = std::mem::replace(&mut entry.current, next);
                     if old.definition.emits() {
-                        // If it was paused, it does not continue.
+                        // If the old version was paused, its output ends at the pause.
                         old.emits.upto = Some(entry.paused_at.unwrap_or(position));
                         self.retired.insert(old.id(), old);
                     }

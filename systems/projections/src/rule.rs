@@ -12,7 +12,7 @@ use crate::path::{Needed, Opened, Path};
 use crate::pattern::{Pattern, is_selected};
 use crate::value::Value;
 
-/// The key of rules without a key.
+/// The record key for rules that don't specify a key.
 const ONLY_KEY: &str = "all";
 
 /// Which records an event changes, and how.
@@ -22,9 +22,9 @@ pub(crate) struct Rule {
     streams: Vec<Pattern>,
     key: Key,
     on_error: OnError,
-    /// Fields of the record, and the new values.
+    /// The fields to update, each with its operation.
     pub(crate) steps: Vec<(String, Step)>,
-    /// The event that follows.
+    /// The event to emit, if any.
     pub(crate) emit: Option<Emit>,
 }
 
@@ -38,13 +38,13 @@ enum Key {
 /// How a field changes.
 #[derive(Clone, Debug)]
 pub(crate) enum Step {
-    /// It becomes this value.
+    /// Sets the field to this value.
     Set(Path),
-    /// One is added.
+    /// Increments the field.
     Count,
-    /// This number is added, or subtracted.
+    /// Adds this number to the field, or subtracts it.
     Sum { path: Path, is_negative: bool },
-    /// This value is added to a list.
+    /// Appends this value to the field's list.
     Append(Path),
 }
 
@@ -76,7 +76,7 @@ pub(crate) struct RuleTable {
     emit: Option<EmitTable>,
 }
 
-/// Fields, and where their values are.
+/// Maps field names to the paths of their values.
 type Fields = BTreeMap<String, Spanned<String>>;
 
 #[derive(Deserialize)]
@@ -88,21 +88,21 @@ struct EmitTable {
     data: Fields,
 }
 
-/// What happens to an event that lacks what a rule needs.
+/// The policy for events that lack data that a rule needs.
 #[derive(Deserialize, Clone, Copy, PartialEq, Eq, Debug, Default)]
 #[serde(rename_all = "lowercase")]
 enum OnError {
-    /// The projection stops before it.
+    /// Stops the projection before the event.
     #[default]
     Stop,
-    /// The rule ignores it.
+    /// Skips this rule for the event.
     Skip,
-    /// With `Bug::KeepSkipped`: the rule ignores what it has not changed yet.
+    /// Skips the rest of the rule but keeps its partial changes, for `Bug::KeepSkipped`.
     #[serde(skip)]
     SkipRest,
 }
 
-/// A text, or a list of texts.
+/// A string or a list of strings.
 #[derive(Deserialize)]
 #[serde(untagged, expecting = "expected a string or a list of strings")]
 enum OneOrMany {
@@ -138,7 +138,7 @@ fn patterns(given: Option<OneOrMany>) -> Result<Vec<Pattern>, String> {
 type At = (Range<usize>, String);
 
 impl RuleTable {
-    /// Checks a rule. `at` is its place in the document.
+    /// Validates the table and converts it to a rule. `at` is its span in the document.
     pub(crate) fn rule(self, at: &Range<usize>, needed: &mut Needed) -> Result<Rule, At> {
         let mut path = |given: Spanned<String>| {
             let at = given.span();
@@ -188,7 +188,7 @@ impl Rule {
         }
     }
 
-    /// Says what an event changes.
+    /// Applies the rule to an event if it matches, and records the effects in `changes`.
     pub(crate) fn apply<'a>(
         &'a self,
         event: &Event,
@@ -229,8 +229,8 @@ impl Rule {
         let data = emit.data.iter().map(|(field, path)| Ok((&field[..], path.find(opened)?)));
         match data.collect::<Result<BTreeMap<&str, Value>, String>>() {
             Ok(data) => changes.emit(&emit.kind, &data),
-            // Nothing is ever emitted for this event. Rules that skip events skip it in any case: their state must not depend
-            // on when the projection was created.
+            // This event never produces output, so the error doesn't matter. A rule that skips on errors must
+            // still skip the event, because its state must not depend on when the projection was created.
             Err(_) if !changes.needs_output && self.on_error == OnError::Stop => Ok(()),
             Err(why) => Err(why),
         }

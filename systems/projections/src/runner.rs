@@ -1,6 +1,6 @@
 //! The projections of one node: applies new events to all of them, stores their states, and emits events.
 //!
-//! Nothing here knows of threads, clocks or the network, so the simulator runs the same code.
+//! This module uses no threads, clocks or network, so the simulator can run the same code.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,12 +17,12 @@ use crate::scope::Scope;
 use crate::storage::{self, SnapshotError, Storage};
 use crate::version::{Id, Version};
 
-/// What a node has besides the events.
+/// The configuration of a runner.
 #[derive(Clone, Debug, Default)]
 pub struct Options {
     /// The projections in Rust.
     pub codes: Codes,
-    /// A state file is due after at least this many events, if given. All nodes need the same number.
+    /// Overrides the minimum number of events between state files. All nodes must use the same value.
     pub files_every: Option<u64>,
     /// Differs between processes. Only a [bug](Bug::StateDependsOnMapOrder) depends on it.
     pub process: u64,
@@ -47,7 +47,7 @@ pub struct Runner<S> {
     running: BTreeMap<Id, Running>,
     /// The registry includes all events up to this position.
     position: u64,
-    /// When this node ends replaced versions.
+    /// Decides when this node marks replaced versions as finished.
     ends: Turns,
     /// The version that was served last by [`appends`](Runner::appends).
     served: Option<Id>,
@@ -64,7 +64,7 @@ struct Running {
 }
 
 impl<S: Storage> Runner<S> {
-    /// The projections of a node that starts, before any event.
+    /// Creates a runner that hasn't applied any events yet.
     pub fn new(files: S, options: Options) -> Runner<S> {
         Runner {
             files,
@@ -78,8 +78,8 @@ impl<S: Storage> Runner<S> {
         }
     }
 
-    /// The same, where each state can take about this much memory, in bytes. A projection stops before the event with which
-    /// it would take more. Other nodes may have other limits: nothing that they share depends on this one.
+    /// Sets the approximate memory limit for each state, in bytes. A projection stops before an event that
+    /// would exceed it. The limit may differ between nodes, because no shared data depends on it.
     #[must_use]
     pub fn with_most_memory(mut self, bytes: u64) -> Runner<S> {
         self.registry = self.registry.with_most_memory(bytes);
@@ -91,7 +91,7 @@ impl<S: Storage> Runner<S> {
         &self.registry
     }
 
-    /// The position up to which it is known which projections exist.
+    /// Returns the position up to which the registry is current.
     pub fn position(&self) -> u64 {
         self.position
     }
@@ -139,7 +139,7 @@ impl<S: Storage> Runner<S> {
         &self.files
     }
 
-    /// Whether emitted events wait until they are stored, or a version until it is finished.
+    /// True if emitted events are waiting to be stored, or a replaced version isn't marked as finished yet.
     pub fn has_output(&self) -> bool {
         self.registry.retired().next().is_some()
             || self.running.values().any(|running| !running.outbox.is_empty())
@@ -159,7 +159,7 @@ impl<S: Storage> Runner<S> {
             && self.replay_positions().next().is_none()
     }
 
-    /// The position after which the first version that can continue needs events.
+    /// Returns the lowest position among the runnable versions and active rebuilds.
     pub fn behind(&self) -> Option<u64> {
         let live =
             self.running.iter().filter(|(id, _)| self.can_continue(id)).map(|(_, one)| one.fold.position());
@@ -171,8 +171,9 @@ impl<S: Storage> Runner<S> {
         self.running.values().filter_map(|running| running.rebuild.as_ref()?.position())
     }
 
-    /// Applies the events of a view, as long as `goes_on` says so. If some cannot be read, all projections that need others
-    /// continue. The result does not depend on `now`, unless a [bug](Bug::StateDependsOnClock) is enabled.
+    /// Applies the view's events while `goes_on` returns true. An unreadable event only blocks the
+    /// projections that need it. The result doesn't depend on `now`, unless a [bug](Bug::StateDependsOnClock)
+    /// is enabled.
     ///
     /// # Errors
     /// Some events cannot be read.
@@ -215,7 +216,8 @@ impl<S: Storage> Runner<S> {
             if behind.is_empty() && !is_replaying {
                 break;
             }
-            // Each reads a page in turn, so a new projection does not hold up the others while it reads old events.
+            // Read one page per position in each round, so that a new projection doesn't stall the others
+            // while it catches up.
             for (position, ids) in behind {
                 let events = match view.events_after(archive, position) {
                     Ok(events) => events,
@@ -237,7 +239,7 @@ impl<S: Storage> Runner<S> {
         trouble
     }
 
-    /// Begins new versions, and ends those that are gone.
+    /// Starts new versions, and drops the versions that are no longer in the registry.
     fn define(&mut self, view: &View, archive: &Archive<impl Files>) {
         let all: BTreeMap<Id, Version> =
             self.registry.versions().map(|version| (version.id(), version.clone())).collect();
@@ -245,7 +247,8 @@ impl<S: Storage> Runner<S> {
         for (id, version) in all {
             match self.running.get_mut(&id) {
                 Some(running) if running.fold.can_emit_as(&version) => running.fold.emit_for(version.emits),
-                // If its output begins with earlier events, it applies them again.
+                // Start a new version, or restart a version whose output begins at events that it has already
+                // applied.
                 _ => drop(self.running.insert(id, self.begin(&version, view, archive))),
             }
         }
@@ -271,8 +274,8 @@ impl<S: Storage> Runner<S> {
         Running { fold: mutants::resumed(fold, self.bugs), outbox, before: None, rebuild: None }
     }
 
-    /// The position up to which a version includes the events, if it is paused. It is the same on every node, and after a
-    /// restart. Other versions are built even while the current one is paused.
+    /// Returns the position at which a version is paused, if any. It is the same on every node and after a
+    /// restart. Pausing the current version doesn't stop other versions from being built.
     fn paused_at(&self, (name, version): &Id) -> Option<u64> {
         self.registry.entries().get(name).filter(|entry| entry.current.number == *version)?.paused_at
     }
@@ -293,7 +296,8 @@ impl<S: Storage> Runner<S> {
         behind
     }
 
-    /// What this node has to append now, at most `most` appends: emitted events, and that a replaced version is finished.
+    /// Returns up to `most` appends for this node to submit now. They store emitted events, or mark a
+    /// replaced version as finished.
     pub fn appends(&mut self, now: Mono, is_leader: bool, most: usize) -> Vec<Append> {
         let mut appends = Vec::new();
         let is_over = |version: &&Version| self.running.get(&version.id()).is_some_and(Running::is_over);
@@ -301,16 +305,16 @@ impl<S: Storage> Runner<S> {
         if let Some(version) = over.filter(|_| most > 0 && self.ends.is_due(now, is_leader)) {
             let named = Named { name: version.definition.name().to_owned(), version: version.number };
             let expected = Expected::Exactly(self.registry.next().saturating_sub(1));
-            // No emitted event has this number, so the id is free. It is the same on every node.
+            // No emitted event has this revision, so the ID is unique. It is the same on every node.
             appends.push(Change::Finished(named).append(version.emitted_id(u64::MAX), expected));
         }
-        // Those after the one that was served last come first, so that each has its turn.
+        // Serve the versions round-robin, starting after the version that was served last.
         let last = self.served.take();
         let (mut first, second): (Vec<Id>, Vec<Id>) =
             self.running.keys().cloned().partition(|id| last.as_ref().is_none_or(|last| id > last));
         first.extend(second);
         for id in first {
-            // An older version comes first, so that all emitted events are in order.
+            // Wait for older versions to finish, so that the emitted events stay in order.
             let waits = self.registry.retired().any(|old| old.definition.name() == id.0 && old.number < id.1);
             let Some(running) = self.running.get_mut(&id).filter(|_| !waits) else { continue };
             if appends.len() >= most {
@@ -332,12 +336,13 @@ impl Running {
         self.fold.failure().is_none() && !is_held && !self.has_reached_end()
     }
 
-    /// Whether another version has taken over from here.
+    /// True if this version has reached the position at which its successor takes over.
     fn has_reached_end(&self) -> bool {
         self.fold.version().emits.upto.is_some_and(|upto| self.fold.position() >= upto)
     }
 
-    /// Whether a replaced version has nothing left to do. One that fails only here may continue on another node.
+    /// True if a replaced version has no work left. A local failure doesn't count, because another node may
+    /// continue.
     fn is_over(&self) -> bool {
         let has_failed = self.fold.failure().is_some() && !self.fold.fails_only_here();
         self.outbox.is_empty() && (self.has_reached_end() || has_failed)
@@ -362,8 +367,8 @@ impl Running {
         }
     }
 
-    /// Looks which emitted events are stored. If the state file is due, it is written once all of them are: after a restart
-    /// from this file, they are not computed again.
+    /// Removes stored events from the outbox, and writes a state file if one is due. The outbox must be empty
+    /// first, because a restart from the file wouldn't recompute the queued events.
     fn settle(
         &mut self,
         files: &impl Storage,
@@ -374,7 +379,7 @@ impl Running {
         let is_stored = self.outbox.is_empty() || view.bugs().has(Bug::StateFileBeforeEmitted);
         if self.fold.is_file_due() && is_stored {
             let state = mutants::stored(&self.fold, self.before.take());
-            // Without all of its output, the state cannot be continued.
+            // Don't save a state whose output is incomplete, since it couldn't be resumed.
             let size = if self.outbox.is_blocked() { 0 } else { storage::store(files, &state) };
             self.fold.count_file(size);
         }

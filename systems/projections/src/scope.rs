@@ -2,19 +2,19 @@
 
 use crate::definition::Definition;
 
-/// Which records are wanted.
+/// A filter on record keys.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Scope {
-    /// All.
+    /// All records.
     All,
     /// The record of this key.
     Key(String),
-    /// The records whose keys begin like this.
+    /// The records whose keys have this prefix.
     Prefix(String),
 }
 
 impl Scope {
-    /// Whether the record of this key is wanted.
+    /// True if `key` is in the scope.
     pub fn has(&self, key: &str) -> bool {
         match self {
             Scope::All => true,
@@ -23,13 +23,13 @@ impl Scope {
         }
     }
 
-    /// The records that must be computed, so that those in this scope are right.
+    /// Widens the scope to all records if the definition needs them to compute the selected records.
     #[must_use]
     pub fn for_definition(self, definition: &Definition) -> Scope {
         if definition.needs_all_records() { Scope::All } else { self }
     }
 
-    /// No wanted key is less than this.
+    /// Returns a lower bound for the keys in the scope.
     pub fn first(&self) -> &str {
         match self {
             Scope::All => "",

@@ -7,7 +7,7 @@ use serde::de::{DeserializeSeed, Error, IgnoredAny, MapAccess, SeqAccess, Visito
 
 use crate::value::Value;
 
-/// The values to read: a tree of the names of fields, or of places in lists.
+/// The values to extract, as a tree of field names and list indexes.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Selection {
     root: Node,
@@ -16,7 +16,7 @@ pub(crate) struct Selection {
 
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 struct Node {
-    /// The place of this value among the results, if it is wanted as a whole.
+    /// The value's index in the results, if the whole value is selected.
     slot: Option<usize>,
     inner: Vec<(String, Node)>,
 }
@@ -56,7 +56,7 @@ impl Node {
         self.inner.iter().find(|(known, _)| known == name).map(|(_, node)| node)
     }
 
-    /// Takes the wanted values from a value that was read as a whole.
+    /// Extracts the selected values from a fully parsed value.
     fn take(&self, value: &Value, found: &mut Found) {
         for (name, node) in &self.inner {
             let inner = match value {
@@ -189,7 +189,7 @@ mod tests {
         let paths = ["a.b.1.c", "a.b", "a.b.2", "e", "a2.0.0", "a.d", "f", "a.x", "e.x", "a.b.9", ""];
         let split = |path: &str| path.split('.').filter(|name| !name.is_empty()).map(str::to_owned).collect();
         let paths: Vec<Vec<String>> = paths.map(split).into();
-        // Together, and each alone: then nothing around it is read as a whole.
+        // Select the paths together, and then separately so that no enclosing value is fully parsed.
         let mut together = Selection::default();
         let slots: Vec<usize> = paths.iter().map(|path| together.add(path)).collect();
         let found = together.read(json.as_bytes()).unwrap();

@@ -40,7 +40,7 @@ const END: [u8; 8] = *b"evt-last";
 const VERSIONS: [u16; 2] = [1, 2];
 const HEADER: usize = 8 + 2 + 32 + 8 + 16 + 8;
 const FOOTER: usize = 8 + 4 + 4 + 8 + 32 + 8;
-/// The size of a block, without the record that exceeds it.
+/// The target block size in bytes. A block's last record may extend past it.
 const BLOCK: usize = 16 << 10;
 
 /// The SHA-256 of a state.
@@ -120,7 +120,7 @@ fn checksum(parts: [&[u8]; 3]) -> u32 {
 
 /// Access to the content of a file.
 pub trait ReadAt {
-    /// Reads exactly this part.
+    /// Reads exactly `length` bytes at `offset`.
     ///
     /// # Errors
     /// The part cannot be read.
@@ -182,7 +182,8 @@ impl<F: ReadAt> StateFile<F> {
             .checked_sub(FOOTER)
             .filter(|end| *end >= HEADER)
             .ok_or_else(|| damaged("it is truncated"))?;
-        // In version 1, this also reads something else. The footer makes the file long enough.
+        // Version 1 has a shorter header, so this reads past it. The footer ensures that the file is long
+        // enough.
         let mut head = file.read_at(0, HEADER + 16)?;
         let mut header = Bytes::from(head.clone());
         let tail = file.read_at(end as u64, FOOTER)?;
@@ -241,10 +242,11 @@ impl<F: ReadAt> StateFile<F> {
         self.digest
     }
 
-    /// Continues from the state, with the records in a scope. Only the parts of the file that have them are read.
+    /// Restores a fold with the records in `scope`, reading only the blocks that may contain them.
     ///
     /// # Errors
-    /// One of these parts cannot be read, or is damaged.
+    /// A block is unreadable or corrupt, the state exceeds the memory limit, or its output doesn't match the
+    /// version's.
     pub fn resume(&self, version: Version, scope: Scope) -> io::Result<Fold> {
         let scope = scope.for_definition(&version.definition);
         if version.definition.emits() && !version.continues(self.position, self.after) {

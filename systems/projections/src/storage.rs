@@ -1,6 +1,7 @@
-//! Where state files are kept.
+//! Storage for state files.
 //!
-//! A state file can always be computed again. So one that is missing or damaged costs time, and never a wrong answer.
+//! A state file can always be recomputed, so a missing or corrupt file costs time but never causes a wrong
+//! result.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -12,7 +13,7 @@ use crate::scope::Scope;
 use crate::state_file::{self, ReadAt, StateFile};
 use crate::version::{Id, Version};
 
-/// What writes a state file, and returns its size.
+/// A callback that writes a state file's content and returns its size.
 pub type Content<'a> = &'a dyn Fn(&mut dyn io::Write) -> io::Result<u64>;
 
 /// The state files of a node.
@@ -29,7 +30,7 @@ pub trait Storage {
     /// The file cannot be opened.
     fn open(&self, id: &Id, position: u64) -> io::Result<(Self::File, u64)>;
 
-    /// Writes a file, as a whole or not at all.
+    /// Writes a file atomically.
     ///
     /// # Errors
     /// The file cannot be written.
@@ -100,7 +101,8 @@ pub(crate) fn read(
     StateFile::open(file, size, &version.definition)?.resume(version.clone(), scope.clone())
 }
 
-/// The latest stored state up to a position that belongs to the events of a view, or the state before the first event.
+/// Loads the latest state file at or before `upto` that is consistent with the view. Returns the empty state
+/// if there is none.
 pub(crate) fn latest(
     files: &impl Storage,
     version: &Version,
@@ -115,8 +117,8 @@ pub(crate) fn latest(
             if output < fold.emitted() && !view.bugs().has(Bug::StateFileBeforeEmitted) {
                 return Err(io::Error::new(io::ErrorKind::InvalidData, "its emitted events are not stored"));
             }
-            // After a backup was restored, the state may be from events that do not exist any more. An event that cannot
-            // be read does not speak against it.
+            // After a restore from backup, the state may come from events that no longer exist. If the event
+            // is unreadable, assume that the state is valid.
             match view.stored_event(archive, position).ok().flatten() {
                 Some(event) if (event.sent.id, event.stamp) != fold.last() => {
                     Err(io::Error::new(io::ErrorKind::InvalidData, "it was computed from different events"))
@@ -155,7 +157,8 @@ fn write_with(fold: &Fold, write: impl FnOnce(Content<'_>) -> io::Result<()>) ->
     Ok(size.get())
 }
 
-/// Stores a state, and returns the size of its file. That is known even if the file cannot be written.
+/// Writes a state file and returns its size. If the write fails, logs a warning and returns the size that the
+/// file would have had.
 pub(crate) fn store(files: &impl Storage, fold: &Fold) -> u64 {
     write(files, fold).unwrap_or_else(|why| {
         let (projection, version) = fold.version().id();

@@ -6,19 +6,19 @@ use std::fmt;
 use serde::de::{Error, MapAccess, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize};
 
-/// A value as in JSON. Integers are exact, also in long sums.
+/// A JSON value. Integers have 128 bits, so large sums stay exact.
 #[derive(Clone, PartialEq, Debug, Serialize)]
 #[serde(untagged)]
 pub enum Value {
     /// `null`.
     Null,
-    /// A truth value.
+    /// A boolean.
     Bool(bool),
-    /// A number without a fraction.
+    /// An integer.
     Integer(i128),
     /// Any other number.
     Number(f64),
-    /// A text.
+    /// A string.
     Text(String),
     /// A list.
     List(Vec<Value>),
@@ -119,7 +119,8 @@ impl<'de> Visitor<'de> for AnyValue {
 }
 
 impl Value {
-    /// The sum of two numbers: an integer if both are. `None` if one of them is no number.
+    /// Adds two numbers. The sum of two integers is an integer. Returns `None` if either value isn't a
+    /// number.
     pub(crate) fn plus(&self, other: &Value) -> Option<Value> {
         match (self, other) {
             (Value::Integer(one), Value::Integer(two)) => Some(Value::Integer(one.saturating_add(*two))),
@@ -127,7 +128,7 @@ impl Value {
         }
     }
 
-    /// The number with the other sign. `None` if this is no number.
+    /// Negates a number. Returns `None` if the value isn't a number.
     pub(crate) fn negated(&self) -> Option<Value> {
         match self {
             Value::Integer(integer) => Some(Value::Integer(-integer)),

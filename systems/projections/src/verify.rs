@@ -64,9 +64,9 @@ struct Replay {
     /// The states that are left to compare, by position.
     left: VecDeque<Known>,
     compared: usize,
-    /// The next events of the output stream, and the revision of the one after them.
+    /// The buffered events from the output stream, and the next revision to read.
     output: (VecDeque<Event>, u64),
-    /// How many events it has emitted that the output stream has.
+    /// The number of emitted events that were found in the output stream.
     stored: u64,
 }
 
@@ -92,7 +92,8 @@ impl Replay {
         for emitted in self.fold.apply_stored(view, event) {
             self.check_output(&emitted, view, archive)?;
         }
-        // A state after the event at which the projection stops can only be from a program that has its code.
+        // The replay has stopped, so later states can't be checked. They can only come from a build that has
+        // the projection's code.
         if self.fold.failure().is_some() {
             return Ok(());
         }
@@ -160,7 +161,7 @@ impl Replay {
 /// position up to which events were checked, and returns whether to continue.
 ///
 /// # Errors
-/// The first thing that is wrong.
+/// Returns the first inconsistency or read error.
 pub fn check(
     view: View,
     archive: &Archive<impl Files>,
@@ -171,10 +172,10 @@ pub fn check(
     check_with(view, archive, files, (Registry::new(codes.clone()), live), progress)
 }
 
-/// Like [`check`], with the limits of a registry that has no projections yet.
+/// Like [`check`], but takes an empty registry, which supplies the memory limit.
 ///
 /// # Errors
-/// The first thing that is wrong.
+/// Returns the first inconsistency or read error.
 pub fn check_with(
     view: View,
     archive: &Archive<impl Files>,

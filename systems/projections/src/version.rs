@@ -10,28 +10,28 @@ use crate::definition::{Definition, EmitFrom};
 /// The name of a projection and the number of one of its versions.
 pub type Id = (String, u64);
 
-/// How the names of all output streams begin.
+/// The prefix of output stream names.
 const OUTPUT: &str = "emitted-";
 
 /// A version of a projection.
 #[derive(Clone, PartialEq, Debug)]
 pub struct Version {
-    /// Its number: that of the event that created it, from 1.
+    /// The version number, which is the revision of the event that created the version, plus one.
     pub number: u64,
     /// Its definition.
     pub definition: Arc<Definition>,
-    /// For which events it emits others.
+    /// The range of input events for which this version emits output.
     pub(crate) emits: Window,
-    /// The most memory that its state can take on this node, in bytes.
+    /// The memory limit for this version's state on this node, in bytes.
     pub(crate) most_memory: u64,
 }
 
-/// The events for which a version emits others.
+/// The range of input positions for which a version emits output.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Window {
-    /// Those after this position. None as long as another version does.
+    /// The exclusive start, or `None` until the version becomes current.
     pub(crate) after: Option<u64>,
-    /// Those up to this position, if another version has taken over.
+    /// The inclusive end, which is set when another version takes over.
     pub(crate) upto: Option<u64>,
     /// The output for the events up to this position was stored before a scavenge, so a replay discards it.
     pub(crate) scavenged_upto: u64,
@@ -50,7 +50,7 @@ impl Window {
 pub(crate) enum Author {
     /// This version of the projection.
     Own,
-    /// Another version of it.
+    /// Another version of the same projection.
     OtherVersion,
     /// A client, or another projection.
     Other,
@@ -62,13 +62,14 @@ impl Version {
         Version { number, definition: Arc::new(definition), emits: Window::default(), most_memory: u64::MAX }
     }
 
-    /// Emits events from now on, or from where the definition says. `now` is the position of the event that makes it the
-    /// current version. Before that, it emits nothing: it may never become the current one.
+    /// Enables output from the position that the definition specifies, or else after `now`. `now` is the
+    /// position of the event that makes this version current. A version emits nothing until then, because it
+    /// may never become current.
     pub(crate) fn begin_to_emit(&mut self, now: u64) {
         self.emits.after = self.emits_after().or(Some(now));
     }
 
-    /// After which position it emits events, or will do so once it is the current version, if that is known.
+    /// Returns the position after which this version emits output, or will once it is current, if known.
     fn emits_after(&self) -> Option<u64> {
         self.emits.after.or_else(|| match self.definition.emit_from? {
             EmitFrom::Start => Some(0),
@@ -76,8 +77,8 @@ impl Version {
         })
     }
 
-    /// Whether a state at this position has emitted what this version has emitted by then. `after` is where the output of
-    /// that state begins.
+    /// True if a state at `position` has emitted the same output as this version would have, so that it can
+    /// be resumed. `after` is the position after which that state's output begins.
     pub(crate) fn continues(&self, position: u64, after: Option<u64>) -> bool {
         after == self.emits.after
             || after.is_none() && self.emits.after.is_some_and(|after| position <= after)
@@ -93,18 +94,19 @@ impl Version {
         format!("{OUTPUT}{}-{}", self.definition.name(), self.number)
     }
 
-    /// Whether it emits events for the one at this position.
+    /// True if this version emits output for the event at `position`.
     pub(crate) fn emits_for(&self, position: u64) -> bool {
         self.definition.emits() && self.emits.has(position)
     }
 
-    /// Whether the event at this position needs what an emitted event needs: the version emits events for it, or will do so
-    /// once it is the current one.
+    /// True if the event at `position` must have the fields that the output needs. That is the case if this
+    /// version emits output for the event, or will once it is current.
     pub(crate) fn needs_output_for(&self, position: u64) -> bool {
         self.emits_after().is_some_and(|after| position > after)
     }
 
-    /// The author of the events in this stream. A projection never reads its own output, also not that of other versions.
+    /// Returns the author of a stream's events. A projection never consumes output from any of its own
+    /// versions.
     pub(crate) fn author_of(&self, stream: &[u8]) -> Author {
         let number = stream
             .strip_prefix(OUTPUT.as_bytes())
@@ -121,7 +123,8 @@ impl Version {
         }
     }
 
-    /// The id of an emitted event. It follows from its revision in the output stream, so it is the same on every node.
+    /// Derives an emitted event's ID from its revision in the output stream, so that all nodes use the same
+    /// ID.
     pub fn emitted_id(&self, revision: u64) -> EventId {
         let hash = Sha256::new()
             .chain_update(self.definition.name())
@@ -131,7 +134,7 @@ impl Version {
             .finalize();
         let mut id = EventId::default();
         id.0.copy_from_slice(&hash[..16]);
-        // A UUID of version 8, whose content is free.
+        // Mark the ID as a version 8 UUID, which allows custom content.
         id.0[6] = id.0[6] & 0x0F | 0x80;
         id.0[8] = id.0[8] & 0x3F | 0x80;
         id

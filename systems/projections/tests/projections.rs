@@ -1,4 +1,4 @@
-//! Definitions, and the state that follows from events.
+//! Tests projection definitions and the states that they compute from events.
 #![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 
 #[path = "projections/node.rs"]
@@ -258,7 +258,7 @@ fn event_before_the_first_output_needs_no_data_for_it() {
         assert_eq!(fold.failure().map(|failure| failure.position), stopped_at, "{text}");
         let found = if fold.records().is_empty() { String::new() } else { record(&fold, "all") };
         assert_eq!((&found[..], emitted), (state, usize::from(!state.is_empty())), "{text}");
-        // A version that is still being built stops at the same old event: as the current one, it would do so, too.
+        // A version that is still being built stops at the same old event as it would if it were current.
         let next = Version::new(2, Definition::parse(&text).unwrap());
         let mut fold = Fold::new(next);
         fold.apply(&events[0]);
@@ -279,7 +279,7 @@ fn foreign_event_in_output_stops_projection() {
     let mut own = event(3, "emitted-mails-1", "mail-due", "");
     own.sent = emitted[0].clone();
     fold.apply(&own);
-    // Those of another version, and of another projection.
+    // Apply output events from another version and from another projection.
     fold.apply(&event(4, "emitted-mails-7", "paid", "1"));
     assert_eq!(fold.apply(&event(5, "emitted-mails-x-7", "paid", "1")).len(), 1);
     assert_eq!(fold.failure(), None);
@@ -345,7 +345,7 @@ fn fold_from_a_state_file_ends_like_a_fold_from_the_start() {
     assert_eq!(single.records().len(), 1);
 }
 
-/// A projection that exists on a node with this limit.
+/// Registers a projection with a memory limit, and returns its version.
 fn limited(text: &str, most_memory: u64) -> Version {
     let mut registry = Registry::default().with_most_memory(most_memory);
     let mut created = event(1, "$projections", "$projection-created", "");
@@ -386,7 +386,7 @@ fn state_that_takes_too_much_memory_stops_the_projection() {
     assert!((400..900).contains(&failure.position) && fold.position() == failure.position - 1, "{failure}");
     assert!(fold.records().is_empty(), "they would still take memory");
 
-    // From a state file, it stops at the same event.
+    // A fold that resumes from a state file stops at the same event.
     let file = opened(file.unwrap(), &fold).unwrap();
     let mut resumed = file.resume(fold.version().clone(), Scope::All).unwrap();
     for event in events.iter().filter(|event| event.position >= 300) {
@@ -430,7 +430,7 @@ fn single_event_cannot_take_more_memory_than_the_limit() {
 fn state_without_records_can_be_stored() {
     for (version, text) in [(1, BALANCES), (2, "name = 'n'\n[[rule]]\ntype = 'x'\nemit.type = 'y'")] {
         let fold = fold(text, &[event(1, "bank", "opened", "")]);
-        // Earlier programs can read the files of projections that emit nothing.
+        // Earlier releases can read the state files of projections that emit nothing.
         assert_eq!(saved(&fold).0[8..10], [version, 0]);
         let read = opened(saved(&fold), &fold).unwrap().resume(fold.version().clone(), Scope::All).unwrap();
         assert_eq!((read.position(), state_file::digest(&read)), (1, state_file::digest(&fold)));
