@@ -166,7 +166,7 @@ impl Shared {
         let mut next_housekeeping = Instant::now();
         while !state.is_closed {
             if Instant::now() >= next_housekeeping {
-                state.keep_house();
+                state.run_housekeeping();
                 next_housekeeping = Instant::now() + HOUSEKEEPING;
             }
             let next = state.answer_due_calls().map_or(next_housekeeping, |due| due.min(next_housekeeping));
@@ -259,7 +259,7 @@ impl State {
             self.counts.written += data.len() as u64;
             self.written_since_housekeeping += data.len() as u64;
             if self.written_since_housekeeping >= HOUSEKEEPING_BYTES {
-                self.keep_house();
+                self.run_housekeeping();
             }
         }
     }
@@ -311,7 +311,7 @@ impl State {
         if exceeds(self) {
             // A deleted file keeps its space until its removal is durable.
             self.files.commit_names();
-            self.keep_house();
+            self.run_housekeeping();
         }
         if exceeds(self) {
             self.has_overflowed = true;
@@ -320,7 +320,7 @@ impl State {
         Ok(())
     }
 
-    fn keep_house(&mut self) {
+    fn run_housekeeping(&mut self) {
         if self.settings.writes_back {
             let now = self.now();
             self.files.write_back(now);
@@ -346,12 +346,12 @@ impl State {
         while self.waiting.first()?.since.elapsed() >= delay {
             let Waiting { sync, handle, caller, reply, .. } = self.waiting.remove(0);
             self.caller = caller;
-            reply(sync.map_or(Ok(()), |op| self.carry_out_sync(&op, handle)));
+            reply(sync.map_or(Ok(()), |op| self.execute_sync(&op, handle)));
         }
         Some(self.waiting.first()?.since + delay)
     }
 
-    fn carry_out_sync(&mut self, op: &Op, handle: Option<Handle>) -> Result<(), Errno> {
+    fn execute_sync(&mut self, op: &Op, handle: Option<Handle>) -> Result<(), Errno> {
         // `sync` cannot report an error.
         if let Some(inode) = op.synced_inode()
             && std::mem::take(&mut self.faults.fails_next_sync)

@@ -22,7 +22,7 @@ use crate::sys;
 /// The maximum number of frames to read from one host in a row, so that it can't starve the others.
 const BATCH: usize = 32;
 /// More than any frame: hosts send 1,500 bytes at most after the Ethernet header.
-const LONGEST_FRAME: usize = 2048;
+const MAX_FRAME_LEN: usize = 2048;
 
 /// The running switch. Its thread ends when this is dropped.
 pub(crate) struct Forwarder {
@@ -99,7 +99,7 @@ impl Shared {
         let sources = sockets.values().map(OwnedFd::as_fd).chain([woken.as_fd()]);
         let mut sources: Vec<PollFd<'_>> = sources.map(|fd| PollFd::new(fd, PollFlags::POLLIN)).collect();
         let is_ready = |source: &PollFd<'_>| source.any() != Some(false);
-        let (mut buffer, mut due) = ([0; LONGEST_FRAME], None::<Duration>);
+        let (mut buffer, mut due) = ([0; MAX_FRAME_LEN], None::<Duration>);
         loop {
             match ppoll(&mut sources, due.map(|due| due.saturating_sub(self.started.elapsed()).into()), None)
             {

@@ -49,8 +49,8 @@ pub use network::{Network, Settings};
 pub use requests::{Excerpt, Release};
 pub use wire::Disturbed;
 
-/// Does the work of a helper process if these arguments of `main` are those of one, and returns its exit code.
-/// Helpers are this very program under another name, since they need a process without threads.
+/// Runs a helper and returns its exit code if the command line asks for one. A helper is this executable, run
+/// again under another name, because it needs a single-threaded process.
 #[expect(clippy::print_stderr, reason = "the parent of a helper reads its standard error")]
 pub fn helper(arguments: &[OsString]) -> Option<ExitCode> {
     let done = match arguments {
@@ -66,7 +66,7 @@ pub fn helper(arguments: &[OsString]) -> Option<ExitCode> {
     }))
 }
 
-/// For `map_err`: says what could not be done.
+/// Returns a function for `map_err` that prefixes an error with the action that failed.
 fn cannot<E: Into<io::Error>>(what: &str) -> impl FnOnce(E) -> io::Error {
     move |error| {
         let error: io::Error = error.into();

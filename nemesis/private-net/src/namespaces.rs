@@ -1,7 +1,8 @@
 //! The namespaces of this process, and the network namespaces of hosts.
 //!
-//! In a user namespace of its own, an ordinary user may create all other kinds. A process cannot leave it again, and
-//! some machines let it enter and then refuse the next step. So a helper process tries all steps first.
+//! Inside a user namespace, an ordinary user can create all other kinds of namespace. Entering one is
+//! irreversible, and some machines allow it but reject a later step. So a helper process tries all the steps
+//! first.
 
 use std::fs::{self, File};
 use std::net::Ipv4Addr;
@@ -24,10 +25,11 @@ use crate::{cannot, host, sys};
 /// The name of the helper that tries all steps.
 pub(crate) const TRIAL: &str = "private-net-trial";
 
-/// The index of each host's `eth0`; the ports of the switch follow. Some kernels give low ones to tunnels.
+/// The interface index of each host's `eth0`. Switch ports use higher indexes. Some kernels use low ones for
+/// tunnels.
 pub(crate) const ETH0: u16 = 100;
 
-/// The settings that forbid user namespaces: name, the value that forbids, and one that allows.
+/// The sysctls that can disable namespaces, as (name, disabling value, enabling value).
 const SETTINGS: [(&str, &str, &str); 6] = [
     ("user.max_user_namespaces", "0", "10000"),
     ("user.max_net_namespaces", "0", "10000"),
@@ -39,12 +41,12 @@ const SETTINGS: [(&str, &str, &str); 6] = [
 
 static HAS_ENTERED: AtomicBool = AtomicBool::new(false);
 
-/// Moves this process out of the machine's network, for good. It keeps its user, its id and its files. It must not
-/// have other threads yet.
+/// Permanently moves this process into a new network namespace. Its user, process ID and files don't change.
+/// Call this before spawning any threads.
 ///
 /// # Errors
-/// [`io::ErrorKind::Unsupported`] if this machine does not allow it. Then the process is as before, and the error
-/// says which setting allows it.
+/// Returns [`io::ErrorKind::Unsupported`] if this machine doesn't allow it. The process is then unchanged,
+/// and the error says how to enable namespaces.
 pub fn enter() -> io::Result<()> {
     sys::needs_one_thread()?;
     let trial = Command::new("/proc/self/exe").arg0(TRIAL).output()?;
@@ -71,7 +73,7 @@ pub(crate) fn has_entered() -> bool {
     HAS_ENTERED.load(Ordering::Relaxed)
 }
 
-/// Takes each step that needs a permission or a part of the kernel.
+/// Tries every step that needs a permission or a kernel feature.
 pub(crate) fn trial() -> io::Result<()> {
     leave_machine_network()?;
     let _port =
@@ -101,13 +103,14 @@ fn leave_machine_network() -> io::Result<()> {
         become_user(geteuid().as_raw(), getegid().as_raw())?;
     }
     unshare(kinds).map_err(cannot("create a network namespace"))?;
-    // Mounts must not reach the machine.
+    // Keep our mounts from propagating to the rest of the machine.
     mount(None::<&str>, "/", None::<&str>, MsFlags::MS_REC | MsFlags::MS_SLAVE, None::<&str>)
         .map_err(cannot("create a mount namespace"))?;
     prepare_network()
 }
 
-/// Whether the process has `CAP_NET_ADMIN`, `CAP_NET_RAW` and `CAP_SYS_ADMIN`. Root in a container often has not.
+/// True if the process has `CAP_NET_ADMIN`, `CAP_NET_RAW` and `CAP_SYS_ADMIN`. Root in a container often
+/// lacks them.
 fn is_administrator() -> bool {
     const NEEDED: u64 = 1 << 12 | 1 << 13 | 1 << 21;
     let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
@@ -116,12 +119,12 @@ fn is_administrator() -> bool {
     has.is_some_and(|has| has & NEEDED == NEEDED)
 }
 
-/// Enters a new user namespace as this user and group, with all capabilities until the next `exec`. For files, the
-/// process stays the user that it was.
+/// Enters a new user namespace as this user and group, with all capabilities until the next `exec`. Files are
+/// still accessed as the original user.
 pub(crate) fn become_user(user: u32, group: u32) -> io::Result<()> {
     let (users, groups) = (format!("{user} {} 1", geteuid()), format!("{group} {} 1", getegid()));
     unshare(CloneFlags::CLONE_NEWUSER).map_err(cannot("create a user namespace"))?;
-    // Without the second file, the kernel refuses the third.
+    // The kernel rejects a write to `gid_map` unless `setgroups` is denied first.
     for (file, content) in [("uid_map", &*users), ("setgroups", "deny"), ("gid_map", &groups)] {
         fs::write(Path::new("/proc/self").join(file), content).map_err(cannot("use a user namespace"))?;
     }
@@ -130,7 +133,7 @@ pub(crate) fn become_user(user: u32, group: u32) -> io::Result<()> {
 
 /// Prepares the new network namespace of this thread.
 fn prepare_network() -> io::Result<()> {
-    // Few programs need either, and not every kernel has them.
+    // Ignore errors, because few programs need these settings and some kernels lack them.
     let _ = fs::write("/proc/sys/net/ipv6/conf/default/disable_ipv6", "1");
     let _ = fs::write("/proc/sys/net/ipv4/ip_unprivileged_port_start", "0");
     netlink::set_up(LOOPBACK).map_err(cannot("configure a network namespace"))
@@ -152,7 +155,7 @@ impl Namespace {
         })
     }
 
-    /// Does this work on a thread in the namespace.
+    /// Runs `work` on a new thread in this namespace.
     pub(crate) fn within<T: Send>(&self, work: impl FnOnce() -> io::Result<T> + Send) -> io::Result<T> {
         on_new_thread(|| {
             setns(&self.0, CloneFlags::CLONE_NEWNET).map_err(cannot("enter a network namespace"))?;
@@ -160,8 +163,8 @@ impl Namespace {
         })
     }
 
-    /// Gives this namespace the interface and the address of a host. Returns the port at its other end. The calling
-    /// thread visits both namespaces, and stays in this one.
+    /// Connects this namespace to the switch with a veth pair, and assigns the host's address. Returns the
+    /// switch's packet socket. Leaves the calling thread in this namespace.
     pub(crate) fn connect(&self, host: NodeId, address: Ipv4Addr, switch: &Namespace) -> io::Result<OwnedFd> {
         let (index, name) = (ETH0 + u16::from(number(host)), c"eth0");
         setns(&switch.0, CloneFlags::CLONE_NEWNET)?;

@@ -62,7 +62,7 @@ pub(crate) fn configure_tap(index: u16, mac: [u8; 6]) -> io::Result<()> {
     request(libc::RTM_NEWLINK, 0, &parts)
 }
 
-/// Gives an interface an address in a network of 256.
+/// Adds an address with a /24 prefix to an interface.
 pub(crate) fn add_address(index: u16, address: Ipv4Addr) -> io::Result<()> {
     let broadcast = address | Ipv4Addr::new(0, 0, 0, 255);
     let parts = [
@@ -107,7 +107,7 @@ fn attribute(kind: u16, value: &[u8]) -> Vec<u8> {
     bytes
 }
 
-/// Sends a request, and waits until the kernel has carried it out.
+/// Sends a request, and waits for the kernel's acknowledgment.
 fn request(kind: u16, flags: i32, parts: &[Vec<u8>]) -> io::Result<()> {
     const HEADER: usize = 16;
     let body = parts.concat();

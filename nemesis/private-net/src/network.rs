@@ -32,11 +32,11 @@ pub struct Settings {
     pub delay: Duration,
     /// The seed for the conditions of links.
     pub seed: u64,
-    /// The file for all frames, in the format pcapng.
+    /// The pcapng file to record all frames in.
     pub capture: Option<File>,
 }
 
-/// A host for each node, and one for this process: that of the [clients](NodeId::CLIENTS).
+/// A network with one host per node. This process is the host of the [clients](NodeId::CLIENTS).
 pub struct Network {
     forwarder: Forwarder,
     hosts: BTreeMap<NodeId, Namespace>,
@@ -64,7 +64,8 @@ impl Network {
         for node in nodes {
             hosts.insert(*node, Namespace::new()?);
         }
-        // In the namespace of a host, the kernel would take frames for that host from all ports.
+        // The ports need their own namespace. In a host's namespace, the kernel would accept that host's
+        // frames from any port, bypassing the switch.
         let ports = Namespace::new()?;
         let sockets = ports.within(|| {
             hosts.iter().map(|(id, host)| Ok((*id, host.connect(*id, address(*id), &ports)?))).collect()
@@ -101,7 +102,8 @@ impl Network {
         Ok(Network { forwarder, hosts: [(NodeId::CLIENTS, clients)].into(), holders, _own_host: own_host })
     }
 
-    /// Does this work on a host. Its sockets, threads and processes stay there.
+    /// Runs `work` in a host's network namespace. Any sockets, threads and processes that it creates stay
+    /// there.
     pub fn within<T: Send>(&self, host: NodeId, work: impl FnOnce() -> T + Send) -> io::Result<T> {
         let unknown = || io::Error::new(io::ErrorKind::NotFound, format!("there is no {host}"));
         self.hosts.get(&host).ok_or_else(unknown)?.within(|| Ok(work()))
@@ -126,7 +128,7 @@ impl Network {
         self.on_each(links, |switch, _, link| switch.wire(link).sever(how)).map(drop)
     }
 
-    /// Restores these links, and returns what each kept from arriving. Connections continue at once.
+    /// Heals these links, and returns the traffic that each blocked. Connections resume immediately.
     pub fn mend(&self, links: &BTreeSet<Link>) -> io::Result<BTreeMap<Link, LinkCounts>> {
         self.on_each(links, Switch::mend)
     }
@@ -136,7 +138,7 @@ impl Network {
         self.on_each(links, |switch, _, link| switch.wire(link).disturb(*conditions)).map(drop)
     }
 
-    /// What the conditions of these links have done so far.
+    /// Returns counts of how the conditions have affected each link.
     pub fn disturbed(&self, links: &BTreeSet<Link>) -> io::Result<BTreeMap<Link, Disturbed>> {
         self.on_each(links, |switch, _, link| switch.wire(link).counts().copied().unwrap_or_default())
     }
@@ -191,7 +193,7 @@ impl Network {
         }
     }
 
-    /// Ends the capture. The error says why it is not complete.
+    /// Finishes the capture. Fails if it is incomplete.
     pub fn finish_capture(&self) -> io::Result<()> {
         self.forwarder.lock().ports.capture.take().map_or(Ok(()), Capture::finish)
     }
@@ -207,7 +209,7 @@ impl Network {
         self.forwarder.lock().failure.clone()
     }
 
-    /// Changes all these links at the same moment, or none.
+    /// Changes all these links atomically. Changes nothing if any link is unknown.
     fn on_each<T>(
         &self,
         links: &BTreeSet<Link>,
@@ -259,7 +261,8 @@ impl OwnHost {
 
 impl Drop for OwnHost {
     fn drop(&mut self) {
-        // If either stays, the next network fails to open, or covers it.
+        // Ignore errors. A leftover interface makes the next network fail to open, and a leftover mount is
+        // mounted over.
         let _ = netlink::remove_pair(ETH0);
         if self.has_names {
             let _ = umount2(HOSTS, MntFlags::MNT_DETACH);

@@ -1,7 +1,7 @@
-//! The switch: leads each frame over the [`Wire`] to its receiver, and keeps those that arrive later.
+//! The switch, which forwards each frame over a [`Wire`] and queues delayed frames.
 //!
-//! It does no I/O, and times are durations since its start. ARP passes all faults: a host whose neighbour does not
-//! answer reports "no route" to its programs, and a partition must be silent.
+//! It does no I/O, and times are relative to its start. Faults don't affect ARP, because a partition must be
+//! silent, and a host that gets no ARP reply reports "no route" to its programs.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -15,15 +15,15 @@ use crate::frame::{ARP, ETHERNET, IPV4, Segment};
 use crate::requests::{Decision, Follower, Release};
 use crate::wire::{Fate, Wire};
 
-/// The most frames that are under way: 100 MB. Further ones are lost, and counted.
+/// The maximum number of frames in flight, about 100 MB. Further frames are dropped and counted.
 const MOST_WAITING: usize = 1 << 16;
 
-/// Where frames end.
+/// Receives the frames that leave the switch.
 pub(crate) trait Output {
-    /// The frame arrives at this host. The remark says what a fault did to it.
+    /// Delivers a frame to a host. `remark` describes how a fault affected it.
     fn deliver(&mut self, to: NodeId, frame: &[u8], remark: Option<&str>);
 
-    /// The frame does not arrive.
+    /// Reports that a frame was dropped.
     fn discard(&mut self, to: NodeId, frame: &[u8], why: &str);
 }
 
@@ -31,13 +31,13 @@ pub(crate) trait Output {
 pub(crate) struct Switch {
     hosts: Vec<NodeId>,
     wires: BTreeMap<Link, Wire>,
-    /// By their time of arrival, and then by their number.
+    /// The frames in flight, ordered by arrival time and then by number.
     waiting: BTreeMap<(Duration, u64), Waiting>,
     /// The number of the latest frame.
     number: u64,
     /// The highest number that has arrived on each link, without duplicates.
     arrived: BTreeMap<Link, u64>,
-    /// Frames that were lost because too many waited.
+    /// The number of frames dropped because the queue was full.
     pub(crate) overflows: u64,
     /// Present only if the run has faults at requests.
     pub(crate) follower: Option<Follower>,
@@ -57,7 +57,7 @@ enum Origin {
 }
 
 impl Switch {
-    /// Frames between nodes take `length` without any fault; those of clients take no time.
+    /// Creates a switch. `length` is the base latency between nodes. Client links have no base latency.
     pub(crate) fn new(hosts: &[NodeId], length: Duration, seed: u64) -> Switch {
         let mut rng = ChaCha8Rng::seed_from_u64(seed);
         let links = hosts.iter().flat_map(|from| hosts.iter().map(|to| Link::new(*from, *to)));
@@ -128,13 +128,13 @@ impl Switch {
         }
     }
 
-    /// Ends the cut of a link.
+    /// Heals a severed link.
     pub(crate) fn mend(&mut self, now: Duration, link: Link) -> LinkCounts {
         self.deliver_lost(now, link);
         self.wire(link).mend()
     }
 
-    /// Ends the conditions of a link. They no longer delay the frames that are under way.
+    /// Removes a link's conditions, including their extra delay for frames in flight.
     pub(crate) fn calm(&mut self, now: Duration, link: Link) {
         let usual = now + self.wire(link).length;
         let late: Vec<_> = self.waiting.extract_if((usual, 0).., |_, waiting| waiting.link == link).collect();
@@ -201,7 +201,7 @@ impl Switch {
         }
     }
 
-    /// Whether the link is not cut. Otherwise the frame ends here.
+    /// Returns true if the link is open. Otherwise drops or rejects the frame.
     fn passes(&mut self, link: Link, frame: &[u8], out: &mut impl Output) -> bool {
         match self.wire(link).stop(frame) {
             None => return true,

@@ -1,4 +1,4 @@
-//! Each rule of the crash model, by all the states that it allows.
+//! Tests each rule of the crash model by enumerating the states that it allows.
 
 use rand::{RngExt as _, SeedableRng as _};
 use rand_chacha::ChaCha8Rng;
@@ -7,7 +7,7 @@ use super::content::PAGE;
 use super::sync::MAX_UNSYNCED;
 use super::*;
 
-/// A file system, and shorthands for ops on files at its top.
+/// A file system, with helpers for ops on files in its root directory.
 struct Scenario {
     files: FileSystem,
     now: Duration,
@@ -40,7 +40,7 @@ impl Scenario {
         self.create_at(at_top(name), Kind::File)
     }
 
-    /// A file that is durable with this content.
+    /// Creates a durable file with these contents.
     fn existing(&mut self, name: &str, content: &[u8]) -> Inode {
         let file = self.create(name);
         if !content.is_empty() {
@@ -192,7 +192,8 @@ fn write_into_a_hole_survives_only_with_earlier_names() {
 
 #[test]
 fn sync_commits_names_up_to_the_last_change_of_its_file() {
-    // The names that survive for certain, if `early` comes before this change of the log and `late` after it.
+    // Returns the names that always survive, if `early` is created before the change to the log and `late`
+    // after it.
     let certain = |change: &dyn Fn(Inode) -> Op, is_data_only| {
         let mut disk = Scenario::journal();
         let log = disk.existing("log", &pages("a\0b")[..10_000]);

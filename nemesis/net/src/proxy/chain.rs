@@ -18,7 +18,7 @@ use super::toxic::{Direction, Toxic};
 
 /// The memory limit for data in flight. Reading pauses at this limit, which applies backpressure to the
 /// sender.
-const MOST_UNDER_WAY: usize = 1 << 20;
+const MAX_IN_FLIGHT: usize = 1 << 20;
 
 /// Toxics with this ID or higher last as long as the link, and are applied first.
 pub(super) const PERMANENT: u64 = u64::MAX - 1;
@@ -126,7 +126,7 @@ impl Chain {
 
     /// True if the memory limit has been reached.
     pub(super) fn is_full(&self) -> bool {
-        self.stages.iter().map(|(_, stage)| stage.memory()).sum::<usize>() >= MOST_UNDER_WAY
+        self.stages.iter().map(|(_, stage)| stage.memory()).sum::<usize>() >= MAX_IN_FLIGHT
     }
 
     /// How many bytes are held back by toxics other than the usual delay of the link.

@@ -21,7 +21,7 @@ fn bytes(length: usize) -> Item {
     Item::Bytes(vec![0; length].into())
 }
 
-/// Everything that leaves until this time, with the milliseconds at which it does and the number of bytes.
+/// Returns the items that leave the chain by `until`, each with its time in milliseconds.
 fn leaving(chain: &mut Chain, from: Duration, until: Duration) -> Vec<(u128, Item)> {
     let (mut now, mut all) = (from, Vec::new());
     loop {

@@ -365,7 +365,8 @@ async fn closed_client_then_stranger() {
     let mut gone = std::net::TcpStream::connect(network.entrance(N1_TO_N2).unwrap()).unwrap();
     std::io::Write::write_all(&mut gone, b"last words").unwrap();
     drop(gone);
-    // A stranger is recognised later, so by then the data would have passed.
+    // The proxy takes longer to classify a stranger, so the closed client's data would arrive first if it
+    // were forwarded.
     network.owns(N1_TO_N2.from, NO_PROCESS);
     let mut stranger = connect(&network, N1_TO_N2).await;
     stranger.write_all(b"stranger").await.unwrap();

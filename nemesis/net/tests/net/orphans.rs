@@ -126,7 +126,7 @@ fn child_of_a_node_dies_with_a_killed_harness() {
     assert!(becomes_true(|| !runs(child)), "the child of a node outlived the harness");
 }
 
-/// It cannot notice that its parent has ended, as it would otherwise.
+/// A paused process can't notice that its parent has exited, so the guard must kill it.
 #[test]
 fn paused_process_outside_the_group_dies_with_a_killed_harness() {
     let outside = kill_a_harness("pausing-outside");

@@ -25,7 +25,7 @@ fn reserved_port_refuses_while_no_node_listens() {
 }
 
 #[test]
-fn failed_bind_gets_the_remedy() {
+fn failed_bind_gets_a_hint() {
     assert!(Port::explain("OSError: [Errno 98] Address already in use").contains("SO_REUSEADDR"));
     assert_eq!(Port::explain("no such file"), "no such file");
 }
