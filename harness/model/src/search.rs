@@ -1,20 +1,20 @@
 //! Breadth-first search, level by level: all states that are n steps away, then all that are n + 1 steps
 //! away.
 //!
-//! `stateright` has searches of its own; one of them serves the explorer. This one exists for three things
-//! that theirs (0.31) do not give:
+//! `stateright` has its own searches, and the explorer uses one of them. This search adds three things that
+//! version 0.31 lacks:
 //!
-//! - *The shortest path, and always the same one.* With several threads, theirs can be ahead in places, so
-//!   its first find need not be the nearest. Here, all threads finish a level before the next begins, and of
-//!   several parents of a state the one with the smallest fingerprint is kept.
-//! - *Memory.* Theirs keeps a path with each state that waits. Here, a visited state costs 16 bytes: its
-//!   fingerprint, and most of the bits of its parent's, which is enough to reconstruct the path.
-//! - *Limits that are reported.* A search that stops early says why, and is not valid.
+//! - *A deterministic shortest path.* In `stateright`, some threads can run ahead, so the first violation
+//!   found may not be the nearest. Here, all threads finish a level before the next begins, and each state
+//!   keeps the parent with the smallest fingerprint.
+//! - *Low memory use.* `stateright` stores a path with each queued state. Here, a visited state costs 16
+//!   bytes: its fingerprint and most of its parent's, which is enough to reconstruct the path.
+//! - *Reported limits.* A search that stops early says why, and doesn't count as valid.
 //!
-//! It takes any `stateright::Model`, and a test compares the two.
+//! It accepts any `stateright::Model`, and a test compares the two searches.
 //!
-//! Two states with the same 64-bit fingerprint are taken for one. Among a hundred million states, this
-//! happens in one of four thousand searches.
+//! States with the same 64-bit fingerprint are treated as equal. With a hundred million states, about one
+//! search in four thousand has a collision.
 
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
@@ -33,9 +33,9 @@ use crate::intern::Mixer;
 pub struct Limits<'a> {
     /// The number of threads.
     pub threads: usize,
-    /// The longest duration.
+    /// The time limit.
     pub time: Option<Duration>,
-    /// The most different states.
+    /// The maximum number of distinct states.
     pub states: Option<u64>,
     /// Set to true to end the search.
     pub stop: &'a AtomicBool,
@@ -53,13 +53,13 @@ impl Default for Limits<'_> {
 /// The progress of a search.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Figures {
-    /// Different states.
+    /// The number of distinct states.
     pub unique: u64,
     /// Steps that were taken, including those to known states.
     pub generated: u64,
     /// The number of steps from the initial state to the last level.
     pub depth: usize,
-    /// The most states of one level.
+    /// The number of states in the largest level.
     pub widest: usize,
 }
 
@@ -74,7 +74,7 @@ pub enum Outcome<A> {
     Stopped(Limit),
 }
 
-/// What ended a search early.
+/// The reason that a search stopped early.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Limit {
     /// The duration.
@@ -85,7 +85,7 @@ pub enum Limit {
     Interrupted,
 }
 
-/// For maps whose keys are fingerprints already.
+/// A hasher for keys that are already fingerprints.
 #[derive(Default)]
 struct IdentityHasher(u64);
 
@@ -175,7 +175,7 @@ struct Search<'a, M: Model> {
     widest: AtomicUsize,
 }
 
-/// What one thread found on one level.
+/// One thread's results for one level.
 struct LevelPart<S> {
     next: Vec<S>,
     /// Fingerprints of the states in which a property does not hold.
@@ -185,7 +185,7 @@ struct LevelPart<S> {
 /// How many states a thread takes at a time.
 const CHUNK: usize = 256;
 
-/// Visits every state of `model`, and reports its progress now and then.
+/// Visits every state of `model`, and reports progress periodically.
 pub fn search<M>(
     model: &M,
     limits: Limits<'_>,
@@ -259,7 +259,7 @@ where
         }
     }
 
-    /// Visits all states that follow those of one level.
+    /// Visits all successors of the states in `frontier`.
     fn level(&self, frontier: &[M::State], progress: &(dyn Fn(Figures) + Sync)) -> Vec<LevelPart<M::State>> {
         let next = AtomicUsize::new(0);
         let work = |first: bool| {
@@ -359,8 +359,8 @@ where
         path
     }
 
-    /// The parent of a state. The low bits of its fingerprint are not stored, but only one state of the level
-    /// before matches the others.
+    /// Returns the fingerprint of a state's parent. Its low bits aren't stored, so this looks for the state
+    /// in the previous level that matches the high bits.
     fn before(&self, print: u64) -> Option<u64> {
         let from = self.visited.from(print).expect("only visited states have a path");
         let level = from.level().checked_sub(1)?;

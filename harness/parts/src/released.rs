@@ -41,16 +41,16 @@ pub struct Results {
 pub struct Tally {
     /// In how many runs.
     pub runs: u64,
-    /// How often in all.
+    /// The total number of occurrences.
     pub times: u64,
 }
 
-/// The runs that were not valid for one reason.
+/// A group of runs that were invalid or unknown for the same reason.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Finding {
     /// Their seeds.
     pub seeds: BTreeSet<u64>,
-    /// The one with the fewest ops and faults.
+    /// The run with the fewest ops and faults.
     pub smallest: Case,
 }
 
@@ -59,24 +59,24 @@ pub struct Finding {
 pub struct Case {
     /// Its seed.
     pub seed: u64,
-    /// What went wrong.
+    /// A description of the problem.
     pub sentence: String,
     /// Its number of ops.
     pub ops: u64,
     /// Its number of faults.
     pub faults: u64,
-    /// Whether it was reduced to what the failure needs.
+    /// Whether the case was reduced.
     pub minimized: bool,
     /// The ops and faults that show it, as text.
     pub evidence: String,
     /// The command that repeats it.
     pub repeat: String,
-    /// The folder with its files. In the file of a part, it is relative to that file.
+    /// The run's directory. In `part.json`, the path is relative to that file.
     pub folder: Option<PathBuf>,
 }
 
 impl Tally {
-    /// The tally of one run in which something happened so many times.
+    /// Creates the tally for a single run with `times` occurrences.
     pub fn of_run(times: u64) -> Tally {
         Tally { runs: (times > 0).into(), times }
     }
@@ -91,7 +91,7 @@ impl Results {
         *self = Results::of(&totals);
     }
 
-    /// Notes an invalid run. The reason must not have any detail of this run.
+    /// Records an invalid run. Runs are grouped by `reason`, so it must not contain details of this run.
     pub fn failed(&mut self, reason: String, case: Case) {
         self.add(Results { failures: [(reason, case.into())].into(), ..Results::default() });
     }
@@ -185,27 +185,27 @@ fn group_of(finding: &Finding) -> Group {
     group
 }
 
-/// What all parts of a search have in common.
+/// The settings shared by all parts of a search.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub struct Search {
-    /// The subcommand, and all flags that decide what the run of a seed is.
+    /// The subcommand, and all flags that affect a seed's run.
     pub command: String,
-    /// A checksum of the files that decide it, too.
+    /// A checksum of the files that affect a seed's run.
     pub files: u32,
     /// The seeds of all parts.
     pub seeds: Range<u64>,
-    /// From this many runs on, each requested kind of fault must have had an effect.
+    /// The number of runs after which each requested kind of fault must have had an effect.
     pub enough_runs: u64,
 }
 
-/// The results of a part so far. Only one process at a time has them.
+/// A part's results so far. Only one process can have them open at a time.
 pub struct Progress {
     series: Series,
     results: Results,
 }
 
 impl Progress {
-    /// Opens the part's folder in `out`, with the results that an earlier process has left there.
+    /// Opens the part's directory in `out`, with the results that an earlier process has left there.
     pub fn open(out: &Path, search: Search, part: Part) -> Result<Progress, Refusal> {
         let mut rule = Rule::default();
         rule.enough_runs = search.enough_runs;
@@ -214,12 +214,12 @@ impl Progress {
         Ok(Progress { results: Results::of(series.totals()), series })
     }
 
-    /// The folder for the files of its runs.
+    /// The directory for the files of its runs.
     pub fn folder(&self) -> &Path {
         self.series.out()
     }
 
-    /// The path of a folder in it, as a [`Case`] has it.
+    /// Converts a run's directory to the form that a [`Case`] stores.
     pub fn relative(&self, folder: &Path) -> PathBuf {
         self.series.recorded_path(folder)
     }
@@ -234,7 +234,7 @@ impl Progress {
         &self.results
     }
 
-    /// A line that says what there is to do.
+    /// Returns a line that describes the remaining work.
     pub fn announce(&self) -> String {
         self.series.announcement()
     }

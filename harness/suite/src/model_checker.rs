@@ -1,7 +1,7 @@
 //! `harness suite bugs-raft --method model-checker`.
 //!
-//! Every bug of the Raft core is searched for in all profiles of the bounds `ci`. The control searches them without a
-//! bug.
+//! Searches for each bug of the Raft core in the `ci` profiles. The control test checks the same profiles
+//! without a bug.
 
 use std::fmt::Write as _;
 use std::time::{Duration, Instant};
@@ -28,7 +28,7 @@ pub(super) struct Outcome {
     stopped: bool,
 }
 
-/// Searches for these bugs, then without a bug if there is to be a control.
+/// Searches for these bugs, and then runs the control test if `controlled` is true.
 pub(super) fn bugs_raft(bugs: &[Bug], controlled: bool) -> Outcome {
     let board = Board::new();
     let stop = stop_on_signal();

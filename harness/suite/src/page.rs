@@ -71,8 +71,8 @@ impl Page {
         self.path.with_extension("").join(format!("{method}.json"))
     }
 
-    /// Saves the results of a method. Bugs that were not searched for this time keep their earlier results. So does the
-    /// control, if there is no new one that is as long as the longest successful search.
+    /// Saves a method's results. Bugs that weren't searched for keep their earlier results. An earlier
+    /// control test is only replaced by one that lasted at least as long as the longest successful search.
     pub(super) fn keep(&self, method: &str, found: &Value, has_control: bool) -> Result<(), Refusal> {
         let path = self.beside(method);
         let before = self.read(method)?.unwrap_or_default();
@@ -111,7 +111,7 @@ impl Page {
         }
     }
 
-    /// The folder of the scripts, relative to that of the page, which can be anywhere in the repository.
+    /// Returns the scripts directory relative to the page, which can be anywhere in the repository.
     fn scripts_folder(&self) -> Result<String, Refusal> {
         let page = self.path.canonicalize().map_err(|error| self.wrong(error))?;
         let depth = page.ancestors().skip(1).position(|folder| folder.join(SCRIPTS).is_dir());
@@ -218,7 +218,7 @@ fn cell(method: Option<&Value>, bug: Bug) -> Cell {
         return Cell::NotFound { seconds };
     }
     let number = |what: &str| row[what].as_u64();
-    // Files of earlier releases call simulated runs lives.
+    // Earlier releases stored the number of simulated runs as `lives`.
     let after = match (number("runs").or(number("lives")), row["found"]["profile"].as_str()) {
         (Some(runs), _) => format!(", {}", count(runs, "run")),
         (_, Some(profile)) => format!(", {profile}"),

@@ -50,16 +50,16 @@ const RARE: [Bug; 9] = [
     Bug::ChangeBeforeOwnCommit,
 ];
 
-/// The longest search for a bug, unless given.
+/// The default time limit for each bug's search.
 pub(super) const BUDGET: Duration = Duration::from_mins(2);
-/// How many rounds the control has, unless given.
+/// The default number of rounds in the control test.
 pub(super) const ROUNDS: u32 = 1;
 const RUNS_PER_ROUND: u64 = 32;
 /// How long an interrupted search may take to end its runs.
 const STOP_TIMEOUT: Duration = Duration::from_mins(1);
 const POLL: Duration = Duration::from_millis(20);
 
-/// What `harness search --json` prints.
+/// The output of `harness search --json`.
 #[derive(Deserialize)]
 struct Printed {
     series: Totals,
@@ -75,7 +75,7 @@ struct Row {
     inconclusive: Vec<String>,
 }
 
-/// What to search for.
+/// The settings of the suite.
 pub(super) struct Search<'a> {
     pub(super) bugs: &'a [Bug],
     pub(super) budget: Duration,
@@ -171,7 +171,7 @@ fn run_harness(arguments: Vec<OsString>) -> Result<Printed, Refusal> {
     printed.map_err(|_| Refusal::broken(format_args!("the search has no result: {}", read(stderr).trim())))
 }
 
-/// How a failure shows.
+/// Returns the label for a failure's symptom.
 fn symptom(failure: &Example) -> &'static str {
     match failure.kind {
         Some(Kind::Invariant) => "stores",
@@ -320,7 +320,7 @@ fn object(row: &Row) -> Value {
     })
 }
 
-/// `R2   forget-vote               ended      3 runs    31.4 s  n2 ended by itself …`
+/// Formats a table row: the bug's number and name, the symptom, the runs, the time and the finding.
 fn line(row: &Row) -> String {
     let number = row.bug.and_then(Bug::number).unwrap_or("");
     let (symptom, sentence) = match &row.found {

@@ -154,7 +154,7 @@ fn for_longer(bug: &str, outcome: &Outcome) -> String {
     )
 }
 
-/// The beginning of a sentence.
+/// Truncates a sentence to `SENTENCE` characters.
 pub(super) fn shortened(sentence: &str) -> String {
     if sentence.chars().count() <= SENTENCE {
         return sentence.to_owned();
@@ -171,7 +171,7 @@ fn median_virtual_seconds(outcome: &Outcome) -> Option<f64> {
     median(outcome.found().map(|(row, _)| row.result.virtual_time().as_secs_f64()).collect())
 }
 
-/// The results as JSON. Keys of earlier releases stay, beside those with plain names.
+/// Returns the results as JSON. Renamed keys also appear under their old names, for compatibility.
 pub(super) fn object(outcome: &Outcome) -> Value {
     let bugs: Vec<Value> = outcome.rows.iter().map(|row| object_of(row, outcome)).collect();
     let undetectable: Vec<Value> = outcome

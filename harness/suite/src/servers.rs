@@ -12,9 +12,10 @@ use sim::bug_search::{self, Visibility};
 use super::simulator::{Mutant, Search};
 use super::{Method, SuiteArgs};
 
-/// The longest search for a bug, unless given, in virtual time: about 530 runs, which take less than two minutes on a core.
+/// The default limit for each bug's search, in virtual time. This is about 530 runs, or under two minutes on
+/// one core.
 const BUDGET: Duration = Duration::from_hours(5);
-/// How many times the longest successful search the control lasts, unless given.
+/// The default length of the control test, as a multiple of the longest successful search.
 const CONTROL: u32 = 5;
 /// The first seed of the control.
 const FIRST: u64 = 1_000_000;
@@ -38,7 +39,8 @@ const NOT_SIMULATED: [(&str, &str); 9] = [
     ),
 ];
 
-/// The plans of a suite can only name the workloads of a closed list.
+/// The hint for bugs that need the `queue` workload, which isn't in the fixed list that a suite's plans can
+/// use.
 const NEEDS_QUEUE: &str =
     "it is found by `harness sim --system event-store --workload queue --nemesis all --bug NAME`";
 

@@ -1,7 +1,7 @@
-//! Minimizes the failures that a suite has found.
+//! Reduces the failures that a suite has found.
 //!
-//! A failure can be understood if few ops and faults are left of it, so the suite reports how many failures reach that.
-//! Each minimized run is written to its file format, read again and repeated, to show that it still fails.
+//! A failure is easy to understand if it has few ops and faults, so the suite reports how many get that
+//! small. Each reduced run is serialized, parsed and replayed, to check that it still fails.
 
 use std::sync::atomic::AtomicBool;
 
@@ -12,12 +12,12 @@ use sim::{NotShrunk, ReplayFile, RunOptions};
 
 use super::simulator::Row;
 
-/// The most ops of a run that can be followed by hand.
+/// The maximum number of ops in a case that counts as small.
 pub(super) const OPS: usize = 12;
-/// The most faults.
+/// The maximum number of faults in a case that counts as small.
 pub(super) const FAULTS: usize = 3;
 
-/// A minimized failure.
+/// A reduced failure.
 pub(super) struct ShrunkCase {
     pub(super) ops: usize,
     pub(super) faults: usize,
@@ -37,7 +37,7 @@ impl ShrunkCase {
     }
 }
 
-/// Minimizes all failures, one after the other, each on all threads.
+/// Reduces the failures one at a time, using all threads for each.
 pub(super) fn shrink_all(rows: &mut [Row], board: &Board, stop: &AtomicBool) {
     for row in rows {
         let Some(found) = &row.result.found else { continue };

@@ -23,15 +23,15 @@ pub(super) struct Mutant {
     pub(super) name: &'static str,
     /// Its number, if it has one.
     pub(super) number: Option<&'static str>,
-    /// What it does.
+    /// A description of the faulty behavior.
     pub(super) description: &'static str,
-    /// What it leads to.
+    /// The expected symptom.
     pub(super) expected: &'static str,
     /// The set with this bug only.
     pub(super) bugs: Bugs,
 }
 
-/// What to search for, and how.
+/// The settings of the suite.
 pub(super) struct Search {
     /// The name of the suite.
     pub(super) suite: &'static str,
@@ -43,9 +43,9 @@ pub(super) struct Search {
     pub(super) undetectable: Vec<(Mutant, &'static str)>,
     /// Whether all other bugs are searched for.
     pub(super) all: bool,
-    /// The longest search for a bug, in virtual time.
+    /// The limit for each bug's search, in virtual time.
     pub(super) budget: Duration,
-    /// How many times the longest successful search the control lasts, and its first seed.
+    /// The control test's length, as a multiple of the longest successful search, and its first seed.
     pub(super) control: (u32, u64),
 }
 
@@ -55,7 +55,7 @@ pub(super) struct Row {
     pub(super) result: SearchResult,
     /// How long the search took on one core.
     pub(super) took: Duration,
-    /// The minimized failure; `None` if that was not requested, or nothing was found.
+    /// The reduced failure, or `None` if reducing wasn't requested or nothing was found.
     pub(super) shrunk: Option<Result<ShrunkCase, NotShrunk>>,
 }
 

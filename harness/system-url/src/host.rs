@@ -1,4 +1,4 @@
-//! The address of a node that already runs.
+//! The address of a node in an external cluster.
 
 use std::fmt;
 use std::net::{IpAddr, SocketAddr};
@@ -8,7 +8,7 @@ use crate::error::Problem;
 use crate::scheme::Scheme;
 use crate::settings::{Key, Settings};
 
-/// Each host is a node of the run, and a cluster has at most so many.
+/// The maximum cluster size. Each host is one node.
 const MAX_HOSTS: usize = 15;
 
 /// The name or the IP address of a node, and its port.
@@ -24,7 +24,8 @@ pub struct Host {
 }
 
 impl Host {
-    /// As in libpq, one port counts for all hosts, and an empty one is the default.
+    /// Pairs host names with ports. As in libpq, a single port applies to all hosts, and an empty port means
+    /// the default.
     pub(crate) fn list(settings: &Settings, scheme: &Scheme) -> Result<Vec<Host>, Problem> {
         let names = settings.list(Key::Host);
         let ports = settings.list(Key::Port);
@@ -48,7 +49,7 @@ impl Host {
             "" => scheme.port.ok_or(Problem::NotAnAddress)?,
             _ => parse_port(port).ok_or(Problem::BadPort)?,
         };
-        // PostgreSQL's clients are given the folder of the socket.
+        // PostgreSQL's clients are given the directory of the socket.
         let socket = match scheme.protocol {
             "postgres" => Path::new(name).join(format!(".s.PGSQL.{port}")),
             _ => PathBuf::from(name),
@@ -63,7 +64,7 @@ impl Host {
 
 /// Whether this is a host name, an IP address or the path of a socket.
 pub(crate) fn is_name(text: &str) -> bool {
-    // A name may become an argument of a user's command, where it must not pass for a flag.
+    // A name may be passed to a user's command, so it must not look like a flag.
     let is_host_name = text.starts_with(|letter: char| letter.is_ascii_alphanumeric())
         && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-._".contains(&byte));
     is_host_name || text.parse::<IpAddr>().is_ok() || text.starts_with('/')

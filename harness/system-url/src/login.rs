@@ -40,7 +40,7 @@ impl GivenLogin {
         self.database.is_some()
     }
 
-    /// These parts, and the others of `default`.
+    /// Builds an account, taking any missing fields from `default`.
     pub fn over(&self, default: Account) -> Account {
         Account {
             user: self.user.clone().unwrap_or(default.user),
@@ -50,7 +50,7 @@ impl GivenLogin {
     }
 }
 
-/// What a URL can add to the login at PostgreSQL. An empty text is not sent.
+/// Extra PostgreSQL startup parameters from a URL. Empty strings aren't sent.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 #[non_exhaustive]
 pub struct Startup {
@@ -67,7 +67,7 @@ pub struct Startup {
 pub struct Password(String);
 
 impl Password {
-    /// Its text, to send it to a server.
+    /// Returns the plaintext, for sending to a server.
     pub fn expose(&self) -> &str {
         &self.0
     }

@@ -1,4 +1,4 @@
-//! The beginnings of URLs.
+//! The supported URL schemes.
 
 use itertools::Itertools as _;
 
@@ -11,7 +11,7 @@ pub(crate) struct Scheme {
     pub(crate) protocol: &'static str,
     pub(crate) client: &'static Client,
     pub(crate) port: Option<u16>,
-    /// Whether it means TLS. None if the parameter `sslmode` decides.
+    /// Whether the scheme implies TLS, or `None` if that depends on `sslmode`.
     pub(crate) has_tls: Option<bool>,
 }
 
@@ -41,7 +41,7 @@ static SCHEMES: [Scheme; 13] = [
     Scheme { name: "tcp", protocol: "command", client: &SERVICE, port: None, has_tls: Some(false) },
 ];
 
-/// With these, the path of a URL is the socket of a Redis.
+/// The schemes whose URL path is a Redis Unix socket.
 const REDIS_SOCKETS: [&str; 4] = ["unix", "redis+unix", "redis+socket", "valkey+unix"];
 
 impl Scheme {
@@ -68,12 +68,13 @@ impl Scheme {
         ["postgres", "mysql"].contains(&self.protocol)
     }
 
-    /// Whether it has no built-in client with a login.
+    /// True for HTTP and command protocols, which have no built-in login.
     pub(crate) fn is_service(&self) -> bool {
         ["http", "command"].contains(&self.protocol)
     }
 
-    /// As in `redis-cli`, a login without a colon is a password. So the colon after a user must stay.
+    /// Returns the separator to print after a user name. Redis needs the colon, because `redis-cli` reads a
+    /// login without one as a password.
     pub(crate) fn after_user(&self) -> &'static str {
         if self.protocol == "redis" { ":@" } else { "@" }
     }

@@ -1,4 +1,4 @@
-//! A URL that leaves nothing open.
+//! Resolved URLs, with all defaults and environment settings filled in.
 
 use std::fmt;
 use std::path::PathBuf;
@@ -14,47 +14,48 @@ use crate::scheme::Scheme;
 use crate::settings::{Key, Settings};
 use crate::written::WrittenUrl;
 
-/// What is encoded in a part of a URL.
+/// The characters to percent-encode in a URL component.
 const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.').remove(b'~');
 const RESERVED_IN_VALUES: &AsciiSet = &RESERVED.remove(b'/');
 
-/// All that is needed to reach a system. The password is kept apart from the URL, which is printed and recorded.
+/// The settings for connecting to a system. The password is separate, because the URL is printed and
+/// recorded.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Resolved {
     /// The hosts, the user and all settings.
     pub url: Url,
-    /// Empty if none was found.
+    /// The password, or an empty one if none was found.
     pub password: Password,
 }
 
-/// All that is needed to reach a system, except the password.
+/// The settings for connecting to a system, except the password.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Url {
     scheme: &'static Scheme,
-    /// Empty if there is none.
+    /// The user name, which may be empty.
     pub user: String,
-    /// One for each node.
+    /// One host per node.
     pub hosts: Vec<Host>,
-    /// Empty if there is none.
+    /// The database name, which may be empty.
     pub database: String,
     /// None if connections are not encrypted.
     pub tls: Option<TlsSettings>,
-    /// What else the login sends.
+    /// Extra parameters to send when logging in.
     pub startup: Startup,
 }
 
-/// How the certificates of nodes are verified, and what clients show in turn.
+/// The settings for server verification and client certificates.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 #[non_exhaustive]
 pub struct TlsSettings {
-    /// The authorities to trust, in place of those of the machine.
+    /// The CA certificates to trust instead of the system's.
     pub ca: Option<PathBuf>,
     /// The certificate of the clients.
     pub certificate: Option<PathBuf>,
     /// The private key of that certificate.
     pub key: Option<PathBuf>,
-    /// Whether a certificate from that authority may be for any host.
+    /// Whether to skip host name verification.
     pub ignores_name: bool,
 }
 
@@ -91,8 +92,8 @@ impl WrittenUrl {
         Ok(Resolved { url, password: settings.password.unwrap_or_default() })
     }
 
-    /// The same for a [list of addresses](WrittenUrl::of_addresses), whose user and database are by default those of
-    /// `default`.
+    /// Like `resolve`, for a [list of addresses](WrittenUrl::of_addresses). The user and database fall back
+    /// to `default`.
     pub fn resolve_list(
         &self,
         given: &GivenLogin,
@@ -107,8 +108,8 @@ impl WrittenUrl {
         Ok(resolved)
     }
 
-    /// The same for the text of a [`Url`] that an earlier run has recorded. Today's environment may give its password,
-    /// but must not lead to another place.
+    /// Like `resolve`, for a [`Url`] that an earlier run recorded. The environment may supply the password,
+    /// but can't change the target.
     pub fn resolve_recorded(
         &self,
         password: Option<Password>,
@@ -140,7 +141,7 @@ fn has_tls(scheme: &Scheme, settings: &Settings, hosts: &[Host]) -> Result<bool,
 
 impl TlsSettings {
     fn of(settings: &Settings, scheme: &Scheme) -> Result<TlsSettings, Problem> {
-        // The paths are recorded for `harness heal`, which may run in another folder.
+        // The paths are recorded for `harness heal`, which may run in another directory.
         let path = |key| settings.file(key).and_then(|path| std::path::absolute(path).ok());
         let tls = TlsSettings {
             ca: path(Key::Ca),
@@ -151,11 +152,12 @@ impl TlsSettings {
         if tls.certificate.is_some() != tls.key.is_some() {
             return Err(Problem::IncompleteCertificate);
         }
-        // `mysql_async` 0.37 recognizes a wrong name by a text that `rustls` no longer writes.
+        // `mysql_async` 0.37 detects a host name mismatch by an error message that `rustls` no longer
+        // produces.
         if tls.ignores_name && scheme.protocol == "mysql" {
             return Err(Problem::VerifyCaForMySql);
         }
-        // Public authorities sign certificates for any owner of any name.
+        // Anyone can get a certificate from a public CA, so skipping the name check requires an explicit CA.
         if tls.ignores_name && tls.ca.is_none() {
             return Err(Problem::VerifyCaWithoutCa);
         }
@@ -179,7 +181,7 @@ impl Url {
         self.scheme.client.password_sources
     }
 
-    /// Its text up to the database, for messages.
+    /// Formats the URL without its query string, for messages.
     pub fn without_parameters(&self) -> String {
         let encode = |part| utf8_percent_encode(part, RESERVED);
         let mut text = format!("{}://", self.scheme.name);
@@ -202,7 +204,7 @@ impl Url {
 }
 
 impl fmt::Display for Url {
-    /// A text that resolves to the same URL in an empty environment.
+    /// Writes a string that resolves to the same URL in an empty environment.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mode = match &self.tls {
             None => "disable",

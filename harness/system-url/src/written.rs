@@ -1,7 +1,7 @@
-//! The text of a URL, before the environment is asked.
+//! Parses a URL as the user wrote it, without consulting the environment.
 //!
-//! Parsers for the web accept only one host. The parser of `tokio-postgres` knows neither certificates nor variables,
-//! and repeats its input in errors.
+//! Web URL parsers accept only one host. The `tokio-postgres` parser supports neither certificates nor
+//! environment variables, and echoes its input in errors.
 
 use std::path::Path;
 
@@ -16,7 +16,7 @@ use crate::settings::{Key, Meaning, Settings};
 
 const EMPTY_PASSWORD: &str = "password=";
 
-/// A URL whose parts are all understood.
+/// A parsed URL that hasn't been resolved yet.
 pub struct WrittenUrl {
     pub(crate) scheme: &'static Scheme,
     pub(crate) settings: Settings,
@@ -24,7 +24,7 @@ pub struct WrittenUrl {
     public: String,
 }
 
-/// Whether this is meant as a URL, even a wrong one, and not as a name or a path.
+/// True if `text` looks like a URL, even a malformed one, rather than a name or a path.
 pub fn is_url(text: &str) -> bool {
     let scheme = text.trim_start().split_once(":/").map(|(scheme, _)| scheme);
     scheme.is_some_and(|scheme| {
@@ -35,7 +35,7 @@ pub fn is_url(text: &str) -> bool {
 /// Takes the password out of the value of `--system`, so that the rest can be printed.
 ///
 /// # Errors
-/// The text may contain a password, and cannot be read. The error does not repeat it.
+/// Fails if the value can't be parsed and may contain a password. The error doesn't echo the value.
 pub fn take_password(system: &str) -> Result<(String, Option<Password>), UrlError> {
     if is_url(system) {
         let url = WrittenUrl::parse(system)
@@ -50,7 +50,7 @@ pub fn take_password(system: &str) -> Result<(String, Option<Password>), UrlErro
     Ok((system.to_owned(), None))
 }
 
-/// As [`take_password`], but a text that cannot be read counts as a password as a whole.
+/// Like [`take_password`], but treats the whole value as a password if it can't be parsed.
 pub fn split_password(system: &str) -> (String, Option<Password>) {
     take_password(system).unwrap_or_else(|_| {
         let scheme = system.split_once(":/").filter(|_| is_url(system));
@@ -60,7 +60,7 @@ pub fn split_password(system: &str) -> (String, Option<Password>) {
 }
 
 impl WrittenUrl {
-    /// Reads the text of a URL.
+    /// Parses a URL.
     pub fn parse(text: &str) -> Result<WrittenUrl, UrlError> {
         let (name, rest) = text.trim().split_once("://").ok_or(Problem::NotAUrl)?;
         let scheme = Scheme::named(name)?;
@@ -79,7 +79,7 @@ impl WrittenUrl {
             return Err(Problem::SpaceAfterPassword.into());
         }
 
-        // Refuse the parts that this protocol does not have.
+        // Reject components that this protocol doesn't support.
         let database = url.settings.get(Key::Database).unwrap_or_default();
         match scheme.protocol {
             "redis" if !database.bytes().all(|byte| byte.is_ascii_digit()) => {
@@ -118,19 +118,20 @@ impl WrittenUrl {
         self.scheme.is_sql()
     }
 
-    /// Its text without the password, which is safe to print.
+    /// Returns the URL without its password, which is safe to print.
     pub fn without_password(&self) -> &str {
         &self.public
     }
 
-    /// The same URL, with the paths of its files relative to this folder.
+    /// Resolves the URL's relative file paths against `folder`.
     #[must_use]
     pub fn relative_to(mut self, folder: &Path) -> WrittenUrl {
         self.settings.make_relative_to(folder);
         self
     }
 
-    /// After a mistyped separator, the password is a part of the user, the database or another parameter.
+    /// Rejects a URL in which a mistyped separator made the password part of the user, the database or
+    /// another parameter.
     fn refuse_stray_password(self) -> Result<WrittenUrl, UrlError> {
         let public: String = self.public.split(['?', '&']).filter(|part| *part != EMPTY_PASSWORD).collect();
         let public = percent_decode_str(&public).decode_utf8_lossy().to_lowercase();
@@ -224,7 +225,8 @@ struct Parts<'a> {
 }
 
 impl<'a> Parts<'a> {
-    /// A password need not be encoded, unless a client could take a part of it for a host.
+    /// Splits a URL after its scheme. A password only needs percent-encoding if a client could mistake part
+    /// of it for a host.
     fn of(text: &'a str, scheme: &Scheme) -> Result<Parts<'a>, Problem> {
         // The login ends at the last `@` before the first parameter.
         let mut question_marks = text.match_indices('?').map(|(at, _)| at);

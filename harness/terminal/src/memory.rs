@@ -1,9 +1,8 @@
-//! The memory and processor time that a piece of work needs, as counted by the kernel.
+//! Measures memory use and CPU time with the kernel's counters.
 //!
-//! The kernel records the peak memory of a process. The peak is reset before the work begins, so its growth
-//! is that of the work. Two limits: the kernel counts pages, so the result means little below a few hundred
-//! kilobytes; and memory that was freed before and is reused does not count. So benchmarks measure each row
-//! in a process of its own, and keep its history in memory.
+//! The kernel records each process's peak memory. Resetting the peak before a task shows how much the task
+//! adds. The kernel counts pages, so results below a few hundred kilobytes mean little. Reused memory isn't
+//! counted either, so benchmarks measure each row in its own process, and keep its history in memory.
 
 use std::fs;
 use std::time::Duration;
@@ -15,7 +14,7 @@ pub struct Mark {
 }
 
 impl Mark {
-    /// Takes the current memory; `None` where the kernel does not report it.
+    /// Records the current memory use. Returns `None` if the kernel doesn't report it.
     pub fn set() -> Option<Mark> {
         // 5 resets the peak. Where that is not allowed, the earlier peak counts, so the growth is too small,
         // not too large.
@@ -23,7 +22,7 @@ impl Mark {
         Some(Mark { bytes: status(if reset { "VmRSS:" } else { "VmHWM:" })? })
     }
 
-    /// The growth in bytes since then, at most.
+    /// Returns the peak growth since the mark, in bytes.
     pub fn growth(&self) -> Option<u64> {
         Some(status("VmHWM:")?.saturating_sub(self.bytes))
     }

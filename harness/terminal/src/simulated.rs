@@ -1,4 +1,4 @@
-//! Simulated runs in words: the command that repeats them, their seeds, and why some have no verdict.
+//! Describes simulated runs: the command that repeats them, their seeds, and why some have no verdict.
 
 use std::fmt::Write as _;
 use std::ops::Range;
@@ -12,7 +12,7 @@ use frontend::flags::{program, quote};
 /// How many seeds without a verdict are named for each reason.
 const SHOWN: usize = 3;
 
-/// The command that runs these seeds by this plan, with its faults from a file if they are in one.
+/// Returns the command that runs `plan` with these seeds. `schedule` is the fault schedule file, if any.
 pub fn command(plan: &Plan, schedule: Option<&Path>, seeds: Range<u64>) -> String {
     command_of(&plan.clone().into(), schedule, seeds)
 }
@@ -22,7 +22,7 @@ pub fn command_of(plan: &AnyPlan, schedule: Option<&Path>, seeds: Range<u64>) ->
     format!("{} sim {} --seeds {seeds:?}", program(), flags_of(plan, schedule))
 }
 
-/// Its flags, without the seeds.
+/// Returns the `sim` flags for a plan, without the seeds.
 pub fn flags(plan: &Plan, schedule: Option<&Path>) -> String {
     flags_of(&plan.clone().into(), schedule)
 }
@@ -65,7 +65,7 @@ pub fn only(seed: u64) -> Range<u64> {
     seed..seed.saturating_add(1)
 }
 
-/// The finished seeds, of those that begin with `start`.
+/// Describes the `runs` consecutive seeds that begin at `start`.
 pub fn seeds_run(start: u64, runs: u64) -> String {
     match runs {
         0 => "none".to_owned(),

@@ -1,4 +1,4 @@
-//! Opens histories: a file, the folder of a run, or standard input, in any format.
+//! Opens histories: a file, the directory of a run, or standard input, in any format.
 
 mod compressed;
 mod infer;
@@ -47,13 +47,13 @@ pub struct Source {
     pub is_joined: bool,
     /// The unit of its times, if the user has named it.
     unit: Option<TimeUnit>,
-    /// What is known about its files before it is read.
+    /// Remarks collected while opening the files.
     remarks: Remarks,
     /// Its model, if it has turned out to be only eventually consistent.
     eventual: Option<&'static str>,
 }
 
-/// The history in the folder of a run, or of a Jepsen test.
+/// The history in the directory of a run, or of a Jepsen test.
 fn history_in(folder: &Path) -> Result<PathBuf, Refusal> {
     let known = [HISTORY, "history.edn", "history.txt", "jepsen.log"];
     let found = known
@@ -94,7 +94,7 @@ fn eventual_in_maelstrom(history: &Path) -> Option<&'static str> {
     }
 }
 
-/// What to do with a file that cannot be read as it is, if its first bytes show that.
+/// Returns advice if a file's first bytes show an unsupported format or encoding.
 fn conversion_hint(start: &[u8]) -> Option<&'static str> {
     match start {
         _ if Compression::detect(start).is_some() => Some(
@@ -127,7 +127,7 @@ pub struct RunRecord {
     pub verdict: String,
     /// Why it is not valid.
     pub reason: Option<String>,
-    /// Whether the verdict has another reason than a contradiction in the history.
+    /// True if the verdict is due to neither a violation in the history nor the checker giving up.
     beyond_history: bool,
     workload: Option<String>,
     /// The names of the workload's flags that were given.
@@ -136,9 +136,10 @@ pub struct RunRecord {
     model: Option<Model>,
     /// The isolation level that the run has checked, for transactions.
     pub isolation: Option<Isolation>,
-    /// Whether the user named the folder of the run, not the history: then the run's own verdict counts.
+    /// True if the user named the run directory rather than the history file. The run's own verdict then
+    /// counts.
     pub names_folder: bool,
-    /// Everything that the HTML page shows.
+    /// The summary for the HTML report.
     pub summary: RunSummary,
     folder: PathBuf,
     /// The number of clients, or 0 if it is not known.
@@ -167,7 +168,7 @@ impl RunRecord {
         &self.record
     }
 
-    /// Which node was seen to lead from which time on.
+    /// Returns the observed leaders over time.
     pub fn leadership(&self) -> &Leadership {
         &self.record.details.leadership
     }
@@ -191,7 +192,7 @@ impl RunRecord {
         runner::report::note_on_service(&self.record.details.nodes_without_service)
     }
 
-    /// What the page shows beside the summary. The diagnosis decides which lines of the logs these are.
+    /// Returns the details for the HTML report. `diagnosis` selects the log lines to include.
     pub fn details(&self, diagnosis: Option<&Diagnosis>) -> RunDetails {
         let Observed { leadership, logs, .. } = &self.record.details;
         runner::report::page_details(&self.folder, &self.record.coverage, leadership, logs, diagnosis)
@@ -202,7 +203,7 @@ impl RunRecord {
         self.model == Some(Model::Bank)
     }
 
-    /// The verdict of the run, if it is not valid for another reason than the history.
+    /// Returns the run's verdict if it is invalid or unknown for a reason outside the history.
     pub fn own_verdict(&self) -> Option<&str> {
         (self.beyond_history && Verdict::of_word(&self.verdict) != Verdict::Valid)
             .then_some(self.verdict.as_str())
@@ -210,7 +211,7 @@ impl RunRecord {
 }
 
 impl Source {
-    /// Opens a file, the history in a folder, or standard input for `-`.
+    /// Opens a file, the history in a directory, or standard input for `-`.
     pub fn open(path: &Path, format: FormatArg, reading: SemanticsArg) -> Result<Source, Refusal> {
         let folder = path.is_dir();
         let path = if folder { history_in(path)? } else { path.to_owned() };
@@ -242,7 +243,7 @@ impl Source {
             (Some(format), _) => format,
             // An empty file is an empty history in any format.
             (None, None) => Format::JsonLines,
-            // `Format` has no member for it: see `format_name`.
+            // `Format` has no variant for this format. See `format_name`.
             (None, _) if opening.untimed().is_some() => Format::JsonLines,
             (None, Some(begins)) => {
                 let known = FormatArg::names();
@@ -301,7 +302,8 @@ impl Source {
         Ok(())
     }
 
-    /// The data type: the chosen one, that of the run's workload, or the one that the ops show.
+    /// Returns `chosen`, unless it is `Auto`. The model then comes from the run's workload, or is inferred
+    /// from the ops.
     pub fn ops(&self, chosen: Model) -> Result<Model, Refusal> {
         if self.is_untimed() {
             if !matches!(chosen, Model::Auto | Model::Transactions) {
@@ -319,8 +321,8 @@ impl Source {
         self.inference.ops().map_err(|why| refuse(&self.path, why))
     }
 
-    /// The workload whose checker applies, if no [`Model`] does: the one that `--model` names, the run's, or the
-    /// one that has the first op.
+    /// Finds the workload whose checker applies when no [`Model`] does. Uses `--model` if given, then the
+    /// recorded or detected workload, and then the first unrecognized op.
     pub fn workload(&self, model_name: &str) -> Result<Option<&'static Entry>, Refusal> {
         let recorded = self.run.as_ref().and_then(|run| run.workload.as_deref());
         let name =
@@ -343,7 +345,7 @@ impl Source {
         Choice::new(workload).with_flags(flags)
     }
 
-    /// What is known about its files before it is read.
+    /// Returns the remarks collected while opening the files.
     pub fn remarks(&self) -> Remarks {
         self.remarks.clone()
     }
@@ -364,13 +366,13 @@ impl Source {
     }
 }
 
-/// The history in the folder of a run.
+/// The history in the directory of a run.
 const HISTORY: &str = "history.jsonl";
-/// The history of a minimized simulated run, beside that of the original.
+/// The history of a reduced simulated run, stored next to the original history.
 const SMALL: &str = "small-history.jsonl";
 
-/// Reads the record next to a history. An interrupted run has none. That counts only if the user named the
-/// directory, since a history may also have been copied there.
+/// Reads the run record next to a history. A missing record means an interrupted run only if the user named
+/// the directory, because the history may have been copied there.
 fn read_run(history: &Path, names_folder: bool) -> Result<Option<RunRecord>, Refusal> {
     let folder = history.with_file_name("");
     let setup = match RunSetup::read(&folder) {
@@ -404,7 +406,7 @@ fn read_run(history: &Path, names_folder: bool) -> Result<Option<RunRecord>, Ref
     };
     let has_contradiction = record.details.checks.iter().any(is_contradiction)
         || failure.is_some_and(|failure| failure.sort == "history");
-    // With other limits than the run had, the check may reach a verdict now.
+    // If the checker gave up, a new check with different limits may reach a verdict.
     let gave_up = record.details.checker_gave_up.unwrap_or_else(|| released::gave_up(reason.as_deref()));
 
     let setup = setup.unwrap_or_default();
@@ -456,7 +458,7 @@ pub fn unreadable(path: &Path, format: Format, error: &ReadError) -> Refusal {
     refuse(path, format_args!("as {format}: {error}"))
 }
 
-/// The error for a history whose ops do not fit the data type, with a hint how that was chosen.
+/// Builds the error for ops that don't fit the model, and says how the model was chosen.
 pub fn unfit_ops(path: &Path, format: Format, model: &str, chosen: Model, error: &ReadError) -> Refusal {
     match error.what {
         Flaw::Unreadable(_) if chosen != Model::Auto => {
@@ -472,7 +474,7 @@ pub fn unfit_ops(path: &Path, format: Format, model: &str, chosen: Model, error:
     }
 }
 
-/// An error about a file. Control characters are escaped, since names and contents come from elsewhere.
+/// Builds an error about a file. Escapes control characters, because file names and contents are untrusted.
 pub fn refuse(path: &Path, why: impl Display) -> Refusal {
     Refusal::wrong(printable(&format!("{}: {why}", path.display())))
 }

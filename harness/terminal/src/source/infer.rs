@@ -12,13 +12,13 @@ use workload::registry::{self, Entry};
 
 use super::{Model, workloads_without_model};
 
-/// What the lines so far have shown.
+/// The evidence collected from the lines so far.
 #[derive(Default)]
 pub(crate) struct Inference {
-    /// The result, once a line was specific.
+    /// The model, once a line has identified it.
     found: Option<Model>,
     adds: bool,
-    /// Whether strings are appended, and no answer has shown to what.
+    /// True if a string `append` was invoked. Without a result, it could belong to a log or a map.
     appends: bool,
     reads: bool,
     /// The kind of value that a read returned.
@@ -124,7 +124,7 @@ impl Inference {
         self.unknown.as_deref()
     }
 
-    /// The result, or why there is none.
+    /// Returns the inferred model, or explains why there is none.
     pub(crate) fn ops(&self) -> Result<Model, String> {
         if let Some(unknown) = &self.unknown {
             let known = known_ops();

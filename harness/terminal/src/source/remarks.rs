@@ -1,4 +1,4 @@
-//! What reading has shown about a file, beside its ops.
+//! Notes and caveats collected while reading a history.
 
 use std::borrow::Cow;
 use std::io::BufRead;
@@ -9,10 +9,10 @@ use history::{Answered, Attempt, FINAL_READ, Operation, Plain, Reader, TimeUnit,
 use super::refuse;
 use frontend::exit::Refusal;
 
-/// How many unknown fields are named.
+/// The maximum number of unknown fields to list.
 const MOST_NAMED: usize = 8;
 
-/// What limits the verdict on a history, and which options have mattered for its files.
+/// Caveats about a history's verdict, and the options that affected how its files were read.
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct Remarks {
@@ -24,7 +24,7 @@ pub struct Remarks {
     pub has_times: bool,
     /// Whether only some lines have a time.
     pub lacks_some_times: bool,
-    /// Why the times do not say how much time has passed, if so.
+    /// The reason why the timestamps may not measure elapsed time, if any.
     pub doubt: Option<&'static str>,
     /// The unit that was guessed and another plausible one, if there is one.
     pub units: Option<(TimeUnit, TimeUnit)>,
@@ -37,7 +37,7 @@ pub struct Remarks {
 }
 
 impl Remarks {
-    /// Adds what a reader has seen. An error if only some of the ops have keys.
+    /// Adds a reader's observations. Fails if only some ops have keys.
     pub fn add<R: BufRead, O: Operation>(
         &mut self,
         path: &Path,
@@ -76,7 +76,7 @@ pub fn remarks<R: BufRead, O: Operation>(path: &Path, reader: &Reader<R, O>) -> 
     Ok(notes(reader))
 }
 
-/// What a reader has skipped or guessed.
+/// Returns notes on what a reader skipped or guessed.
 pub fn notes<R: BufRead, O: Operation>(reader: &Reader<R, O>) -> Vec<String> {
     let mut notes = reader.remarks();
     // To a model that checks every read strictly, a final read is just a read.

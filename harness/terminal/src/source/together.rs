@@ -1,4 +1,4 @@
-//! Joins the files that several clients of one run have recorded, by the times of their lines.
+//! Merges the files recorded by several clients of one run, in timestamp order.
 
 use std::collections::{BTreeMap, HashMap};
 use std::io::Cursor;
@@ -9,10 +9,10 @@ use history::{Kind, Line, Plain, Process, TimeUnit, Writer, printable};
 use super::{FormatArg, Remarks, SemanticsArg, Source, refuse, unreadable};
 use frontend::exit::Refusal;
 
-/// A client, by the number of its file and its own.
+/// A client, identified by its file index and process number.
 type Client = (usize, Process);
 
-/// What decides where a line belongs.
+/// The fields that determine a line's position in the merged history.
 struct Entry {
     time: u64,
     /// None for a line about a fault.
@@ -37,8 +37,8 @@ impl Entry {
 }
 
 impl Source {
-    /// Opens the files of several clients as one history. Clients of different files that have the same number get new
-    /// ones.
+    /// Opens several clients' files as one history. Renumbers the clients if two files use the same process
+    /// number.
     pub fn together(
         paths: &[PathBuf],
         format: FormatArg,
@@ -64,7 +64,7 @@ impl Source {
                 *note = format!("{}: {note}", printable(&path.display().to_string()));
             }
             if let Some(unit) = reader.guessed_unit() {
-                // Ops that seem to take no time suggest another unit than in the other files.
+                // If ops seem to take no time in only some files, those files probably use a different unit.
                 let unit = (unit, reader.doubtful_times().is_some());
                 let (first, other) = *guessed.get_or_insert((unit, path));
                 if first != unit {
@@ -103,7 +103,7 @@ impl Source {
 /// make sure that a violation doesn't depend on it.
 fn order(entries: &[Entry]) -> Vec<usize> {
     let mut turns: Vec<u32> = Vec::with_capacity(entries.len());
-    // The last line of each client, and how many ops it has begun after others at that time.
+    // Each client's last line, and how many follow-up ops it has invoked at that timestamp.
     let mut last: HashMap<Client, (usize, u32)> = HashMap::new();
     for (number, Entry { time, client, begins, completes }) in entries.iter().enumerate() {
         let before = client.and_then(|client| last.get(&client).copied());
@@ -121,7 +121,7 @@ fn order(entries: &[Entry]) -> Vec<usize> {
     order
 }
 
-/// The number of each client: its own, unless clients of several files have it.
+/// Assigns process numbers. Keeps the original numbers unless any of them collide.
 fn names(entries: &[Entry]) -> BTreeMap<Client, Process> {
     let clients = entries.iter().filter_map(|entry| entry.client);
     let mut names: BTreeMap<Client, Process> = clients.map(|client| (client, client.1)).collect();
@@ -145,7 +145,7 @@ mod tests {
             begins,
             completes: !begins,
         };
-        // The first client ends an op and begins another one when the second one ends its own.
+        // At time 5, the first client completes an op and invokes another, and the second runs a whole op.
         let first = [entry(1, 0, true), entry(5, 0, false), entry(5, 0, true), entry(9, 0, false)];
         let second = [entry(5, 1, true), entry(5, 1, false)];
         let all: Vec<Entry> = first.into_iter().chain(second).collect();

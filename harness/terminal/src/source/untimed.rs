@@ -14,12 +14,12 @@ impl Source {
         self.opening.untimed().is_some()
     }
 
-    /// Whether its format fixes the first value of every register.
+    /// True if the format defines every register's initial value as 0.
     pub fn begins_with_zero(&self) -> bool {
         self.opening.untimed() == Some(Untimed::Steps)
     }
 
-    /// The name of its format, which may be none of [`history::Format`].
+    /// Returns the format's name. Some formats have no variant in [`history::Format`].
     pub fn format_name(&self) -> String {
         if self.opening.untimed() == Some(Untimed::Steps) {
             STEPS.to_owned()
@@ -28,7 +28,7 @@ impl Source {
         }
     }
 
-    /// Refuses a file without real time for a purpose that needs it.
+    /// Rejects a file that has no real-time order. `purpose` completes the error message.
     pub fn require_real_time(&self, purpose: &str) -> Result<(), Refusal> {
         if !self.is_untimed() {
             return Ok(());

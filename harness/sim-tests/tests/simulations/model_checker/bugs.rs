@@ -1,4 +1,4 @@
-//! Every bug in the Raft core does harm that the model checker detects, and the core without bugs does none.
+//! The model checker detects every bug in the Raft core, and finds no violation without a bug.
 //!
 //! `raft_bugs.txt` holds the steps that show each bug. `harness suite bugs-raft` searches for all of them without
 //! hints, which takes minutes; `docs/learning/bugs-raft.md` has the results.
@@ -42,7 +42,8 @@ fn describe(explorer: &Explorer, step: Move) -> String {
     explorer.format_action(&step).replace('\n', "; ")
 }
 
-/// Takes the steps of a case as far as they are possible. Returns the model, the steps taken, and the harm at their end.
+/// Replays a case until a step isn't enabled. Returns the model, the steps taken, and any failure in the
+/// final state.
 fn replay(case: &Case, bugs: Bugs) -> (RaftModel, Vec<Move>, Option<Arc<Failure>>) {
     let explorer = Explorer(RaftModel::new(case.profile, bugs));
     let mut state = explorer.0.init_states().remove(0);
@@ -102,10 +103,10 @@ fn bug_list_is_complete() {
     );
 }
 
-/// The player of scripts has a network, disks and a clock of its own, and detects the same violations.
+/// The script player detects the violations too, using its own network, disks and clock.
 #[test]
 fn counterexample_as_script_shows_the_violation() {
-    // Scripts can express all steps of these.
+    // Scripts can express every step of these bugs' counterexamples.
     let bugs = [
         Bug::VoteTwice,
         Bug::ForgetVote,

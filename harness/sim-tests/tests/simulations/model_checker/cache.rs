@@ -1,4 +1,4 @@
-//! Every bug of the cache does harm that the model checker detects, and the cache without bugs does none.
+//! The model checker detects each cache bug that it models, and finds no violation without a bug.
 //!
 //! `cache_bugs.txt` holds the steps that show each. [`model::cache_model::hunt`] found them, which takes
 //! minutes.
@@ -16,7 +16,7 @@ fn recorded() -> Vec<(Bug, Profile, Vec<Step>)> {
         .split("\n\n")
         .skip(1)
         .map(|paragraph| {
-            // The setup of the profile can be enough.
+            // A case has no steps if the profile's setup already triggers the bug.
             let (title, steps) = paragraph.split_once('\n').unwrap_or((paragraph, ""));
             let (bug, profile) = title.split_once(" in ").unwrap();
             let profile = CI.iter().find(|known| known.name == profile).unwrap();
@@ -43,8 +43,8 @@ fn recorded_steps_show_each_bug() {
 #[test]
 fn bug_list_is_complete() {
     let found: BTreeSet<Bug> = recorded().into_iter().map(|(bug, ..)| bug).collect();
-    // The model has no time, and therefore no async mode, and no clients that keep values. Its shards have one key, so a copy
-    // has one piece. It has no transactions or scripts.
+    // The model has no time, so it has no async mode. It also has no client-side caching, transactions or
+    // scripts. Each shard has one key, so it is copied in a single chunk.
     let others = [
         Bug::IgnoreWindow,
         Bug::ReportAgain,

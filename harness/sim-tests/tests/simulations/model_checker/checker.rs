@@ -115,11 +115,11 @@ fn stateright_visits_the_same_states() {
     for name in names.into_iter().take(count) {
         let theirs = RaftModel::new(small(name), Bugs::none()).checker().spawn_bfs().join();
         assert!(theirs.is_done() && theirs.discoveries().is_empty(), "{name}");
-        // Not through `check`, which may search twice.
+        // Call `search` directly, because `check` may search twice.
         let (outcome, ours) = search(&RaftModel::new(small(name), Bugs::none()), Limits::default(), &|_| {});
         assert_eq!(outcome, Outcome::Exhausted, "{name}");
         assert_eq!(ours.unique, theirs.unique_state_count() as u64, "{name}");
-        // Theirs counts the initial state as a step.
+        // `stateright` counts the initial state as a step.
         assert_eq!(ours.generated + 1, theirs.state_count() as u64, "{name}");
     }
 }
@@ -218,10 +218,10 @@ mod with_bugs {
         assert!(!report.stale_removed, "the search was repeated with all messages");
     }
 
-    /// Letting nodes start in any order, not in that of their names, finds no more.
+    /// Starting nodes in any order finds no more violations than starting them in name order.
     #[test]
     fn start_order_of_nodes_hides_no_violation() {
-        // A setup without any effect, after which no node is renamed.
+        // A no-op setup disables this symmetry reduction.
         let after_setup = |profile: Profile| Profile { setup: "drop 1", ..profile };
         for bugs in [
             vec![],

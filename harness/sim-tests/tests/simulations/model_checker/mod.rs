@@ -4,7 +4,8 @@ mod bugs;
 mod cache;
 mod checker;
 
-/// How many states a search of correct code visits: this many in `.ci/nightly`, and a twentieth in the gate.
+/// Returns the state limit for a search of correct code: `at_night` in nightly CI, and a twentieth of that
+/// otherwise.
 fn states(at_night: u64) -> u64 {
     if std::env::var_os("HARNESS_NIGHT").is_some() { at_night } else { at_night / 20 }
 }

@@ -130,7 +130,7 @@ fn reduced_trace(name: &str, value: &str) -> String {
     replayed.trace.unwrap()
 }
 
-/// The log is slow in this run, so a replaced primary needs long to count its losses.
+/// The log is slow in this run, so a replaced primary takes a long time to count its losses.
 #[test]
 fn random_proposals_do_not_flood_a_slow_log() {
     let plan = Plan {
@@ -153,7 +153,7 @@ fn run_of_the_cache_is_identical_when_repeated() {
     assert_eq!(first.history, again.history);
 }
 
-/// A minimized failure of the cache names its system, and can be repeated from its file.
+/// A reduced cache failure names its system, and can be replayed from its file.
 #[test]
 fn failure_of_the_cache_is_minimized() {
     let bugs = System::Cache.bugs(&["answer-writes-at-once".to_owned()]).unwrap();

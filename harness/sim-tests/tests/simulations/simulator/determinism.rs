@@ -61,7 +61,7 @@ fn replay_file_repeats_its_run() {
     assert_eq!(first.history, again.history);
 }
 
-/// If repeating a run changed it, minimizing would lose rare failures at once.
+/// If replaying changed a run, reducing would immediately lose rare failures.
 #[test]
 fn recorded_ops_repeat_the_same_run() {
     let plan = plan(Name::Register, 10);

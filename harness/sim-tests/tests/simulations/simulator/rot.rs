@@ -3,8 +3,9 @@
 use history::Key;
 use sim::{ReplayFile, ReplayOp, RunOptions};
 
-/// A follower receives old entries one by one, and is asked for its vote meanwhile. Its disk is slow. Then the leader
-/// is killed, and a bit on the follower's disk is flipped. The disk holds so little that it is often a bit of the vote.
+/// A follower with a slow disk is asked for its vote while it catches up one entry at a time. Then the leader
+/// is killed, and a bit flips on the follower's disk. The disk holds so little data that the flip often hits
+/// the vote.
 ///
 /// The vote is stored twice. With a single copy, its damage would look like a torn write, and the node would use the
 /// state before the vote.

@@ -1,4 +1,4 @@
-//! Minimized failures are exported as scripts for the Raft cores alone.
+//! Reduced failures can be exported as scripts that run only the Raft cores.
 
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
@@ -10,7 +10,7 @@ use sim::{Breach, NoScript, Plan, RunOutcome, Shrunk};
 
 use crate::simulator::stored_seeds::replay;
 
-/// The first failures with this bug, minimized.
+/// Finds failures with this bug, and reduces them.
 fn minimized(bug: Bug, kinds: Kinds) -> impl Iterator<Item = Shrunk> {
     let time_limit = Duration::from_secs(10);
     let plan = Plan { nodes: 3, kinds, time_limit, bugs: Bugs::of([bug]), ..Plan::default() };
@@ -64,7 +64,7 @@ fn bugs_of_the_core_are_reproduced_by_scripts() {
     }
 }
 
-/// The log took a failed sync for a success. A script has no disks.
+/// This bug treats a failed sync as successful, which a script can't express.
 #[test]
 #[ignore = "night: a search"]
 fn failure_of_a_disk_has_no_script() {

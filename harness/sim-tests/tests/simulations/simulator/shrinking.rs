@@ -1,4 +1,4 @@
-//! Failures are minimized, with the same result on every machine.
+//! Reducing a failure gives the same result on every machine.
 
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
@@ -42,7 +42,7 @@ fn minimized_case_does_not_depend_on_threads() {
     assert_eq!(alone, with(3));
 }
 
-/// If the beginning of the run were not left out first, the last of these cases would keep four faults.
+/// The last case would keep four faults if reducing didn't remove the start of the run first.
 #[test]
 #[ignore = "night: takes long"]
 fn minimized_case_has_few_ops_and_faults() {

@@ -1,4 +1,4 @@
-//! Runs, sweeps and minimizing can be stopped, and then return what they have.
+//! Runs, sweeps and reductions can be stopped, and then return partial results.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! Each workload detects a bug of the kind that it exists for, from the history alone.
+//! Each workload detects the kind of bug that it targets, from the history alone.
 
 use std::time::Duration;
 

@@ -8,7 +8,7 @@ use wal::{Completion, Group, Identity, OpenError, Options, Recovered, Wal};
 
 use super::clock::{Clock, put};
 
-/// The groups to write: after which entry, in which term, how many entries, and their size.
+/// The groups to write, as (preceding index, term, entry count, entry size).
 type Plan = [(u64, u64, usize, usize)];
 
 const GROUPS: [(u64, u64, usize, usize); 7] = [
@@ -21,7 +21,8 @@ const GROUPS: [(u64, u64, usize, usize); 7] = [
     (9, 5, 1, 10),
 ];
 
-/// Remains of removed entries lie behind the second group. The third one does not fit there, so they are erased.
+/// Truncated entries leave stale bytes after the second group. The third group doesn't fit there, so they are
+/// erased.
 const SWEPT: [(u64, u64, usize, usize); 3] = [(0, 1, 3, 400), (1, 2, 1, 600), (2, 2, 1, 900)];
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -60,7 +61,7 @@ fn group(log: &[EntryId], (_, term, count, size): (u64, u64, usize, usize)) -> G
     group
 }
 
-/// The acknowledged log, and the one with the group that is being written.
+/// The acknowledged log, and the log as it will be after the current group is written.
 #[derive(Default)]
 struct Expected {
     acknowledged: Vec<EntryId>,
@@ -69,8 +70,8 @@ struct Expected {
 }
 
 impl Expected {
-    /// Whether recovery may find this: the acknowledged log, or what it has in common with the next one, followed by
-    /// any part of the new group.
+    /// True if recovery may return this log. It must be the acknowledged log, or a prefix of the new log that
+    /// includes all entries the two share. The term must not go backwards.
     fn allows(&self, found: &Recovered) -> bool {
         let ids: Vec<EntryId> = found.entries.iter().map(|entry| entry.id).collect();
         let common = self.becoming.iter().zip(&self.acknowledged).take_while(|(a, b)| a == b).count();
@@ -84,7 +85,8 @@ fn write_all(disk: &SimDisk, acknowledge: Acknowledge) -> Expected {
     write_until(disk, &GROUPS, acknowledge, u64::MAX, |_| false)
 }
 
-/// Also ends after this number of disk calls. The log is idle after some of the groups.
+/// Writes groups until the power fails or the disk has handled `calls` calls. `is_idle_after` selects the
+/// groups after which the log goes idle.
 fn write_until(
     disk: &SimDisk,
     groups: &Plan,
@@ -135,8 +137,8 @@ fn write_until(
     expected
 }
 
-/// Repeats the run with a power cut at every call, until a run ends before the cut. Returns how many acknowledged
-/// groups were lost, and the number of cuts.
+/// Repeats the run with a power cut at each call, until a run finishes before the cut. Returns the number of
+/// runs that lost acknowledged data, and the number of cuts.
 fn cut_everywhere(seed: u64, acknowledge: Acknowledge) -> (u64, u64) {
     let mut broken = 0;
     for calls in 0..1000 {
@@ -187,7 +189,7 @@ fn acknowledging_before_sync_is_detected() {
     }
 }
 
-/// What happened to logs with flipped bits.
+/// Counts the outcomes of opening logs with flipped bits.
 #[derive(Debug, Default)]
 struct Rotten {
     /// Opened, with acknowledged data missing.
@@ -198,9 +200,11 @@ struct Rotten {
     harmless: u64,
 }
 
-/// Writes logs that are idle now and then, and at the end, and ends each after some calls, every second one by a power
-/// cut. Sometimes another file is synced afterwards. Then flips bits, except those that `spares` protects; it is called
-/// with the number of bits that were flipped before.
+/// Writes many logs, which go idle occasionally and at the end. Stops each after `calls(seed)` disk calls,
+/// alternating between a kill and a power cut, and sometimes syncs another file. Then flips `bits` bits and
+/// reopens the log.
+///
+/// `spares` selects the data to protect, given the number of bits flipped so far.
 fn rot_everywhere<F: Fn(&str, usize) -> bool>(
     groups: &Plan,
     calls: impl Fn(u64) -> u64,
@@ -242,8 +246,8 @@ fn flipped_bit_loses_nothing_unless_undetectable() {
     assert!(any.broken > 50, "without protected bits, data is lost: {any:?}");
 }
 
-/// The mark must be written before the remains in a segment are erased. A sync between the two would make a group look
-/// old before anything proves it.
+/// The mark must be written before a segment's stale bytes are erased. Otherwise a sync in between would make
+/// a group look old before anything proves that it was durable.
 #[test]
 fn group_before_erased_remains_may_rot() {
     let swept =

@@ -1,4 +1,4 @@
-//! The simulated disk: what it may lose and what not, and the real log on top of it.
+//! Tests of the simulated disk's crash model, and of the real log running on it.
 #![expect(clippy::unwrap_used, reason = "a panic fails the test")]
 
 mod clock;

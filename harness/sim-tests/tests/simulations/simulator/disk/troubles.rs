@@ -201,7 +201,7 @@ fn flipped_bit_is_durable_and_not_protected() {
     assert_eq!(files.len(), 3);
 }
 
-/// Creating, renaming and removing a file, and syncing the folder.
+/// Creating, renaming and removing a file, and syncing the directory.
 #[test]
 fn folder_error_affects_one_name_change_and_no_file() {
     let folder = |failing: &mut dyn FnMut(&mut SimDisk) -> std::io::Result<()>| {
