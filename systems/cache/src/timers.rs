@@ -1,7 +1,7 @@
-//! The beginning and the end of a pass of the event loop: whether the process stood still, when the policy runs, when expired
-//! keys are removed, and when heartbeats are sent.
+//! Timers for the start and end of each event loop pass. They detect stalls, and schedule the policy, key
+//! expiry and heartbeats.
 //!
-//! The server and the simulator use the same functions, so both keep the same times.
+//! The server and the simulator share this code, so they have the same timing.
 
 use std::collections::BTreeMap;
 use std::mem;
@@ -23,13 +23,14 @@ const TICK: Duration = Duration::from_millis(25);
 const QUICK_TICK: Duration = Duration::from_millis(1);
 /// The interval of heartbeats to peers to which nothing else is sent.
 const BEAT: Duration = Duration::from_millis(50);
-/// After a pass that began so much later than the one before, clients may have outdated values: in the meantime, another node
-/// can have taken over. After a little more, the policy gives the others time again, and this process would never doubt.
+/// A longer gap between passes counts as a stall. Another node may have taken over meanwhile, so clients'
+/// cached values may be stale. The policy can't detect this, because it resets its peer timers after a
+/// slightly longer stall.
 const STILL: Duration = Duration::from_millis(75);
-/// How long a process still answers its clients when it has handed over everything to others. During the first second, clients
-/// find it in the list of nodes, and then they learn that it is gone.
+/// How long a process keeps responding to clients after handing over all its shards. Clients still see it in
+/// the node list for the first second, and then learn that it is gone.
 const DRAINED: Duration = Duration::from_millis(1200);
-/// The same if it hears no others.
+/// The shorter drain period for a process that has no responsive peers.
 const ALONE: Duration = Duration::from_millis(200);
 /// The number of expired keys that each tick removes from each shard. A server removes the rest with
 /// [`Node::expire_backlog`], under a time budget.
@@ -44,15 +45,15 @@ pub struct Timers {
     ticked: Duration,
     has_ticked: bool,
     beaten: Duration,
-    /// Since when this process has nothing left that others need.
+    /// The time since which this process has held nothing that its peers need.
     free_since: Option<Duration>,
 }
 
-/// What follows a pass.
+/// The output of an event loop pass.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 #[non_exhaustive]
 pub struct PassOutput {
-    /// What has to be proposed to the cluster.
+    /// The proposals to submit to Raft.
     pub proposals: Vec<Proposal>,
     /// The messages for other processes.
     pub messages: Vec<(NodeId, Frame)>,
@@ -68,7 +69,7 @@ impl Timers {
         (self.ticked + interval(node)).saturating_sub(now)
     }
 
-    /// Whether the policy has run since this was last asked.
+    /// True if the policy has run since the previous call.
     pub fn has_ticked(&mut self) -> bool {
         mem::take(&mut self.has_ticked)
     }
@@ -91,7 +92,7 @@ impl Timers {
         (stood_still || has_new_peer || has_late_ack) && !node.has(Bug::IgnoreDoubt)
     }
 
-    /// Ends a pass. `now` is the time since the start of the process, and `time` that of the wall clock.
+    /// Ends a pass. `now` is the time since the process started, and `time` is the wall-clock time.
     pub fn finish_pass(
         &mut self,
         node: &mut Node,

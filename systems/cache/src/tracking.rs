@@ -1,16 +1,16 @@
-//! Client-side caching: which clients have read which keys, and have to be told when these change.
+//! Key tracking for client-side caching, as in Redis's `CLIENT TRACKING`.
 //!
-//! A client that keeps values itself must not use one that is outdated. So the server remembers which keys each client
-//! has read, and sends it an *invalidation* when one of them changes: `CLIENT TRACKING` of Redis. An invalidation also
-//! ends the tracking of its key, until the client reads it again.
+//! A client that caches values must not use stale ones. The server therefore remembers which keys each client
+//! has read, and sends an *invalidation* when one changes. The key is then untracked until the client reads
+//! it again.
 //!
-//! The table is bounded: when it is full, the invalidation of some key is sent although the key has not changed. Clients
-//! in *broadcast* mode need no table. They get the invalidations of all keys with certain prefixes, read or not.
+//! The table is bounded. When it is full, a key is invalidated even though it hasn't changed. Clients in
+//! *broadcast* mode don't use the table. They get invalidations for all keys with certain prefixes.
 //!
-//! One difference to Redis: with `NOLOOP`, a client that changes a key itself remains in the table. It then knows the new
-//! value, and the next client that changes it makes that outdated.
+//! Unlike in Redis, a `NOLOOP` client stays in the table when it changes a key. It knows the new value, which
+//! becomes stale when another client changes the key.
 //!
-//! Not here: how notices are sent.
+//! The caller is responsible for sending the invalidations.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::mem;
@@ -24,19 +24,20 @@ use crate::command::{Command, Mode, TrackingOptions};
 use crate::effect::Changes;
 use crate::slots::{SLOTS, slot};
 
-/// How many pairs of a key and a client the table has at most.
+/// The default limit on the number of (key, client) pairs in the table.
 pub const MOST: usize = 1_000_000;
 
-/// How many keys a client is told to discard at once. Above that, it has to discard everything.
+/// The maximum number of pending invalidations per client. Beyond that, the client must discard its whole
+/// cache.
 const MOST_NOTICES: usize = 1_000;
 
-/// How many notices are repeated, at most. Above that, the client has to discard everything.
+/// The maximum number of invalidations to repeat. Beyond that, the client must discard its whole cache.
 const MOST_REPEATS: usize = 100;
 
-/// The number of a connection.
+/// A connection ID.
 pub type ClientId = u64;
 
-/// What a client has to discard.
+/// An invalidation, which tells a client what to discard.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Notice {
     /// The value of this key.
@@ -45,18 +46,19 @@ pub enum Notice {
     Everything,
 }
 
-/// The notices that a client has to get again.
+/// The invalidations that must be resent to a client.
 ///
-/// A client is told of a change at once. But replies from before the change may still wait for acknowledgements, and the client
-/// would keep an outdated value in them for ever. So the notice is repeated behind each of them.
+/// An invalidation is sent immediately, so it can overtake earlier replies that are waiting for replication.
+/// The client would cache their stale values forever. The invalidation is therefore repeated after each such
+/// reply.
 #[derive(Debug, Default)]
 pub struct Repeats(VecDeque<(Notice, u64)>);
 
 impl Repeats {
-    /// A notice is sent while replies wait. `last` is the number of the latest one.
+    /// Records an invalidation that overtakes pending replies. `last` is the number of the latest such reply.
     pub fn add(&mut self, notice: &Notice, last: u64) {
         let notice = match notice {
-            // A copy: a slice would keep the whole request in memory.
+            // Copy the key, because a slice would keep the whole request in memory.
             Notice::Key(key) if self.0.len() < MOST_REPEATS => Notice::Key(Bytes::copy_from_slice(key)),
             _ => {
                 self.0.clear();
@@ -66,7 +68,7 @@ impl Repeats {
         self.0.push_back((notice, last));
     }
 
-    /// The replies up to this number are sent. Returns what has to follow them.
+    /// Returns the invalidations to repeat after sending the replies up to `number`.
     pub fn after(&mut self, number: u64) -> Vec<Notice> {
         let again = self.0.iter().map(|(notice, _)| notice.clone()).collect();
         self.0.retain(|(_, last)| *last > number);
@@ -85,23 +87,24 @@ pub struct Tracking {
     clients: BTreeMap<ClientId, Client>,
     /// The clients that have read each key, in parts of neighbouring slots.
     parts: Vec<IndexMap<Box<[u8]>, Readers, SeedableRandomState>>,
-    /// How many pairs of a key and a client there are, and how many there may be.
+    /// The current and the maximum number of (key, client) pairs.
     pairs: usize,
     most: usize,
-    /// Selects the key that has to go when the table is full.
+    /// A counter that selects the key to evict when the table is full.
     next: usize,
     /// The clients in broadcast mode.
     broadcasts: BTreeSet<ClientId>,
-    /// What was not sent yet, for each client.
+    /// The unsent invalidations.
     notices: Notices,
 }
 
-/// What has to be sent to each client.
+/// The pending invalidations of each client.
 #[derive(Debug, Default)]
 struct Notices(BTreeMap<ClientId, Vec<Notice>>);
 
 impl Notices {
-    /// Adds a key. A client for which there are too many discards everything instead.
+    /// Queues an invalidation. If the client has too many, replaces them with one that invalidates
+    /// everything.
     fn add(&mut self, client: ClientId, key: &Bytes) {
         let notices = self.0.entry(client).or_default();
         if notices.last() == Some(&Notice::Everything) {
@@ -121,20 +124,20 @@ type Readers = SmallVec<[ClientId; 2]>;
 /// The settings of a client that tracks keys.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Client {
-    /// How it tracks keys.
+    /// The tracking modes.
     pub modes: BTreeSet<Mode>,
-    /// The beginnings of the keys that are of interest, in broadcast mode. All are without one.
+    /// The key prefixes to track in broadcast mode. A client that gives no prefix tracks all keys.
     pub prefixes: Vec<Bytes>,
-    /// The connection that gets the invalidations, if it is another one.
+    /// The connection to redirect invalidations to, if any.
     pub redirect: Option<ClientId>,
     /// Whether `CLIENT CACHING` makes an exception for the next command.
     pub is_excepted: bool,
-    /// Whether the connection that gets the invalidations has ended.
+    /// True if the redirect target has disconnected.
     pub is_broken: bool,
 }
 
 impl Tracking {
-    /// For keys in this many parts, of which each can [move](Tracking::move_away) by itself.
+    /// Creates a table with `parts` parts, which can [move](Tracking::move_away) independently.
     pub fn new(parts: usize, hasher: SeedableRandomState) -> Tracking {
         Tracking {
             clients: BTreeMap::new(),
@@ -147,17 +150,17 @@ impl Tracking {
         }
     }
 
-    /// The same, with a random hash seed, so that clients cannot choose keys that collide.
+    /// Creates a table with a random hash seed, so that clients can't choose colliding keys.
     pub fn with_random_seed(parts: usize) -> Tracking {
         Tracking::new(parts, SeedableRandomState::random())
     }
 
-    /// The same, always with the same hash seed, for tests.
+    /// Creates a table with a fixed hash seed, for tests.
     pub fn with_fixed_seed(parts: usize) -> Tracking {
         Tracking::new(parts, SeedableRandomState::fixed())
     }
 
-    /// Sets how many pairs of a key and a client the table has at most.
+    /// Sets the maximum number of (key, client) pairs.
     #[must_use]
     pub fn with_most(self, most: usize) -> Tracking {
         Tracking { most, ..self }
@@ -173,7 +176,7 @@ impl Tracking {
         self.clients.get(&client)
     }
 
-    /// The numbers of clients, keys, pairs of a key and a client, and prefixes.
+    /// Returns the number of clients, keys, (key, client) pairs and prefixes.
     pub fn counts(&self) -> [usize; 4] {
         let keys = self.parts.iter().map(IndexMap::len).sum();
         let prefixes: BTreeSet<&Bytes> = self.clients.values().flat_map(|client| &client.prefixes).collect();
@@ -183,7 +186,8 @@ impl Tracking {
     /// Changes whether and how a client tracks keys.
     ///
     /// # Errors
-    /// The options exclude each other, or do not fit those of before. The text is that of Redis.
+    /// Fails with Redis's error message if the options conflict with each other or with the client's current
+    /// options.
     pub fn set(&mut self, client: ClientId, options: TrackingOptions) -> Result<(), String> {
         let TrackingOptions { is_on, modes, prefixes, redirect } = options;
         if !is_on {
@@ -220,8 +224,8 @@ impl Tracking {
         Ok(())
     }
 
-    /// The client no longer tracks keys. Its entries in the table are removed when their keys change, or with the last client:
-    /// from then on, changes are not noticed.
+    /// Turns tracking off for a client. Its entries are removed lazily, when their keys change. Removing the
+    /// last client clears the table, because changes are no longer reported after that.
     pub fn remove(&mut self, client: ClientId) {
         self.clients.remove(&client);
         self.broadcasts.remove(&client);
@@ -234,7 +238,7 @@ impl Tracking {
     /// Makes an exception for the next command of a client: its keys are tracked with `OPTIN`, and not with `OPTOUT`.
     ///
     /// # Errors
-    /// The client has not chosen that mode. The text is that of Redis.
+    /// Fails with Redis's error message if the client isn't in the matching mode.
     pub fn except(&mut self, client: ClientId, is_cached: bool) -> Result<(), String> {
         let Some(client) = self.clients.get_mut(&client) else {
             return Err("ERR CLIENT CACHING can be called only when the client is in tracking mode with OPTIN or OPTOUT \
@@ -252,14 +256,14 @@ impl Tracking {
         Ok(())
     }
 
-    /// The connection that gets the invalidations of this client has ended.
+    /// Records that a client's redirect target has disconnected.
     pub fn break_redirect(&mut self, client: ClientId) {
         if let Some(client) = self.clients.get_mut(&client) {
             client.is_broken = true;
         }
     }
 
-    /// A client executes a command. If that reads keys, they are tracked from now on.
+    /// Tracks the keys that a client's command reads, and ends any `CLIENT CACHING` exception.
     pub fn executes(&mut self, client: ClientId, command: &Command) {
         if command.reads() {
             self.reads(client, command.keys().iter().map(|key| &**key));
@@ -267,14 +271,14 @@ impl Tracking {
         self.ends_exception(client);
     }
 
-    /// The command, script or transaction after a `CLIENT CACHING` has ended.
+    /// Ends a `CLIENT CACHING` exception, after the command, script or transaction that it applied to.
     pub fn ends_exception(&mut self, client: ClientId) {
         if let Some(known) = self.clients.get_mut(&client) {
             known.is_excepted = false;
         }
     }
 
-    /// A client has read these keys.
+    /// Tracks the keys that a client has read, if its mode requires that.
     pub fn reads<'a>(&mut self, client: ClientId, keys: impl Iterator<Item = &'a [u8]>) {
         let Some(known) = self.clients.get(&client) else { return };
         let is_excepted = known.is_excepted;
@@ -296,7 +300,7 @@ impl Tracking {
         self.shrink();
     }
 
-    /// A key has changed, by a command of this client if it is known.
+    /// Queues invalidations for a changed key. `by` is the client that changed it, if known.
     pub fn changed(&mut self, key: &Bytes, by: Option<ClientId>) {
         let ignores =
             |client: &ClientId, known: &Client| Some(*client) == by && known.modes.contains(&Mode::NoLoop);
@@ -322,14 +326,14 @@ impl Tracking {
         let broadcasts =
             self.broadcasts.iter().filter_map(|client| Some((client, self.clients.get(client)?)));
         for (client, known) in broadcasts.filter(|(client, known)| !ignores(client, known)) {
-            // As in Redis, the empty prefix can be there beside others, and then counts by itself.
+            // As in Redis, the empty prefix can coexist with other prefixes, and causes its own invalidation.
             for _ in known.prefixes.iter().filter(|prefix| key.starts_with(prefix)) {
                 self.notices.add(*client, key);
             }
         }
     }
 
-    /// These keys have changed, by commands of this client if it is known.
+    /// Queues invalidations for a set of changes. `by` is the client that made them, if known.
     pub fn changed_all(&mut self, changes: &Changes, by: Option<ClientId>) {
         if changes.is_all {
             return self.clear();
@@ -342,7 +346,8 @@ impl Tracking {
         }
     }
 
-    /// From now on, this process may not learn of changes in this part: another one may serve it.
+    /// Invalidates all keys in a part. Another process may serve the part now, so this process could miss
+    /// changes.
     pub fn move_away(&mut self, part: usize) {
         for (key, readers) in self.parts[part].split_off(0) {
             self.drop_key(key, readers);
@@ -352,7 +357,7 @@ impl Tracking {
         }
     }
 
-    /// All keys have changed, or may have.
+    /// Empties the table, and tells every tracking client to discard its whole cache.
     pub fn clear(&mut self) {
         self.parts.iter_mut().for_each(IndexMap::clear);
         self.pairs = 0;
@@ -360,12 +365,12 @@ impl Tracking {
         self.notices.0 = self.clients.keys().map(everything).collect();
     }
 
-    /// Takes what has to be sent to this client, or because of it.
+    /// Takes a client's pending invalidations, which go to the client or its redirect target.
     pub fn take(&mut self, client: ClientId) -> Vec<Notice> {
         self.notices.0.remove(&client).unwrap_or_default()
     }
 
-    /// Takes all that has to be sent.
+    /// Takes the pending invalidations of all clients.
     pub fn take_all(&mut self) -> BTreeMap<ClientId, Vec<Notice>> {
         mem::take(&mut self.notices.0)
     }
@@ -374,7 +379,8 @@ impl Tracking {
         if self.parts.len() == 1 { 0 } else { usize::from(slot(key)) * self.parts.len() / usize::from(SLOTS) }
     }
 
-    /// Removes keys until the table has its size. They are chosen in turns, so that no part is emptied first.
+    /// Evicts keys until the table is within its limit. Visits the parts round-robin, so that none is drained
+    /// first.
     fn shrink(&mut self) {
         while self.pairs > self.most {
             self.next = self.next.wrapping_add(1);
@@ -406,7 +412,7 @@ fn switched(what: &str) -> String {
     )
 }
 
-/// Adds prefixes for the broadcast mode. One that begins with another would lead to two invalidations of a key.
+/// Adds prefixes for broadcast mode. Rejects overlapping prefixes, which would invalidate a key twice.
 fn add_prefixes(all: &mut Vec<Bytes>, new: Vec<Bytes>) -> Result<(), String> {
     let overlaps = |one: &Bytes, other: &Bytes| one.starts_with(other) || other.starts_with(one);
     let refused = |new: &Bytes, which: &str, old: &Bytes| {

@@ -1,7 +1,7 @@
-//! The keys that clients `WATCH`, and which of these clients have had one changed by a command.
+//! Tracks the keys that clients `WATCH`, and the clients whose watched keys a command has changed.
 //!
-//! Keys also disappear when they expire, are evicted or flushed. That is not noted here: at `EXEC`, the server looks
-//! whether those that existed still do.
+//! Expiry, eviction and flushes aren't recorded here. Instead, `EXEC` checks that the watched keys that
+//! existed still exist.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,7 +16,7 @@ pub struct Watches {
 }
 
 impl Watches {
-    /// Adds a key of a client. Returns whether it is new.
+    /// Watches a key for a client. Returns false if the client was already watching it.
     pub fn add(&mut self, client: ClientId, database: usize, key: &[u8]) -> bool {
         self.keys.entry(key.into()).or_default().insert((database, client))
     }

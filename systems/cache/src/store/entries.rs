@@ -1,12 +1,12 @@
-//! The memory of a store: entries of about the same size stand side by side, without gaps.
+//! A slab allocator for a store's entries, which packs entries of similar size together.
 //!
-//! Most keys and values are short. An allocation for each would cost 16 bytes and more, and leave gaps that only fit
-//! entries of the same size. Here, entries of one *size class* fill chunks. When one is removed, the last entry of its
-//! class moves to its place. So at most one chunk for each class is partly empty, whatever was removed before, and a
-//! random entry is found without a search.
+//! Most keys and values are short. Allocating each separately would add at least 16 bytes of overhead and
+//! fragment the heap. Instead, entries of the same *size class* share chunks. When an entry is removed, the
+//! last entry of its class moves into the gap. Each class therefore has at most one partly empty chunk, and a
+//! random entry can be picked without a search.
 //!
-//! Entries that expire have classes of their own, so a random one of them is found as easily. Entries above 4 KiB have
-//! an allocation each: moving them would take too long.
+//! Entries with an expiry time have separate classes, so they are just as easy to sample. Entries above 4 KiB
+//! are allocated individually, because moving them would be too slow.
 
 use std::fmt;
 use std::sync::Arc;
@@ -16,48 +16,49 @@ use super::copy_on_write::CowVec;
 
 /// The size of a chunk in bytes.
 const CHUNK: usize = 32 << 10;
-/// The class of entries with an allocation of their own. Those that expire have the next one.
+/// The class of individually allocated entries. Such entries use `LARGE + 1` if they have an expiry time.
 const LARGE: u8 = 2 * (CLASSES + 1);
 /// The largest size class for entries in chunks.
 const CLASSES: u8 = 56;
 /// The size of the largest class in bytes.
 const LARGEST: usize = 4096;
-/// The length of the first part of an entry: the length of the key with the kind, the number of unused bytes at the end, and the
-/// access time.
+/// The size of an entry's header, which holds the key length and kind, the padding length, and the access
+/// time.
 const HEADER: usize = 8;
 /// The length of the expiry time, which follows if there is one.
 const EXPIRY: usize = 8;
 
-/// How many bits the length of a key has. The kind is in those above.
+/// The number of bits in the key length. The remaining high bits hold the kind.
 const KEY_BITS: u32 = 30;
 
-/// What the value of an entry is.
+/// The type and encoding of an entry's value.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Kind {
     String,
     /// The [fields](super::fields) of a small hash.
     PackedHash,
-    /// Nothing: the fields are in a table of their own.
+    /// A large hash, whose fields are in a separate table. The entry's value is empty.
     LargeHash,
     /// A list, a set, a sorted set or a stream. The value [says which](super::collections).
     Collection,
 }
 
-/// Where an entry is. It changes when entries of the same class are removed.
+/// The location of an entry. It can change when another entry of the same class is removed.
 ///
-/// The bytes are the index in the class, and the class. A struct with two numbers would take three bytes more.
+/// The bytes hold the index within the class, and the class. A struct with two integers would need three
+/// bytes of padding.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Place([u8; 5]);
 
-/// A key, its value and its times.
+/// A key with its value, expiry time and access time.
 #[derive(Clone, Copy)]
 pub(super) struct Entry<'a> {
     bytes: &'a [u8],
-    /// Where the key begins.
+    /// The key's offset in `bytes`.
     from: usize,
 }
 
-/// What is written to a new entry.
+/// The contents of a new entry.
 #[derive(Clone, Copy)]
 pub(super) struct New<'a> {
     pub(super) kind: Kind,
@@ -67,18 +68,17 @@ pub(super) struct New<'a> {
     pub(super) accessed: Seen,
 }
 
-/// When an entry was read or written for the last time: the lower 24 bits of a time in units of 256 ms. They repeat
-/// after 49 days.
+/// An entry's last access time, as a 24-bit count of 256 ms units. It wraps around after 49 days.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(super) struct Seen([u8; 3]);
 
-/// How an entry notes that it is used.
+/// The method for recording an access to an entry.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Use {
-    /// By the time.
+    /// Records the access time, for LRU eviction.
     At(Seen),
-    /// By a counter, as in Redis: the minute of the last use, and a number that grows with the logarithm of the uses, and
-    /// shrinks by 1 in each minute without one.
+    /// Records the minute of the access and a counter, for LFU eviction. As in Redis, the counter grows
+    /// logarithmically with accesses, and decays by 1 per idle minute.
     Counted {
         /// The current minute.
         minute: u16,
@@ -87,14 +87,14 @@ pub(super) enum Use {
     },
 }
 
-/// The counter of a new entry. It is not removed before it had a chance to be used.
+/// The initial LFU counter. It gives a new entry a chance to be used before it is evicted.
 const NEW: u8 = 5;
 
 /// All entries of a store.
 #[derive(Debug, Default)]
 pub(super) struct Entries {
     classes: Vec<Class>,
-    /// Entries with an allocation of their own: those that never expire, and those that do.
+    /// The individually allocated entries, without and with an expiry time.
     large: [Vec<CowVec<u8>>; 2],
     /// The bytes that all entries take.
     bytes: usize,
@@ -107,7 +107,8 @@ pub(super) struct Entries {
 struct Class {
     /// The size of an entry.
     size: usize,
-    /// How many bits of an index say where in its chunk an entry is. The others are the number of the chunk.
+    /// The number of low index bits that give the position within a chunk. The high bits give the chunk
+    /// number.
     shift: u32,
     /// How many entries there are, and how many a chunk holds.
     count: usize,
@@ -156,13 +157,13 @@ impl Seen {
         Seen([a, b, c])
     }
 
-    /// How much time has passed since then.
+    /// Returns the time since this access, in units of 256 ms.
     pub(super) fn age(self, now: Seen) -> u32 {
         let number = |Seen([a, b, c])| u32::from_le_bytes([a, b, c, 0]);
         number(now).wrapping_sub(number(self)) & 0xff_ffff
     }
 
-    /// The counter of [`Use::Counted`] in this minute.
+    /// Returns the [`Use::Counted`] counter, decayed up to `minute`.
     fn count(self, minute: u16) -> u8 {
         let Seen([a, b, count]) = self;
         let passed = minute.wrapping_sub(u16::from_le_bytes([a, b]));
@@ -171,7 +172,7 @@ impl Seen {
 }
 
 impl Use {
-    /// What is written to an entry that is used now.
+    /// Returns an entry's updated access record. `before` is `None` for a new entry.
     pub(super) fn after(self, before: Option<Seen>) -> Seen {
         let (minute, random) = match self {
             Use::At(now) => return now,
@@ -186,7 +187,7 @@ impl Use {
         Seen([a, b, count])
     }
 
-    /// How dispensable an entry is.
+    /// Returns an entry's eviction score. Entries with higher scores are evicted first.
     pub(super) fn idleness(self, last: Seen) -> u32 {
         match self {
             Use::At(now) => last.age(now),
@@ -220,7 +221,7 @@ impl<'a> Entry<'a> {
         }
     }
 
-    /// Its memory in bytes.
+    /// Returns the entry's size in bytes.
     pub(super) fn size(self) -> usize {
         self.bytes.len()
     }
@@ -243,7 +244,7 @@ impl<'a> Entry<'a> {
         Some(Millis(u64::from_le_bytes(*time)))
     }
 
-    /// Reads the first cache lines of the entry. The result has no meaning.
+    /// Prefetches the entry's first cache lines by reading them. The result is meaningless.
     pub(super) fn read(self) -> u8 {
         self.bytes.iter().step_by(64).take(4).fold(0, |all, byte| all ^ byte)
     }
@@ -262,7 +263,7 @@ impl fmt::Debug for Entry<'_> {
 }
 
 impl New<'_> {
-    /// How many bytes it needs.
+    /// Returns the entry's length in bytes, without padding.
     fn length(&self) -> usize {
         HEADER + if self.expires.is_some() { EXPIRY } else { 0 } + self.key.len() + self.value.len()
     }
@@ -271,7 +272,7 @@ impl New<'_> {
         class(self.length()) * 2 + u8::from(self.expires.is_some())
     }
 
-    /// Writes it to the end of `out`, where it fills `size` bytes.
+    /// Appends the entry to `out`, padded to `size` bytes.
     fn write(&self, out: &mut Vec<u8>, size: usize) {
         let end = out.len() + size;
         let key = u32::try_from(self.key.len()).ok().filter(|length| length >> KEY_BITS == 0);
@@ -290,8 +291,8 @@ impl New<'_> {
     }
 }
 
-/// What an entry with an allocation of its own takes: its bytes, the vector, and the header of the allocation. When
-/// lengths are random, the allocator also loses about an eighth in gaps.
+/// Estimates the memory of an individually allocated entry: its bytes, the vector and the allocator's header.
+/// With random lengths, fragmentation adds about an eighth.
 fn own(bytes: &CowVec<u8>) -> usize {
     bytes.capacity() + bytes.capacity() / 8 + 40
 }
@@ -320,7 +321,7 @@ impl Class {
         Class { size, shift: most.next_power_of_two().ilog2(), count: 0, most, chunks: Vec::new() }
     }
 
-    /// The chunk and the position in it.
+    /// Returns an entry's chunk number and its byte offset in the chunk.
     fn find(&self, index: usize) -> (usize, usize) {
         (index >> self.shift, (index & ((1 << self.shift) - 1)) * self.size)
     }
@@ -335,7 +336,8 @@ impl Class {
         &mut self.chunks[chunk][from..from + self.size]
     }
 
-    /// The index of the entry with this number, counted from 0 without gaps.
+    /// Converts an entry's ordinal number to its index. Unlike ordinals, indexes can have gaps between
+    /// chunks.
     fn index(&self, number: usize) -> usize {
         ((number / self.most) << self.shift) | (number % self.most)
     }
@@ -361,7 +363,7 @@ impl Class {
         index
     }
 
-    /// Removes an entry. Returns the index of the one that is now at its place, if any.
+    /// Removes an entry. Returns the old index of the entry that moved into the gap, if any.
     fn remove(&mut self, index: usize) -> Option<usize> {
         let (chunk, from) = self.find(index);
         let (size, last) = (self.size, self.chunks.len() - 1);
@@ -385,7 +387,7 @@ impl Class {
 impl Clone for Entries {
     fn clone(&self) -> Entries {
         let (classes, large) = (self.classes.clone(), self.large.clone());
-        // The copies have no spare memory.
+        // Cloned vectors have no spare capacity, so recompute their size.
         let reserved = |large: &[Vec<CowVec<u8>>; 2]| large.iter().flatten().map(own).sum::<usize>();
         let bytes = self.bytes - reserved(&self.large) + reserved(&large);
         Entries { classes, large, bytes, counts: self.counts }
@@ -459,7 +461,7 @@ impl Entries {
         self.get_mut(place)[from..from + bytes.len()].copy_from_slice(bytes);
     }
 
-    /// Notes that an entry was read.
+    /// Records an access to an entry.
     pub(super) fn touch(&mut self, place: Place, now: Use) {
         let class = usize::from(place.class());
         let (chunk, from) = match self.classes.get_mut(class) {
@@ -479,7 +481,8 @@ impl Entries {
         last.copy_from_slice(&seen.0);
     }
 
-    /// Replaces the bytes of an entry from `at` on, if it stays in its class. Returns whether it does.
+    /// Replaces an entry's bytes from offset `at`. Does nothing and returns false if that would change its
+    /// size class.
     fn write(&mut self, place: Place, at: usize, bytes: &[u8], now: Use) -> bool {
         let length = at + bytes.len();
         if class(length) != place.class() / 2 {
@@ -495,7 +498,7 @@ impl Entries {
             self.bytes -= own(entry);
             if at < entry.len() {
                 entry.truncate(at);
-                // A short value must not keep the memory of a long one before it.
+                // Release excess capacity that is left over from a longer value.
                 entry.shrink_to(length * 2);
                 entry.reserve_exact(bytes.len());
             }
@@ -506,14 +509,14 @@ impl Entries {
         true
     }
 
-    /// Replaces the value of an entry, if it stays in its class. Returns whether it does.
+    /// Replaces an entry's value in place. Returns false if it would need a different size class.
     pub(super) fn replace(&mut self, place: Place, value: &[u8], now: Use) -> bool {
         let at = self.get(place).split();
         self.write(place, at, value, now)
     }
 
-    /// Appends to the value of an entry, if it stays in its class. Returns whether it does. A long value gets spare
-    /// memory, so that it is not copied each time.
+    /// Appends to an entry's value in place. Returns false if it would need a different size class. A large
+    /// value gets spare capacity, so that it isn't copied on every append.
     pub(super) fn append(&mut self, place: Place, more: &[u8], now: Use) -> bool {
         let entry = self.get(place);
         let at = entry.bytes.len() - usize::from(entry.bytes[4]);
@@ -546,7 +549,7 @@ impl Entries {
         Place::new(class, entries.push(new))
     }
 
-    /// Removes an entry. Returns the former place of the one that is now at its place, if any.
+    /// Removes an entry. Returns the old location of the entry that moved into the gap, if any.
     pub(super) fn remove(&mut self, place: Place) -> Option<Place> {
         let class = usize::from(place.class());
         self.counts[class % 2] -= 1;
@@ -559,7 +562,8 @@ impl Entries {
         (all.len() != place.index()).then(|| Place::new(place.class(), all.len()))
     }
 
-    /// A random entry, chosen by a random number; with `expiring`, one that expires.
+    /// Picks an entry using the random `number`. If `expiring` is true, only considers entries with an expiry
+    /// time.
     pub(super) fn random(&self, number: u64, expiring: bool) -> Option<Place> {
         let (first, step) = if expiring { (1, 2) } else { (0, 1) };
         let all = if expiring { self.counts[1] } else { self.counts.iter().sum() };

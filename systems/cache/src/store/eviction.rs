@@ -1,4 +1,4 @@
-//! The memory limit of a store, and which keys are removed when it is reached.
+//! A store's memory limit and eviction policies.
 
 use std::fmt;
 use std::str::FromStr;
@@ -7,7 +7,7 @@ use super::Millis;
 use super::entries::{Place, Seen, Use};
 use super::table::Table;
 
-/// How many random keys are compared. The one that was not used for the longest time, or least often, is removed.
+/// The number of keys sampled per eviction. The least recently or least frequently used sample is evicted.
 const SAMPLES: usize = 10;
 
 /// A limit for the memory of a store.
@@ -15,14 +15,14 @@ const SAMPLES: usize = 10;
 pub struct Limit {
     /// The memory for keys, values and their indexes, in bytes. 0 is no limit.
     pub bytes: usize,
-    /// What happens when it is used up.
+    /// The policy that applies when the limit is reached.
     pub policy: Policy,
 }
 
-/// What happens when the memory is used up, with the names of Redis.
+/// An eviction policy, named as in Redis.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
 pub enum Policy {
-    /// Commands that need memory are refused.
+    /// Commands that need memory are rejected.
     #[default]
     NoEviction,
     /// The least recently used keys are removed.
@@ -54,7 +54,7 @@ impl Policy {
         Policy::VolatileLfu,
     ];
 
-    /// Its name in Redis.
+    /// Returns the policy's name in Redis.
     pub fn name(self) -> &'static str {
         match self {
             Policy::NoEviction => "noeviction",
@@ -95,9 +95,9 @@ impl FromStr for Policy {
 #[derive(Clone, Debug, Default)]
 pub(super) struct Eviction {
     pub(super) limit: Limit,
-    /// How many keys were removed so far.
+    /// The number of keys evicted so far.
     pub(super) count: u64,
-    /// The state of the random numbers.
+    /// The state of the random number generator.
     random: u64,
 }
 
@@ -106,7 +106,7 @@ impl Eviction {
         Eviction { random: seed, ..Eviction::default() }
     }
 
-    /// How keys note that they are used now.
+    /// Returns how to record an access at `now` under the current policy.
     pub(super) fn note(&mut self, now: Millis) -> Use {
         if !matches!(self.limit.policy, Policy::AllKeysLfu | Policy::VolatileLfu) {
             return Use::At(Seen::at(now));
@@ -115,7 +115,7 @@ impl Eviction {
         Use::Counted { minute, random: u32::try_from(self.number() >> 32).unwrap_or(0) }
     }
 
-    /// The key that has to be removed next, with the number of its database, if any may be removed.
+    /// Returns the database and location of the next key to evict, or `None` if no key may be evicted.
     pub(super) fn choose<'a>(
         &mut self,
         databases: impl Iterator<Item = &'a Table> + Clone,

@@ -1,8 +1,9 @@
 //! The fields of a hash, in one of two forms.
 //!
-//! A small hash is *packed* into the value of its entry: each field and each value after a byte with its length. A
-//! large one has a table of its own. A hash never becomes small again, and the primary decides when it becomes large.
-//! So all copies have their fields in the same order, and a cursor of `HSCAN` stays valid after a failover.
+//! A small hash is *packed* into its entry's value, with a one-byte length before each field and value. A
+//! large hash has its own table. The primary decides when to convert a hash, and it is never converted back.
+//! All replicas therefore keep the fields in the same order, so an `HSCAN` cursor stays valid after a
+//! failover.
 
 use std::hash::BuildHasher as _;
 use std::mem;
@@ -13,19 +14,19 @@ use hashbrown::HashTable;
 
 use super::copy_on_write::CowVec;
 
-/// What a field of a large hash takes beside its bytes: its places in the table, and two allocations.
+/// The overhead per field of a large hash, in bytes. It covers the table slots and two allocations.
 const FIELD: usize = 96;
-/// What a large hash takes without its fields and its key.
+/// The fixed overhead of a large hash, in bytes.
 const LARGE: usize = 160;
 /// The number of fields in a chunk of a large hash. During a snapshot, a write copies only the chunks that it changes.
 const CHUNK: usize = 64;
 
-/// Up to which size a hash is packed.
+/// The size limits for a packed hash.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Packing {
-    /// The most fields.
+    /// The maximum number of fields.
     pub fields: usize,
-    /// The longest field or value, in bytes. More than 255 count as 255.
+    /// The maximum length of a field or value, in bytes. The limit is capped at 255.
     pub length: usize,
 }
 
@@ -52,7 +53,7 @@ pub(super) struct Large {
     /// The position of each field, by the hash of its name.
     positions: HashTable<usize>,
     hasher: SeedableRandomState,
-    /// Its memory.
+    /// The memory usage in bytes.
     pub(super) bytes: usize,
 }
 

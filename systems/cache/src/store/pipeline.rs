@@ -1,8 +1,8 @@
-//! Runs of `GET` and `SET` without options, the most frequent requests.
+//! Prefetching for pipelines of *plain* requests: `GET` and `SET` without options, which are the most common.
 //!
-//! Most of their time would be spent waiting for memory: for the hash table, for the place that it holds, and for the
-//! entry there. So the next requests of a pipeline are parsed first. Then this memory is read for all their keys at
-//! once, and the processor waits for all of it together. Then the requests are executed as any others.
+//! These requests would spend most of their time on cache misses, for the hash table, its bucket and the
+//! entry. We therefore parse several requests ahead and load the memory for all their keys together, so that
+//! the misses overlap. The requests are then executed as usual.
 
 use std::array;
 
@@ -66,7 +66,7 @@ impl Store {
         }
     }
 
-    /// Executes a request if it is `GET` or `SET` without options. Returns whether it is.
+    /// Executes a `GET` or `SET` without options. Returns false for any other request.
     #[doc(hidden)]
     pub fn execute_plain(&mut self, words: &[&[u8]], now: Millis, out: &mut impl Sink) -> bool {
         let spec = matches!(words.len(), 2 | 3).then(|| table::find(words).ok()).flatten();
@@ -74,7 +74,8 @@ impl Store {
         plain.map(|spec| Context::plain(now, out, |context| self.run(spec, words, context, None))).is_some()
     }
 
-    /// Executes such requests at the beginning of `bytes`, until `out` has more than `most` bytes. Returns their length.
+    /// Executes the plain requests at the start of `bytes`, until `out` exceeds `most` bytes. Returns the
+    /// number of input bytes consumed.
     #[doc(hidden)]
     pub fn execute_pipeline(&mut self, bytes: &[u8], now: Millis, most: usize, out: &mut Vec<u8>) -> usize {
         let mut done = 0;
@@ -95,8 +96,8 @@ impl Store {
     }
 }
 
-/// Reads the memory for the next requests of a pipeline into the caches of the processor, as far as they are plain. `store`
-/// returns where a key is. Returns the number of these requests.
+/// Prefetches the data for the next plain requests of a pipeline into the CPU cache, and returns the number
+/// of those requests. `store` maps a key to its store.
 pub fn read_ahead<'a>(bytes: &'a [u8], store: impl Fn(&'a [u8]) -> Option<&'a Store>) -> usize {
     read_ahead_in(bytes, |key| Some(&store(key)?.keys))
 }
@@ -113,7 +114,7 @@ fn read_ahead_in<'a>(bytes: &'a [u8], table: impl Fn(&'a [u8]) -> Option<&'a Tab
     count
 }
 
-/// The next plain requests, from `from` on, and their number.
+/// Parses up to `AHEAD` plain requests, starting at `from`. Returns the requests and their count.
 fn parse_ahead(bytes: &[u8], from: usize) -> ([Request<'_>; AHEAD], usize) {
     let (mut requests, mut count, mut end) = ([Request::default(); AHEAD], 0, from);
     for request in &mut requests {
@@ -137,7 +138,7 @@ fn parse(bytes: &[u8], from: usize) -> Option<Request<'_>> {
     Some(Request { key, value, end: bytes.len() - rest.len() })
 }
 
-/// The string at the beginning of `bytes`, of less than 10,000 bytes, and what follows it.
+/// Parses a bulk string of less than 10,000 bytes, and returns it with the remaining input.
 fn word(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
     let digit = |byte: &u8| usize::from(byte - b'0');
     let (length, rest) = match bytes {

@@ -1,8 +1,9 @@
 //! The hash table of a store, and the index of the keys that expire.
 //!
-//! The table holds only the [places](Place) of entries, of five bytes each. The memory of a hash table doubles when it
-//! grows, and is half empty then. So it has parts, and the largest gets twice as many keys as the smallest: they grow
-//! at different times, and together take about the same memory per key at any time. Each pause is short, too.
+//! The table only holds the five-byte [locations](Place) of entries. A hash table doubles when it grows,
+//! which leaves it half empty. This table is therefore split into parts, with the largest getting twice as
+//! many keys as the smallest. The parts grow at different times, which keeps the memory per key nearly
+//! constant and each resize pause short.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -19,10 +20,10 @@ use super::fields::Large;
 use super::pipeline::AHEAD;
 use crate::command::Expires;
 
-/// What a key takes in `due`, in bytes: 16 for the time and the hash, and unused places in the nodes of the tree, which
-/// are half full when keys arrive in the order of their times.
+/// The memory per key in `due`, in bytes. The time and hash take 16. The rest is unused space in B-tree
+/// nodes, which are half full if keys are inserted in expiry order.
 const DUE: usize = 36;
-/// A part with fewer places never shrinks.
+/// A part with a capacity below this never shrinks.
 const SMALL: usize = 64;
 /// A table with one part is split when it reaches this many keys. Most shards stay smaller, but a shard with a million
 /// keys in one part would pause for so long when it grows that its node would look silent.
@@ -45,7 +46,7 @@ pub(super) struct Table {
     pub(super) large: HashMap<Box<[u8]>, Large, SeedableRandomState>,
     pub(super) large_bytes: usize,
     pub(super) collections: LargeCollections,
-    /// How entries note that the current command uses them.
+    /// The method for recording the current command's accesses.
     pub(super) now: Use,
 }
 
@@ -128,7 +129,7 @@ impl Table {
         usize::try_from((x * self.parts.len() as u64) >> 16).unwrap_or(0)
     }
 
-    /// Where the entry of a key is, until the next change.
+    /// Returns the location of a key's entry, which is valid until the next change.
     pub(super) fn find(&self, key: &[u8]) -> Option<Place> {
         let hash = self.hash(key);
         self.parts[self.part(hash)].find(hash, |place| self.entries.get(*place).key() == key).copied()
@@ -138,13 +139,13 @@ impl Table {
         self.entries.get(place)
     }
 
-    /// Notes that an entry was read.
+    /// Records an access to an entry.
     pub(super) fn touch(&mut self, place: Place) {
         self.entries.touch(place, self.now);
     }
 
-    /// Reads the memory of these keys into the caches of the processor, each in its table. Each step reads one kind of
-    /// memory for all keys, so that none of them waits for another one.
+    /// Prefetches each key's data from its table into the CPU cache. Each step follows one level of
+    /// indirection for all keys, so that their cache misses overlap.
     pub(super) fn read_ahead(keys: &[Option<(&Table, &[u8])>; AHEAD]) {
         let buckets = keys.map(|key| {
             let (table, key) = key?;
@@ -237,7 +238,7 @@ impl Table {
     /// Removes an entry that the table does not refer to any more.
     fn free(&mut self, place: Place) {
         let Some(from) = self.entries.remove(place) else { return };
-        // Another entry has moved to its place.
+        // Another entry has moved into the gap, so update its location.
         let hash = self.hash(self.entries.get(place).key());
         let part = self.part(hash);
         let moved = self.parts[part].find_mut(hash, |place| *place == from);
@@ -262,7 +263,7 @@ impl Table {
         Some(length)
     }
 
-    /// Replaces a part of a string, which is first filled with zeros up to its end.
+    /// Overwrites part of a string, padding it with zeros first if it is too short.
     pub(super) fn overwrite(&mut self, key: &[u8], offset: usize, bytes: &[u8]) {
         let end = offset + bytes.len();
         match self.find(key).map(|place| self.get(place).value().len()) {
@@ -335,7 +336,8 @@ impl Table {
         *place.expect("every key in `due` is in the table")
     }
 
-    /// A random entry, chosen by a random number; with `expiring`, one that expires.
+    /// Picks an entry using the random `number`. If `expiring` is true, only considers entries with an expiry
+    /// time.
     pub(super) fn random(&self, number: u64, expiring: bool) -> Option<Place> {
         self.entries.random(number, expiring)
     }

@@ -1,4 +1,4 @@
-//! A store compared with a simple model, and its memory limit.
+//! Tests the store against a simple model, and tests its memory limit.
 
 use std::collections::BTreeMap;
 
@@ -115,7 +115,7 @@ proptest! {
         prop_assert_eq!(store.keys.bytes() - store.keys.index_bytes(), 0, "removed entries take no memory");
     }
 
-    /// A pipeline has the replies of its requests one by one, wherever it is cut.
+    /// A pipeline gets the same replies as individual requests, no matter where its bytes are split.
     #[test]
     fn pipeline_equals_single_requests(
         requests in prop::collection::vec((0..20_u8, proptest::option::of(0..1200_usize), any::<bool>()), 1..80),
@@ -171,7 +171,7 @@ fn size_classes_are_the_smallest_that_fit() {
     assert!(class(4097) > class(4096));
 }
 
-/// Parts that grow at the same time would double the memory of the table at once.
+/// If all parts grew at the same time, the table's memory would double in one step.
 #[test]
 fn table_memory_per_key_is_even() {
     let mut store = Store::with_random_seed(256);
@@ -264,7 +264,7 @@ fn allkeys_lfu_keeps_keys_that_were_used_often() {
             run(&mut store, &mut journal, NOW, &[b"GET", format!("key{key:05}").as_bytes()]);
         }
         let later = Millis(NOW.0 + minutes * 60_000);
-        // Another length: the counter moves with the key.
+        // A different length moves the entry, and its LFU counter must move with it.
         assert!((0..50).all(|key| set(&mut store, later, key, 200, None)));
         assert!((100..6000).all(|key| set(&mut store, Millis(later.0 + 1000), key, 100, None)));
         (0..100).filter(|key| has(&store, *key)).count()

@@ -219,7 +219,7 @@ impl<'b> Call<'_, 'b> {
         }
     }
 
-    /// Makes a change, as a replica will.
+    /// Applies an effect with the same code that replicas use, and records it.
     fn apply(&mut self, key: &[u8], effect: Effect) {
         self.notify_if_new(key);
         self.table().apply(&effect);
@@ -272,7 +272,7 @@ fn copy(bytes: &[u8]) -> Bytes {
     Bytes::copy_from_slice(bytes)
 }
 
-/// The arguments as pairs, for the command with this name.
+/// Splits the arguments into pairs. If their number is odd, returns an arity error for the command `name`.
 fn pairs<'a, 'b>(name: &str, arguments: &'a [&'b [u8]]) -> Result<&'a [[&'b [u8]; 2]], Refused> {
     match arguments.as_chunks() {
         (pairs, []) => Ok(pairs),

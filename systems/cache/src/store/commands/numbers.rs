@@ -34,12 +34,12 @@ pub(crate) fn incrbyfloat(call: &mut Call<'_, '_>, arguments: &[&[u8]]) -> Done 
     call.text(Some(sum.as_bytes()))
 }
 
-/// A number with a fraction. Redis adds with more bits than it prints, so 0.1 and 0.2 make 0.3 there. Here they do
-/// because numbers below 10^21 are added as decimals.
+/// A floating-point operand. Redis adds with more precision than it prints, so 0.1 + 0.2 gives 0.3. To match
+/// that, numbers below 10^21 are added as fixed-point decimals.
 #[derive(Clone, Copy)]
 pub(super) struct Float {
     pub(super) binary: f64,
-    /// In units of the last place.
+    /// The value multiplied by 10 to the power of `PLACES`, if it fits.
     decimal: Option<i128>,
 }
 

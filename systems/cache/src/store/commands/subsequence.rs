@@ -56,7 +56,7 @@ pub(crate) fn lcs(call: &mut Call<'_, '_>, arguments: &[&[u8]]) -> Done {
     call.text(Some(b"len")).and(call.integer(common.len()))
 }
 
-/// The contiguous parts of the subsequence, each as its range in both strings, the last one first.
+/// Returns the subsequence's contiguous runs from last to first, each as a range in both strings.
 fn matches(one: &[u8], other: &[u8]) -> Vec<[Range<usize>; 2]> {
     // The length of the subsequence for the first `a` and `b` bytes.
     let at = |a: usize, b: usize| a * (other.len() + 1) + b;
