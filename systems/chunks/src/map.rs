@@ -99,21 +99,22 @@ impl<V: Clone> Map<V> {
         chunks.range_mut::<[u8], _>(upto).next_back().expect("a chunk stands under the empty key").1
     }
 
-    /// The map's own copy of this key, and its value, which can be changed. None if the map does not have the key.
+    /// Returns the stored key and a mutable reference to its value, or `None` if the key is missing.
     pub fn find_mut(&mut self, key: &[u8]) -> Option<(&Bytes, &mut V)> {
         let from = (Bound::Included(key), Bound::Unbounded);
         self.chunk_to_change(key)?.range_mut::<[u8], _>(from).next().filter(|(found, _)| *found == key)
     }
 
-    /// The value of a key, which can be changed. No value is copied if the map does not have the key.
+    /// Returns a mutable reference to a key's value. No values are copied if the key is missing.
     pub fn get_mut(&mut self, key: &[u8]) -> Option<&mut V> {
         self.chunk_to_change(key)?.get_mut(key)
     }
 
-    /// The chunk in which to change the value of a key. None if it would have to be copied for a key that it lacks.
+    /// Returns a key's chunk for writing. If the chunk is shared and lacks the key, returns `None` to avoid
+    /// copying it.
     fn chunk_to_change(&mut self, key: &[u8]) -> Option<&mut Chunk<V>> {
         let chunk = self.chunk_mut(key);
-        // A chunk that no clone shares is searched once, not twice.
+        // Only check for the key if the chunk is shared, because the caller searches the chunk again.
         if Arc::get_mut(chunk).is_none() && !chunk.contains_key(key) {
             return None;
         }
