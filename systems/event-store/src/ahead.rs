@@ -1,7 +1,7 @@
-//! Notices events whose times are ahead of this node's clock.
+//! Detects event timestamps that are ahead of this node's clock.
 //!
-//! This happens if the clock of a leader was wrong for long. Times never fall from one event to the next, so all further
-//! events get the same time, until the clocks have caught up.
+//! This happens if a leader's clock was wrong for a long time. Timestamps never decrease, so all new events
+//! get the same timestamp until the clocks catch up.
 
 use std::sync::{Arc, OnceLock};
 
@@ -10,14 +10,14 @@ use node::Clock;
 
 use crate::figures::{Figures, Metric};
 
-/// Clocks of different nodes always differ a little, in seconds.
+/// The clock skew that is tolerated without a warning, in seconds.
 const USUAL: u64 = 10;
 
 /// Compares the time of the last event with the clock.
 pub(crate) struct Ahead {
     /// Set once the node has started.
     pub(crate) clock: Arc<OnceLock<Clock>>,
-    /// Whether the log says that the last event is ahead.
+    /// True if a warning has been logged and still applies.
     reported: bool,
     figures: Figures,
 }
@@ -27,7 +27,7 @@ impl Ahead {
         Ahead { clock: Arc::default(), reported: false, figures }
     }
 
-    /// To be called after new events.
+    /// Updates the metric and the warning. Call this after applying new events.
     pub(crate) fn update(&mut self, store: &Store) {
         let (Some(clock), Some(time)) = (self.clock.get(), store.last_time()) else { return };
         let seconds = time.0.saturating_sub(clock.now().wall.0) / 1_000_000_000;

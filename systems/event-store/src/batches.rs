@@ -1,8 +1,9 @@
-//! The call `BatchAppend`: a client sends any number of appends, each in one or more messages, and gets an answer to each.
+//! The `BatchAppend` call. A client streams appends, each in one or more messages, and gets one response per
+//! append.
 //!
-//! An append is carried out whether or not the client reads the answers. Otherwise clients that do not read would keep the
-//! memory that all appends share, and stop those of others. So each call runs its appends in a task of its own.
-//! An append only begins once there is a place for its answer, which bounds the answers that are not read.
+//! Each call runs in its own task, so appends finish even if the client doesn't read the responses.
+//! Otherwise, such a client would hold on to the shared append memory and block other clients. An append only
+//! starts once it has a slot in the response queue, which bounds the number of unread responses.
 
 use std::collections::BTreeMap;
 use std::pin::pin;
@@ -30,16 +31,16 @@ use crate::incomplete::Share;
 use crate::redirect::Redirect;
 use crate::writing::{Place, Writer, place};
 
-/// How many appends of one call are in progress or have an answer that the client has not read, at most.
+/// The maximum number of appends per call that are in progress or have an unread response.
 const AT_ONCE: usize = 1024;
-/// How many appends of a burst go to the log together, if it commits quickly.
+/// The number of appends from a burst that are submitted together when commits are fast.
 const SLICE: u64 = 20;
-/// The longest text of an id.
+/// The maximum length of an ID string.
 const LONGEST_ID: usize = 64;
 
 type Answer = Result<BatchAppendResp, Status>;
 
-/// Carries out the appends of a call, and returns the answers. They end when the client is gone.
+/// Executes a call's appends, and returns the response stream. Dropping the stream cancels the call.
 pub(crate) fn answers(
     caller: Caller,
     messages: Streaming<BatchAppendReq>,
@@ -71,14 +72,14 @@ async fn carry_out(
     let mut error = None;
     let appends = appends.filter_map(|next| future::ready(next.map_err(|why| error = Some(why)).ok()));
     appends.for_each_concurrent(None, |ready| Box::pin(answer(&caller, writer, redirect, ready))).await;
-    // An error ends the call, so it comes after the answers to all appends before it.
+    // An error ends the call, so send it after the responses to all earlier appends.
     if let Some(why) = error {
         // The client may be gone.
         let _ = answers.send(Err(why)).await;
     }
 }
 
-/// Carries out an append, and queues its answer.
+/// Executes an append, and queues its response.
 async fn answer(caller: &Caller, writer: &Writer, redirect: &Redirect, (batch, place, memory): Ready) {
     let answer = match append(caller, writer, batch).await {
         Ok(answer) => Ok(answer),
@@ -88,7 +89,7 @@ async fn answer(caller: &Caller, writer: &Writer, redirect: &Redirect, (batch, p
     place.send(answer);
 }
 
-/// An append, the place of its answer, and its memory.
+/// An append with its response slot and its memory reservation.
 type Ready = (Batch, mpsc::OwnedPermit<Answer>, Option<tokio::sync::OwnedSemaphorePermit>);
 
 /// The receiving side of a call.
@@ -100,7 +101,7 @@ struct Call {
 }
 
 impl Call {
-    /// The next append that can be carried out. None at the end of the call.
+    /// Returns the next append that is ready to execute, or `None` at the end of the call.
     ///
     /// # Errors
     /// The rest of the call cannot be interpreted, or there is no memory for it.
@@ -110,8 +111,9 @@ impl Call {
         answers: &mpsc::Sender<Answer>,
     ) -> Result<Option<Ready>, Status> {
         let Call { messages, collected, begun } = self;
-        // A client that keeps many appends open sends them in bursts. Handled whole, a burst leaves the disk and the
-        // client idle while it is decoded. In slices it needs more syncs, which only pays if they are short.
+        // A client with many outstanding appends sends them in bursts. Decoding a whole burst first would
+        // leave the disk and the client idle. Splitting it takes more fsyncs, so it only pays off if they are
+        // fast.
         *begun += 1;
         if begun.is_multiple_of(SLICE) && writer.commits_quickly() {
             tokio::task::yield_now().await;
@@ -124,7 +126,7 @@ impl Call {
             if batch.refusal.is_none() {
                 batch.refusal = prepare_metadata(writer, &batch).await.err();
             }
-            // The memory comes last: an append that has it never waits for its client.
+            // Reserve memory last, so that an append never holds a reservation while waiting for its client.
             let ready = async {
                 let place = answers.clone().reserve_owned().await.ok()?;
                 Some((place, writer.reserve_memory(batch.size).await))
@@ -157,8 +159,8 @@ fn late(why: &str) -> Error {
 /// Appends the events of a complete batch, and returns the response.
 ///
 /// # Errors
-/// Nothing was appended, since no leader is known. This must end the call: clients then look for another node, but
-/// stay here if the error is a part of a response. An invalid login also ends the call, because clients only send their
+/// Fails without appending if no leader is known. This must end the call, because clients don't try another
+/// node if the error is inside a response. An invalid login also ends the call, because clients only send
 /// credentials when they open one.
 async fn append(caller: &Caller, writer: &Writer, batch: Batch) -> Answer {
     use batch_append_resp::ExpectedStreamPosition as Echo;
@@ -175,7 +177,8 @@ async fn append(caller: &Caller, writer: &Writer, batch: Batch) -> Answer {
         Expected::Exists => Echo::StreamExists(Empty {}),
         Expected::Exactly(revision) => Echo::StreamPosition(revision),
     });
-    // A copy: a slice would keep the whole message in memory until the client reads the answer.
+    // Copy the name, because a slice would keep the whole message in memory until the client reads the
+    // response.
     let name = options.stream_identifier.as_ref().map(|stream| &stream.stream_name);
     let name = name.filter(|name| name.len() <= LONGEST_NAME);
     let name = name.map_or_else(Bytes::new, |name| Bytes::copy_from_slice(name));
@@ -233,7 +236,7 @@ struct Batch {
     options: Option<batch_append_req::Options>,
     sent: Vec<ProposedMessage>,
     size: usize,
-    /// Why it is refused, if that is known before it is complete. Then its events are not kept.
+    /// The error, if the append was rejected early. Its events are then discarded.
     refusal: Option<Error>,
 }
 
@@ -269,12 +272,12 @@ impl Batch {
 
 /// The appends of a call that are not complete yet.
 struct Collected {
-    /// The largest append, in bytes.
+    /// The maximum size of an append, in bytes.
     most: usize,
     open: BTreeMap<EventId, Batch>,
-    /// How much memory they take, in bytes.
+    /// The total size of the incomplete appends, in bytes.
     size: usize,
-    /// Their memory, among that of all calls.
+    /// This call's share of the node's memory for incomplete appends.
     share: Share,
 }
 
@@ -283,11 +286,11 @@ impl Collected {
         Collected { most: writer.most, open: BTreeMap::new(), size: 0, share: writer.incomplete.share() }
     }
 
-    /// Adds a message to its append, and returns the append once it is complete. An append that is refused does not
+    /// Adds a message to its append, and returns the append once it is complete. Rejecting an append doesn't
     /// affect the others.
     ///
     /// # Errors
-    /// Too many appends are incomplete. The rest of the call cannot be carried out.
+    /// Fails if too many appends are incomplete, which ends the call.
     fn add(&mut self, message: BatchAppendReq) -> Result<Option<Batch>, Error> {
         let most = self.most;
         let number = match convert::id(message.correlation_id.as_ref()) {
@@ -302,13 +305,13 @@ impl Collected {
             let mut batch = self.open.remove(&number).unwrap_or_default();
             self.size -= batch.size;
             batch.add(message, most);
-            // A complete append still waits for its turn.
+            // Keep counting a complete append's memory while it waits to execute.
             self.share.set(self.size + batch.size);
             return Ok(Some(batch));
         }
         self.change(number, |batch| batch.add(message, most));
         self.share.set(self.size);
-        // Other appends of the call can only be completed if this one does not wait for memory.
+        // Reject this append, because waiting for memory would keep the call's other appends from completing.
         if self.size > 4 * most {
             let why = "this call has too much data in incomplete appends: finish some appends first";
             self.change(number, |batch| batch.refuse(Error::Request(why.into())));

@@ -32,7 +32,7 @@ pub(crate) fn id(given: Option<&Uuid>) -> Result<EventId, Error> {
     }
 }
 
-/// An id in the form that the client wants: as two halves, or as text.
+/// Converts an ID to the format that the client requested: two 64-bit integers or a string.
 pub(crate) fn shown(id: EventId, in_halves: bool) -> Uuid {
     let value = if in_halves {
         let half = |at| i64::from_be_bytes(std::array::from_fn(|byte| id.0[at + byte]));
@@ -44,12 +44,12 @@ pub(crate) fn shown(id: EventId, in_halves: bool) -> Uuid {
     Uuid { value: Some(value) }
 }
 
-/// Whether a client wants ids as two halves.
+/// True if the client requested IDs as two 64-bit integers.
 pub(crate) fn wants_halves(option: Option<&UuidOption>) -> bool {
     matches!(option.and_then(|option| option.content), Some(uuid_option::Content::Structured(_)))
 }
 
-/// A count as the API has it. One that is too large becomes the largest.
+/// Converts a count to the API's `i32`, saturating on overflow.
 pub(crate) fn signed(count: impl TryInto<i32>) -> i32 {
     count.try_into().unwrap_or(i32::MAX)
 }
@@ -62,7 +62,7 @@ pub(crate) fn filter_text(given: filter_options::Filter) -> FilterText {
     FilterText::new(field, expression.regex, expression.prefix)
 }
 
-/// A negative duration is none at all.
+/// Converts a duration from the API. Negative values become zero.
 pub(crate) fn duration(given: wire::event_store::client::Duration) -> Duration {
     let seconds = Duration::from_secs(u64::try_from(given.seconds).unwrap_or(0));
     seconds.saturating_add(Duration::from_nanos(u64::try_from(given.nanos).unwrap_or(0)))
@@ -116,8 +116,8 @@ fn recorded_event(event: Event, ids_in_halves: bool) -> RecordedEvent {
     }
 }
 
-/// Converts an expected state from the API, which has the same four states in several types. A request without one is
-/// refused: it may have a state that this server does not know.
+/// Converts an expected state from the API, which repeats the same four states in several types. A missing
+/// state is rejected, because the client may have sent one that this server doesn't know.
 #[macro_export]
 macro_rules! expected {
     ($given:expr, $kind:path, $exactly:ident) => {{

@@ -24,7 +24,7 @@ pub(crate) const LOGIN_REQUIRED: &str = "login-required";
 /// Why a request failed, or may have failed.
 #[derive(Debug)]
 pub(crate) enum Error {
-    /// The store refused the command. The expected state is that of the request.
+    /// The store rejected the command. Includes the state that the request expected.
     Refused(Refusal, Expected),
     /// The append is invalid, and was not sent to the store.
     Invalid(Invalid),
@@ -34,7 +34,7 @@ pub(crate) enum Error {
     Request(String),
     /// The events are in a damaged file.
     Damaged(Damaged),
-    /// The cluster did not reply. If `is_unknown`, the request may have been carried out.
+    /// The cluster didn't respond. If `is_unknown` is true, the request may have been executed.
     Cluster { why: String, is_unknown: bool },
 }
 
@@ -59,12 +59,12 @@ impl From<Damaged> for Error {
     }
 }
 
-/// The error for a request that this node cannot carry out. Nothing was changed.
+/// Returns the error for a request that this node can't execute. The request had no effect.
 pub(crate) fn broken(why: &dyn Display) -> Error {
     Error::Cluster { why: why.to_string(), is_unknown: false }
 }
 
-/// The error for a request that lacks something.
+/// Returns the error for a missing request field.
 pub(crate) fn missing_part(what: &str) -> Status {
     Status::invalid_argument(format!("the request has no {what}"))
 }
@@ -86,12 +86,12 @@ pub(crate) fn received(why: Status, most: usize) -> Status {
     if why.code() != Code::OutOfRange {
         return why;
     }
-    // The gRPC library says the length only in its text: "found 20000000 bytes, the limit is: …".
+    // The gRPC library only reports the length in its message: "found 20000000 bytes, the limit is: …".
     let size = why.message().split(' ').find_map(|word| word.parse().ok());
     size.map_or(why, |size| Error::from(Invalid::Size { size, most }).into())
 }
 
-/// The number for an expected state in errors.
+/// Returns the numeric code that errors use for an expected state.
 fn number(expected: Expected) -> i64 {
     match expected {
         Expected::NoStream => -1,
@@ -124,7 +124,7 @@ pub(crate) fn exception<const N: usize>(
     status
 }
 
-/// The error for a request that another node can carry out. Clients go on there.
+/// Returns the error that redirects a client to the leader.
 pub(crate) fn not_leader(leader: &EndPoint) -> Status {
     let more =
         [("leader-endpoint-host", leader.address.clone()), ("leader-endpoint-port", leader.port.to_string())];
@@ -196,7 +196,7 @@ fn packed(name: &str, details: &impl Message) -> Any {
 }
 
 impl Error {
-    /// The error as a part of the response to a batch append, which has other codes.
+    /// Converts the error for use inside a batch append response, which has different status codes.
     pub(crate) fn into_part(self) -> shared::Status {
         let (code, details) = match &self {
             Error::Refused(Refusal::Deleted(stream), _) => {

@@ -5,11 +5,11 @@ use wire::event_store::client::Empty;
 use wire::event_store::client::server_features::server_features_server::ServerFeatures;
 use wire::event_store::client::server_features::{SupportedMethod, SupportedMethods};
 
-/// The version of `KurrentDB` whose responses these are.
+/// The `KurrentDB` version that this server emulates.
 const VERSION: &str = "26.1.0";
 
-/// Each service with its methods and their features, in lower case. Clients refuse to call what is not listed, or fall
-/// back to a slower call.
+/// The services with their methods and features, in lowercase. If a method isn't listed, clients either
+/// report an error or fall back to a slower method.
 const SERVICES: [(&str, &[&str], &[&str]); 3] = [
     ("event_store.client.streams.streams", &["read", "append", "batchappend", "delete", "tombstone"], &[]),
     ("kurrentdb.protocol.v2.streams.streamsservice", &["appendsession", "appendrecords"], &[]),

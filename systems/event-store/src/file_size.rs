@@ -5,8 +5,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use events::{Limits, Store, View};
 
-/// The size for new stores without `--event-file-size`, in bytes. On start, a node reads up to about three times as
-/// much.
+/// The file size for new stores without `--event-file-size`, in bytes. At startup, a node reads up to about
+/// three times this amount.
 pub(crate) const DEFAULT: u64 = 32 << 20;
 
 /// The size that this node requests, and the current one. Clones share the current one.
@@ -22,13 +22,13 @@ impl FileSize {
         FileSize { requested, current: Arc::default() }
     }
 
-    /// To be called whenever the store has changed.
+    /// Refreshes the current size. Call this whenever the store changes.
     pub(crate) fn update(&self, store: &Store) {
         self.current.store(store.limits().map_or(0, |limits| limits.bytes), Ordering::Relaxed);
     }
 
-    /// The limits that the next command must carry, if the size has to change. If the size is unknown, `latest` gets the
-    /// state of the cluster.
+    /// Returns the limits to attach to the next command, if the size must change. If the current size is
+    /// unknown, awaits `latest` for the cluster's state.
     pub(crate) async fn change<E>(
         &self,
         latest: impl Future<Output = Result<View, E>>,
@@ -56,7 +56,7 @@ mod tests {
 
     use super::*;
 
-    /// An append, and the entry of the log that has it.
+    /// Returns an append command and a log entry to apply it with.
     fn append() -> (Command, Entry) {
         let event = NewEvent { id: EventId([1; 16]), kind: "x".into(), ..NewEvent::default() };
         let write = Write { stream: "a".into(), expected: Expected::Any, events: vec![event] };

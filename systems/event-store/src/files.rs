@@ -18,19 +18,21 @@ use wal::attachment::{Sums, file_name};
 
 use crate::errors::{Error, broken};
 
-/// How many files are open at a time, at most.
+/// The maximum number of cached open files.
 const OPEN: usize = 64;
-/// How many threads read files at a time, at most.
+/// The maximum number of threads for ordinary file reads.
 const READERS: usize = 16;
-/// How many long operations run at a time, at most. They have threads of their own, so reads do not wait for them.
+/// The maximum number of concurrent long operations. They have a separate limit so that they don't block
+/// reads.
 const LONG: usize = 4;
 
-/// How many operations use the index of categories and types at a time, at most. They may have to compute it first.
+/// The maximum number of concurrent operations on the category and type index. They may have to build it
+/// first.
 const INDEXED: usize = 4;
-/// The folder of that index, in the data directory.
+/// The index's subdirectory in the data directory.
 const INDEX: &str = "index";
 
-/// The event files in a folder.
+/// The event files in a directory.
 #[derive(Debug)]
 pub(crate) struct Folder {
     path: PathBuf,
@@ -127,7 +129,7 @@ pub(crate) trait Job: Clone + Send + 'static {
 
     fn read(&mut self, archive: &Archive<impl Files>) -> Result<Self::Found, Damaged>;
 
-    /// Whether it needs the index of categories and types, which only the archive of the event files has.
+    /// True if the job needs the category and type index, which is only available with the event files.
     fn uses_index(&self) -> bool {
         false
     }
@@ -154,7 +156,7 @@ impl Shelf {
         &self.archive
     }
 
-    /// Runs an operation that may take long on another thread. The token is cancelled when the caller stops waiting for the
+    /// Runs a long operation on another thread. The token is cancelled when the caller stops waiting for the
     /// result.
     pub(crate) async fn run<T: Send + 'static>(
         &self,
@@ -182,7 +184,7 @@ impl Shelf {
         let turn = Arc::clone(turns).acquire_owned().await.map_err(|why| broken(&why))?;
         let archive = Arc::clone(&self.archive);
         let run = tokio::task::spawn_blocking(move || {
-            // This is released when the operation ends, even if the caller no longer waits for it.
+            // Hold the permit until the operation ends, even if the caller stops waiting.
             let _turn = turn;
             operation(&archive)
         });

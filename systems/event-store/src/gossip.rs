@@ -16,14 +16,14 @@ use wire::event_store::client::gossip::{ClusterInfo, EndPoint, MemberInfo};
 
 use crate::convert;
 
-/// How long an answer waits for an election. Some clients give up after a few errors, and never connect again.
+/// How long a request waits for a leader to be elected. Some clients give up for good after a few errors.
 const ELECTION: Duration = Duration::from_secs(1);
 const LOOK: Duration = Duration::from_millis(20);
 
 /// The service `Gossip` of one node.
 pub(crate) struct Members(pub(crate) Handle<AuthStore>);
 
-/// The instance id of a member, which stays the same.
+/// Returns a member's stable instance ID.
 fn instance(node: NodeId) -> EventId {
     EventId((u128::from(node.0) + 1).to_be_bytes())
 }
@@ -44,8 +44,8 @@ impl Members {
     /// Waits until this node knows a leader.
     ///
     /// # Errors
-    /// It does not. With an answer that names no leader, the client for Python asks this node again and again. After an
-    /// error it asks the next one.
+    /// Fails if no leader is known in time. An error makes the Python client try the next node, whereas a
+    /// response without a leader makes it keep asking this node.
     async fn await_leader(&self) -> Result<(), Status> {
         let deadline = Instant::now() + ELECTION;
         while self.0.status().replica.leader.is_none() {

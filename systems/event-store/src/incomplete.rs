@@ -1,7 +1,7 @@
-//! Bounds the memory of appends that are not complete yet, over all calls of a node.
+//! Limits the memory used by incomplete appends, across all calls on a node.
 //!
-//! Clients can begin appends and never finish them. If the others waited for memory, they could do so for ever. So if there is
-//! too much, the call that has been silent for longest is given up.
+//! Clients can start appends and never finish them, so waiting for memory could block forever. Instead, when
+//! the limit is exceeded, the call that has been idle longest is cancelled.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -9,20 +9,20 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tokio_util::sync::CancellationToken;
 use tonic::Status;
 
-/// The memory is at least this, in bytes: what a single call can have, see `Collected`.
+/// The lowest possible limit, in bytes. A single call may use this much (see `Collected`).
 const LEAST: usize = 4 * crate::args::LARGEST_APPEND;
 
 /// The memory of incomplete appends. Clones share it.
 #[derive(Clone)]
 pub(crate) struct Incomplete {
     calls: Arc<Mutex<Calls>>,
-    /// How much there can be, in bytes.
+    /// The limit, in bytes.
     most: usize,
 }
 
 #[derive(Default)]
 struct Calls {
-    /// The size of each call in bytes, and what gives it up. The one that has been silent for longest comes first.
+    /// Each call's size in bytes and its cancellation token, with the longest idle call first.
     all: BTreeMap<u64, (usize, CancellationToken)>,
     size: usize,
     next: u64,
@@ -46,16 +46,16 @@ impl Incomplete {
     }
 }
 
-/// What one call has.
+/// One call's share of the memory.
 pub(crate) struct Share {
     of: Incomplete,
-    /// Its number among the calls, if it has anything.
+    /// The call's key in `Calls::all`, if it holds any memory.
     number: Option<u64>,
     given_up: CancellationToken,
 }
 
 impl Share {
-    /// The call has sent something, and now has so many bytes.
+    /// Sets the call's memory usage in bytes, and marks it as the most recently active call.
     pub(crate) fn set(&mut self, size: usize) {
         if size == 0 && self.number.is_none() {
             return;
@@ -79,10 +79,10 @@ impl Share {
         }
     }
 
-    /// Waits for something that the call needs.
+    /// Awaits `wanted`, unless the call is cancelled first.
     ///
     /// # Errors
-    /// The call is given up. What was incomplete has no effect.
+    /// Fails if the call was cancelled to free memory. Its incomplete appends have no effect.
     pub(crate) async fn wait<T>(&self, wanted: impl Future<Output = T>) -> Result<T, Status> {
         let why = "this node has no memory left for incomplete appends";
         let given_up = self.given_up.run_until_cancelled(wanted).await;

@@ -1,4 +1,4 @@
-//! Appends to several streams in one step: the service `StreamsService` of the second version of the API.
+//! Atomic multi-stream appends: the `StreamsService` of API version 2.
 
 use bytes::Bytes;
 use events::access::Caller;
@@ -19,21 +19,21 @@ use crate::convert::signed;
 use crate::errors::{Error, missing_part, received};
 use crate::streams::Service;
 
-/// The numbers for the states of a stream, other than revisions.
+/// The codes for stream states that aren't revisions.
 const NO_STREAM: i64 = -1;
 const ANY: i64 = -2;
 const EXISTS: i64 = -4;
 const DELETED: i64 = -5;
 const TOMBSTONED: i64 = -6;
 
-/// The names of the formats of data, from number 1.
+/// The names of the data formats, whose codes start at 1.
 const FORMATS: [&str; 4] = ["Json", "Protobuf", "Avro", "Bytes"];
 
-/// An append as it is decoded.
+/// A decoded append request.
 #[derive(Default)]
 struct Decoded {
     append: MultiAppend,
-    /// The number that the client has sent for each condition.
+    /// The expected state that the client sent for each condition.
     states: Vec<i64>,
 }
 
@@ -53,8 +53,8 @@ impl Decoded {
         Ok(())
     }
 
-    /// The conditions that do not hold in a view. If the stream that the store has named is not among them, it has
-    /// changed again since, or has only some of the events: then the refusal itself is the violation.
+    /// Returns the conditions that fail in `view`. If none is for the rejected stream, that stream has
+    /// changed since or has only some of the events. The store's rejection is then reported as the violation.
     fn violations(&self, view: &View, refused: &Bytes, actual_state: i64) -> Vec<violations::Violation> {
         let conditions = || self.append.conditions.iter().enumerate();
         let violation = |index: Option<usize>, stream: &Bytes, actual_state| {
@@ -84,7 +84,7 @@ fn number(state: State) -> i64 {
 }
 
 impl Service {
-    /// Appends to several streams. If the store refuses that, returns at least one violation.
+    /// Appends to several streams. If the store rejects the append, returns at least one violation.
     async fn append_to_several(
         &self,
         caller: &Caller,
@@ -113,7 +113,8 @@ impl Service {
             Err(Error::Invalid(Invalid::Size { size, most })) => return Err(too_large(size, most)),
             Err(why) => return Err(self.redirect.apply(why.into()).await),
         };
-        // The store names one stream. This node has applied the refused entry, so its state shows the others.
+        // The store only reports one stream. This node has applied the rejected entry, so its state shows any
+        // others.
         let view = self.reader.view(false).await?;
         Ok(Err(decoded.violations(&view, &stream, actual_state)))
     }
@@ -212,7 +213,7 @@ impl StreamsService for Service {
     }
 }
 
-/// After about so many bytes of violations, an error lists no more.
+/// The approximate limit on the size of the violations in an error, in bytes.
 const MAX_DETAILS: usize = 4 << 10;
 
 /// The memory that a request takes while its session is incomplete, in bytes.
@@ -285,7 +286,7 @@ fn too_large(size: usize, most: usize) -> Status {
     detailed(Code::Aborted, message, "AppendTransactionSizeExceeded", &details)
 }
 
-/// An error with details of this name, by which clients recognize it.
+/// Builds an error with typed details. Clients recognize the error by `name`.
 fn detailed(code: Code, message: String, name: &str, details: &impl Message) -> Status {
     let type_url = format!("type.googleapis.com/kurrentdb.protocol.v2.streams.errors.{name}ErrorDetails");
     let details = Some(Any { type_url, value: details.encode_to_vec().into() });

@@ -13,10 +13,10 @@ use events::group::STREAM_PREFIX;
 use events::{Event, Filter, Store};
 use tokio::sync::watch;
 
-/// If there are more new events than this at once, as after a snapshot, all subscriptions are woken.
+/// If an update has more new events than this, for example after a snapshot, all subscriptions are woken.
 const MANY: u64 = 10_000;
-/// If there are more than this, all subscriptions with a filter are woken. That takes less time than to apply each filter to
-/// each event.
+/// If an update has more new events than this, all filtered subscriptions are woken. That is cheaper than
+/// testing every event against every filter.
 const MANY_FILTERED: usize = 256;
 
 /// The subscriptions that wait for events. Clones share them.
@@ -30,9 +30,9 @@ pub(crate) struct News {
 /// The subscriptions to events that a filter selects.
 #[derive(Debug, Default)]
 struct Filtered {
-    /// By the text of the filter: many programs use the same.
+    /// The subscriptions, grouped by filter string because many clients use the same filter.
     groups: HashMap<String, Group>,
-    /// The least position at which one of them is due.
+    /// The lowest position at which any subscription is due.
     due: Arc<AtomicU64>,
 }
 
@@ -45,7 +45,7 @@ struct Group {
 
 #[derive(Debug)]
 struct Member {
-    /// It is also woken by the event before this position.
+    /// The subscription is woken when the store's next position reaches this value, even if no event matches.
     due: Arc<AtomicU64>,
     waiting: watch::Sender<()>,
 }
@@ -54,15 +54,15 @@ struct Member {
 #[derive(Debug)]
 pub(crate) struct Listener {
     news: watch::Receiver<()>,
-    /// With a filter: when it is due, and when the first of all is.
+    /// For a filtered subscription, its own due position and the lowest due position of all subscriptions.
     due: Option<[Arc<AtomicU64>; 2]>,
 }
 
 impl Listener {
-    /// Only later events end the next wait.
+    /// Marks all events so far as seen, so that only later events end the next wait.
     pub(crate) fn mark_unchanged(&mut self) {
         self.news.mark_unchanged();
-        // It is not known yet when it is due, so the next event wakes it, whatever that is.
+        // The due position isn't known yet, so wake on the next event even if it doesn't match.
         self.set_due(0);
     }
 
@@ -73,11 +73,11 @@ impl Listener {
         }
     }
 
-    /// Waits until there may be new events. If there is a filter, the wait also ends when `position` is the next one,
-    /// whatever the events before it.
+    /// Waits until there may be new events. With a filter, also returns when the store's next position
+    /// reaches `position`, even if no event matched.
     pub(crate) async fn changed(&mut self, position: u64) {
         self.set_due(position);
-        // The sender is there as long as this receiver.
+        // This can't fail, because the sender outlives the receiver.
         let _ = self.news.changed().await;
     }
 }
@@ -112,7 +112,7 @@ impl News {
         Listener { news, due: Some([due, Arc::clone(&filtered.due)]) }
     }
 
-    /// Wakes the subscriptions that events after this position concern.
+    /// Wakes the subscriptions that are affected by the events after position `after`.
     pub(crate) fn spread(&self, store: &Store, after: u64) {
         self.all.send_replace(());
         let mut streams = self.streams.lock().unwrap_or_else(PoisonError::into_inner);
@@ -169,7 +169,7 @@ impl Filtered {
         members.push(member);
     }
 
-    /// Wakes the subscriptions whose filter is concerned, and those that are due before the event at position `next`.
+    /// Wakes the subscriptions whose filter matches, and those whose due position is at most `next`.
     fn wake(&mut self, next: u64, is_concerned: impl Fn(&Filter) -> bool) {
         let are_due = self.due.load(Ordering::SeqCst) <= next;
         if are_due {

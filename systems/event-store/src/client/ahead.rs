@@ -1,4 +1,4 @@
-//! Warns if times in the past are unreliable, since the clock of a node was wrong.
+//! Warns when a node's wrong clock has made temporal queries unreliable.
 
 use std::io::Write as _;
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -15,11 +15,11 @@ use super::Channel;
 use super::events::created;
 use super::time::shown;
 
-/// Clocks always differ a little, in nanoseconds.
+/// The clock skew that is tolerated without a warning, in nanoseconds.
 const USUAL: u64 = 10_000_000_000;
 
-/// Warns if the last event is later than a question about the past, and later than now. Then recent events have times
-/// that are too late, and the answer lacks them. Says nothing if the last event cannot be read.
+/// Warns if the last event's timestamp is later than both `as_of` and the current time. Recent events then
+/// have future timestamps, so the result omits them. Prints nothing if the last event can't be read.
 pub(super) async fn warn(channel: Channel, as_of: Option<At>) {
     let Some(At::Time(asked)) = as_of else { return };
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_nanos();

@@ -1,4 +1,4 @@
-//! Times as people write them.
+//! Parses and formats human-readable timestamps.
 
 use toml::value::{Datetime, Offset};
 use wire::read_models::moment::At;
@@ -25,18 +25,18 @@ pub(super) fn moment(text: &str) -> Result<At, String> {
     Ok(At::Time(seconds.saturating_mul(1_000_000_000).saturating_add(fraction)))
 }
 
-/// The number of days from 1970-01-01 to a date. Years are counted from March, so that a leap day is the last of its
-/// year, and the days before each month follow a straight line.
+/// Returns the number of days from 1970-01-01 to a date. Years start in March here, so that the leap day
+/// comes last and a linear formula gives each month's offset.
 fn days(year: i64, month: i64, day: i64) -> i64 {
     let (year, month) = if month > 2 { (year, month - 3) } else { (year - 1, month + 9) };
     365 * year + year / 4 - year / 100 + year / 400 + (153 * month + 2) / 5 + day - 1 - 719_468
 }
 
-/// A time in nanoseconds since 1970, such as 2026-11-22T10:00:00.25Z.
+/// Formats nanoseconds since the Unix epoch as a timestamp such as `2026-11-22T10:00:00.25Z`.
 pub(super) fn shown(nanoseconds: u64) -> String {
     let (seconds, fraction) = (nanoseconds / 1_000_000_000, nanoseconds % 1_000_000_000);
     let (day, clock) = (i64::try_from(seconds / 86_400).unwrap_or(0), seconds % 86_400);
-    // The last year that begins by this day, and the last month in it.
+    // Find the year that contains this day, and then the month.
     let mut year = 1970 + day / 366;
     while days(year + 1, 1, 1) <= day {
         year += 1;
@@ -54,7 +54,7 @@ mod tests {
 
     #[test]
     fn time_is_read_with_its_offset() {
-        // As `date -u +%s` says.
+        // The expected values come from `date -u +%s`.
         for (text, seconds) in [
             ("1970-01-01T00:00:00Z", 0),
             ("2000-02-29T12:00:00Z", 951_825_600),

@@ -26,7 +26,7 @@ use crate::errors::Error;
 use crate::figures::{Metric, Subscription};
 use crate::news::Listener;
 
-/// How many messages can wait for a task.
+/// The capacity of a task's inbox.
 const INBOX: usize = 16;
 /// How often a task checks that its node still leads.
 const LEADERSHIP_CHECK: Duration = Duration::from_millis(250);
@@ -39,18 +39,18 @@ const LOG_INTERVAL: Duration = Duration::from_secs(10);
 
 /// A message to the task of a group.
 pub(super) enum Message {
-    /// Adds a consumer that can have so many events. The reply is none if the group admits no more.
+    /// Adds a consumer with the given limit on in-flight events. The reply is `None` if the group is full.
     Connect(usize, Client, oneshot::Sender<Option<Connection>>),
     Answer(ConsumerId, Vec<EventId>, Action),
     Disconnect(ConsumerId),
     Activity(oneshot::Sender<Activity>),
 }
 
-/// What a consumer's call gets from the task.
+/// The consumer's end of its connection to the task.
 pub(super) struct Connection {
     pub(super) id: ConsumerId,
     pub(super) pages: mpsc::Receiver<Vec<Delivery>>,
-    /// Why the pages have ended, unless the group has dropped the consumer.
+    /// The error that closed `pages`. Nothing is sent if the group dropped the consumer.
     pub(super) error: oneshot::Receiver<Status>,
 }
 
@@ -65,7 +65,7 @@ pub(super) struct Activity {
     pub(super) denial: Option<Denial>,
 }
 
-/// The way to a task. The task ends when this is dropped.
+/// A handle to a task. Dropping it aborts the task.
 pub(super) struct Running {
     version: u64,
     term: Term,
@@ -107,7 +107,7 @@ impl Running {
         self.version >= group.version() && self.term >= term && !self.has_ended()
     }
 
-    /// None if the task has ended.
+    /// Returns the group's activity, or `None` if the task has ended.
     pub(super) async fn activity(&self) -> Option<Activity> {
         let (reply, activity) = oneshot::channel();
         self.inbox.send(Message::Activity(reply)).await.ok()?;
@@ -153,10 +153,10 @@ impl Task {
         }
     }
 
-    /// Runs until the group cannot go on here, and returns the error for its consumers.
+    /// Runs until this node can no longer serve the group, and returns the error to send to its consumers.
     async fn serve(&mut self, mut dispatcher: Box<Dispatcher>) -> Result<std::convert::Infallible, Status> {
         loop {
-            // This comes before the view is taken, so that all later events end the wait.
+            // Reset the listener before taking the view, so that no later event is missed.
             self.news.mark_unchanged();
             let (returned, Step { command, due, parked, .. }) = self.step(dispatcher).await?;
             dispatcher = returned;

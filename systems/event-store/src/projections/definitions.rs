@@ -15,14 +15,16 @@ use crate::files::Job;
 pub(crate) struct Outputs(Arc<Mutex<BTreeSet<String>>>);
 
 impl Outputs {
-    /// Replaces them by those of a registry.
+    /// Replaces the set with the registry's output streams.
     pub(super) fn update(&self, registry: &Registry) {
         let emitting = registry.versions().filter(|version| version.definition.emits());
         *self.0.lock().unwrap_or_else(PoisonError::into_inner) = emitting.map(Version::output).collect();
     }
 
-    /// Refuses changes by clients of indexes, which they could not read, and of streams that are only for projections. All nodes rely on the definitions, and their
-    /// metadata could hide some. An event from elsewhere in an output stream stops the projection.
+    /// Rejects client writes to indexes and to streams that are reserved for projections.
+    ///
+    /// A write to an index couldn't be read back. All nodes rely on the definitions stream, and its metadata
+    /// could hide definitions. A foreign event in an output stream would stop the projection.
     pub(crate) fn check_client(&self, stream: &[u8]) -> Result<(), Error> {
         let name = String::from_utf8_lossy(stream);
         let described = name.strip_prefix("$$").unwrap_or(&name);
@@ -42,7 +44,7 @@ impl Outputs {
     }
 }
 
-/// The operation that finds out which projections exist.
+/// A job that reads the registry of projections.
 #[derive(Clone)]
 pub(super) struct ReadRegistry(pub(super) View);
 

@@ -1,4 +1,5 @@
-//! Applies new events to all projections, on a thread of its own: the node's event loop never waits for it.
+//! Applies new events to all projections. This runs on a separate thread, so it never blocks the node's event
+//! loop.
 
 use std::thread;
 use std::time::{Duration, Instant};
@@ -21,21 +22,21 @@ use crate::writing::Writer;
 
 /// After this time, the thread looks for new events even if it was not woken.
 const LOOK: Duration = Duration::from_secs(1);
-/// How long a view is used at most. While it is, the store copies what it changes.
+/// The time limit for using one view. While a view exists, the store must copy the data that it changes.
 const TURN: Duration = Duration::from_millis(100);
-/// How long the first read may take, and how long later attempts at most.
+/// The initial and the maximum timeout for reading the first view.
 const FIRST_READ: Duration = Duration::from_millis(250);
 const LONGEST_READ: Duration = Duration::from_secs(10);
 /// How long to wait for a leader after a start, before asking again.
 const ELECTION: Duration = Duration::from_millis(20);
-/// After each view, the thread rests for so long: under load, one view then serves many events.
+/// The pause after each view, which lets one view cover many events under load.
 const REST: Duration = Duration::from_millis(2);
-/// How many appends of emitted events can wait.
+/// The capacity of the queue for appending emitted events.
 const APPENDS: usize = 16;
 /// The number of snapshot requests that can wait.
 const SNAPSHOTS: usize = 16;
 
-/// What the thread needs of its node.
+/// The parts of the node that the projection thread uses.
 pub(crate) struct Node {
     pub(crate) handle: Handle<AuthStore>,
     pub(crate) news: News,
@@ -46,19 +47,19 @@ pub(crate) struct Node {
 
 /// A request for a view.
 struct Wanted {
-    /// It must have events after this position, unless a request waits for the thread.
+    /// The view must have events after this position, unless a request is waiting for the thread.
     after: u64,
-    /// There are no projections, so this can wait.
+    /// True if there are no projections, so the view isn't urgent.
     is_idle: bool,
-    /// There is something to do after some time, even without new events.
+    /// True if the thread needs to wake periodically, even without new events.
     has_output: bool,
     reply: oneshot::Sender<View>,
 }
 
-/// Starts the thread. Each state can take `most_memory`, in bytes.
+/// Starts the projection thread. `most_memory` limits each projection's state, in bytes.
 ///
 /// # Errors
-/// The system cannot start it.
+/// Fails if the thread can't be spawned.
 pub(crate) fn start(
     node: Node,
     files: StateFiles,
@@ -93,22 +94,24 @@ async fn send_views(
     mut wanted: mpsc::Receiver<Wanted>,
 ) {
     let mut all = news.of(&Source::All);
-    // After a start, the node may not know yet which entries of its log are committed. So the first view is one that has
-    // all that was acknowledged: otherwise a projection could seem not to exist, and its files superfluous.
+    // At startup, the node may not know which log entries are committed, so the first view uses a
+    // linearizable read. In a stale view, a projection could be missing and its files would look obsolete.
     let (mut has_all, mut allowed) = (false, FIRST_READ);
     while let Some(Wanted { after, is_idle, has_output, reply }) = wanted.recv().await {
         let mut is_due = false;
         let view = loop {
-            // Without projections, only a request about them matters, and appends cost nothing here.
+            // Without projections, wait for a request instead of for events, so that appends have no
+            // overhead.
             if is_idle && after > 0 && !is_due {
                 is_due = timeout(LOOK, projections.wake.notified()).await.is_ok();
             }
-            // This comes before the view is taken, so that all later events end the wait.
+            // Reset the receiver before taking the view, so that no later event is missed.
             all.mark_unchanged();
             let reply = if has_all {
                 handle.stale(()).await
             } else {
-                // Right after a start, the request to the leader may be lost. Another one is faster than its timeout.
+                // Just after startup, the request to the leader may be lost. Retrying is faster than waiting
+                // for its timeout.
                 let Ok(reply) = timeout(allowed, handle.read(())).await else {
                     allowed = (2 * allowed).min(LONGEST_READ);
                     continue;
@@ -134,7 +137,8 @@ async fn send_views(
     }
 }
 
-/// Appends emitted events. Whether that succeeds shows in the stream, and the thread sends again what is missing there.
+/// Appends emitted events. Failures are only logged, because the thread resends events that are missing from
+/// the stream.
 async fn append(writer: Writer, mut appends: mpsc::Receiver<Append>) {
     while let Some(append) = appends.recv().await {
         for write in append.writes {
@@ -198,7 +202,7 @@ fn run(
                     tracing::error!(%why, "some projections cannot continue until these events can be read");
                 }
                 trouble = Some(why);
-                // Others may have new events soon.
+                // Only pause briefly, because other projections may get new events.
                 thread::sleep(TURN);
             }
         }

@@ -1,11 +1,11 @@
-//! States of the past: how many can be in memory, and which are kept for a while.
+//! Caches historical projection states, and limits their memory.
 //!
-//! A long list has several answers, and all of them are from one state: after the first, a client asks for the state at that
-//! position. Computing it again for each answer would take longer than the list itself, so it is kept for a while. If it is
-//! not there any more, the answer is the same, only later.
+//! A long listing has several pages, which must all come from the same state. The client therefore requests
+//! later pages at the first page's position. Recomputing that state for each page would cost more than the
+//! listing itself, so it is cached briefly. A cache miss only makes the response slower.
 //!
-//! Each of these states can be as large as a projection may become. So those that are kept take no more than one such state
-//! together, and those that are being computed neither.
+//! Each state can be as large as the memory limit for a projection. That limit also applies to all cached
+//! states together, and separately to all states that are being computed.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -15,28 +15,29 @@ use projections::{Fold, Id, Scope};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, sleep_until};
 
-/// How long a state is kept after it was last needed. Meanwhile, new events copy the records that they change.
+/// How long a state stays cached after its last use. Meanwhile, new events must copy the records that they
+/// change.
 const KEPT: Duration = Duration::from_secs(10);
-/// What a kept state counts at least, in bytes, so that there are not too many of them.
+/// The minimum size charged for a cached state, in bytes. This bounds the number of states.
 const LEAST: u64 = 1 << 20;
 
-/// States that were needed a moment ago, the latest last. Clones share them.
+/// A cache of recently used states, oldest first. Clones share the cache.
 #[derive(Clone)]
 pub(crate) struct Listings {
     kept: Arc<Mutex<VecDeque<(Fold, Instant)>>>,
-    /// How much memory they can take, in bytes.
+    /// The cache's memory limit, in bytes.
     most: u64,
     /// The memory for states that are being computed, in MiB.
     room: Arc<Semaphore>,
 }
 
-/// In MiB, and not 0.
+/// Converts bytes to MiB, with a minimum of 1.
 fn mebibytes(bytes: u64) -> u32 {
     u32::try_from(bytes >> 20).unwrap_or(u32::MAX).max(1)
 }
 
 impl Listings {
-    /// `most` is what the state of a projection can take, in bytes.
+    /// Creates an empty cache. `most` is the memory limit for a projection's state, in bytes.
     pub(crate) fn new(most: u64) -> Listings {
         let room = Arc::new(Semaphore::new(mebibytes(most) as usize));
         Listings { kept: Arc::default(), most, room }
@@ -46,13 +47,13 @@ impl Listings {
         self.kept.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Waits until there is memory to compute a state of this size, or of the largest possible one.
+    /// Reserves memory to compute a state, waiting if necessary. If `size` is unknown, reserves the maximum.
     pub(super) async fn room(&self, size: Option<u64>) -> Option<OwnedSemaphorePermit> {
         let size = size.unwrap_or(self.most).min(self.most);
         Arc::clone(&self.room).acquire_many_owned(mebibytes(size)).await.ok()
     }
 
-    /// The state of a version at this position, if it is kept and has all records in this scope.
+    /// Returns a version's cached state at `position`, if it covers `scope`.
     pub(super) fn find(&self, id: &Id, position: u64, scope: &Scope) -> Option<Fold> {
         let all = self.all();
         let is_it = |(fold, _): &&(Fold, Instant)| {
@@ -63,8 +64,8 @@ impl Listings {
         all.iter().find(is_it).map(|(fold, _)| fold.clone())
     }
 
-    /// Keeps a state for the next answer, unless others need the memory. If they gave way instead, two long lists at the same
-    /// time would compute their states again for each answer.
+    /// Caches a state for the next page, if there is room. Evicting other states instead would make two
+    /// concurrent listings recompute their states for every page.
     pub(super) fn keep(&self, fold: Fold) {
         let until = Instant::now() + KEPT;
         let is_it = |(other, _): &(Fold, Instant)| {

@@ -1,8 +1,8 @@
 //! Projections on one node: their state, and the services `Projections` and `Queries`.
 //!
-//! Which projections exist is a matter of events in the stream `$projections`, so all nodes have the same. Each node
-//! computes the state for itself, on a thread of its own (`folding`), stores it from time to time (`state_files`), and
-//! serves queries from it (`service`). `rebuilds` and `snapshots` serve the subcommands of those names.
+//! Events in the `$projections` stream define the projections, so all nodes have the same set. Each node
+//! computes their state on a separate thread (`folding`), saves it periodically (`state_files`), and serves
+//! queries from it (`service`). `rebuilds` and `snapshots` serve the subcommands of those names.
 
 mod definitions;
 mod folding;
@@ -40,14 +40,14 @@ pub(crate) use state_files::StateFiles;
 /// How long to wait for the latest states, if the thread is busy.
 const PATIENCE: Duration = Duration::from_secs(2);
 
-/// What requests see of this node's projections. Clones share it.
+/// The projection states that are published to request handlers. Clones share them.
 #[derive(Clone)]
 pub(crate) struct Projections {
     known: Arc<Mutex<Known>>,
-    /// Whether a request waits for news of the projections.
+    /// True if a request is waiting for updated states.
     is_asked: Arc<AtomicBool>,
-    /// Requests need the records of projections that include this position. Copies of a large state are cheap, but the next
-    /// changes of the state are not.
+    /// Records are only published for projections that have reached this position. Cloning a large state is
+    /// cheap, but copy-on-write makes its next changes expensive.
     needed: Arc<AtomicU64>,
     /// Changes whenever there are new states.
     progress: watch::Sender<()>,
@@ -66,7 +66,7 @@ struct Known {
     position: u64,
 }
 
-/// What requests see of a version.
+/// The published state of a projection version.
 #[derive(Clone)]
 struct Shown {
     /// The state without its records.
@@ -130,16 +130,16 @@ impl Projections {
         self.known.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Asks the thread for news, and for the records of projections that include the position `needed`. `progress` changes
-    /// when they are there.
+    /// Asks the thread to publish its states, with records for the projections that have reached position
+    /// `needed`. `progress` signals when they are ready.
     fn ask(&self, needed: u64) {
         self.needed.fetch_min(needed, Ordering::AcqRel);
         self.is_asked.store(true, Ordering::Release);
         self.wake.notify_one();
     }
 
-    /// The states after all events up to this position, or earlier ones if the thread does not answer in time. They have
-    /// records if they include the position `needed`.
+    /// Returns the published states once the registry has reached `position`, or older states after a
+    /// timeout. States that have reached `needed` include their records.
     async fn latest(&self, position: u64, needed: u64) -> Known {
         let mut progress = self.progress.subscribe();
         let changed = async {
@@ -154,8 +154,8 @@ impl Projections {
         self.known().clone()
     }
 
-    /// Frees the records that requests had, if none waits for them now. Otherwise, the next events would copy what they
-    /// change, which can be a single large record.
+    /// Frees the published records, unless a request is waiting. Otherwise, new events would have to copy the
+    /// records that they change, and even one record can be large.
     fn free_records(&self) {
         if self.progress.receiver_count() > 0 {
             return;
@@ -165,7 +165,7 @@ impl Projections {
         drop(all);
     }
 
-    /// Shows the latest states to requests, if one waits for them.
+    /// Publishes the latest states, if a request has asked for them.
     fn publish(&self, runner: &Runner<impl Storage>) {
         if !self.is_asked.swap(false, Ordering::AcqRel) {
             return;
