@@ -19,7 +19,7 @@ use private_net::{HELPER, Network, Settings, address, on_host};
 
 const N1: NodeId = NodeId(1);
 const N2: NodeId = NodeId(2);
-/// Only a hang takes longer.
+/// A timeout that only a hang can exceed.
 const DEADLINE: Option<Duration> = Some(Duration::from_mins(1));
 
 macro_rules! named {
@@ -34,7 +34,7 @@ fn main() -> ExitCode {
     if env::args().any(|word| word == "--ignored") {
         return ExitCode::SUCCESS;
     }
-    // As `cargo nextest` asks for the names of tests.
+    // `cargo nextest` uses this flag to list the tests.
     if env::args().any(|word| word == "--list") {
         println!("hosts: test");
         return ExitCode::SUCCESS;

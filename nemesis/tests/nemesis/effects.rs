@@ -113,11 +113,12 @@ fn because(bite: &Effect) -> &str {
     because
 }
 
-/// The reason why the fault had an effect. Checks that it has none without clients.
+/// Asserts that the fault had an effect, and returns the reason. Also checks whether the effect requires
+/// client ops.
 fn bit(fault: &Fault, injected: &Evidence, healed: &Evidence) -> String {
     let effect = effect_of(fault, injected, healed, met(5));
     assert!(effect.is_observed(), "{fault}: {}", because(&effect));
-    // Later ops meet a restarted node, even if there was none during the outage.
+    // A restart affects later ops, even if no op ran during the outage.
     let needs_clients = !["kill", "power", "bit-flip", "wipe", "restart"].contains(&fault.kind().name());
     assert_eq!(effect_of(fault, injected, healed, met(0)).is_observed(), !needs_clients, "{fault}");
     because(&effect).to_owned()
@@ -306,7 +307,7 @@ fn clock_must_have_moved_and_been_used() {
     missed(&drift, &begun(), &ended(-100, 7));
     missed(&drift, &begun(), &ended(490, 7));
     missed(&drift, &begun(), &none);
-    // Of some programs, only the wall clock can be made wrong.
+    // For some programs, only the wall clock can be skewed.
     let ended = |stamps| used(stamps, 0, read(wall(-490), wall(0), 0));
     let message = bit(&drift, &begun(), &ended(3));
     assert_eq!(message, "n1 used its wall clock 3 times while it drifted by -490 ms");

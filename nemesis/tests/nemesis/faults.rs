@@ -1,4 +1,4 @@
-//! Every fault, carried out on a simple model of a cluster.
+//! Injects every kind of fault into a simple model of a cluster.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -22,7 +22,7 @@ struct State {
     troubled: BTreeSet<(NodeId, String)>,
 }
 
-/// Dead nodes with a flipped bit refuse to start.
+/// The state of the disks. A node with a flipped bit fails to restart.
 #[derive(Default)]
 struct Disks {
     rotten: Nodes,

@@ -95,7 +95,8 @@ fn replay_leaves_the_others_to_faults_beside_the_leader() {
     let again = injected(&play(&mut Nemesis::new(again, cluster(3), 99, LIMIT), led_by(3)));
     assert_eq!((&*again[0].1, &*again[1].1), ("clock n3 (drift -50%)", "clock n1 n2 (drift +50%)"));
 
-    // The same if the others began first, and not if the one had ended before.
+    // The same applies if the other nodes' drift starts first, unless it ends before the leader's drift
+    // starts.
     let others_for = |seconds| {
         let others = Step { end: End::Until(Time::seconds(seconds)), ..drift(Who::Minority, 50) };
         let leader = Step {

@@ -1,4 +1,4 @@
-//! Random schedules: their mix of faults, and that the cluster can usually work.
+//! Tests that random schedules mix faults well and usually leave the cluster available.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -32,7 +32,7 @@ impl Run {
         Run { process, stdout: String::new(), now: Duration::ZERO, _core: core }
     }
 
-    /// Runs a program to its end, which must be a success.
+    /// Runs a program to completion, and asserts that it succeeds.
     fn whole(program: &Program, seed: u64) -> Run {
         let mut run = Run::start(program, seed);
         run.until(24 * HOUR);
@@ -60,7 +60,7 @@ impl Run {
     }
 }
 
-/// Whether this machine refuses tracing. Any other failure of the check is the tracer's.
+/// True if this machine doesn't allow tracing. Any other failure of the check is a tracer bug.
 #[expect(clippy::print_stdout, reason = "a test that is skipped says why")]
 fn is_skipped() -> bool {
     let Err(why) = check_machine() else { return false };

@@ -14,9 +14,9 @@ use crate::sys::Mapping;
 pub(crate) struct Shared {
     /// How far the clock is ahead, in nanoseconds.
     pub(crate) offset: AtomicI64,
-    /// How often it was read.
+    /// The number of clock reads.
     pub(crate) count: AtomicU64,
-    /// The offset that the last reading got.
+    /// The offset that was applied to the last read.
     pub(crate) last_offset: AtomicI64,
 }
 
@@ -27,35 +27,35 @@ pub struct Clock {
     shared: Mapping,
 }
 
-/// How programs have read a [`Clock`]. They record this themselves.
+/// Read statistics for a [`Clock`], recorded by the programs that use it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub struct Readings {
     /// The number of readings since the file was created.
     pub count: u64,
-    /// The offset that the last reading got, in nanoseconds.
+    /// The offset that was applied to the last read, in nanoseconds.
     pub last_offset: i64,
 }
 
 impl Clock {
-    /// Opens the clock in this file. A new file has the true time.
+    /// Opens or creates a clock file. A new clock has an offset of zero.
     pub fn open(path: &Path) -> io::Result<Clock> {
         let file = File::options().read(true).write(true).create(true).truncate(false).open(path)?;
         Ok(Clock { path: path::absolute(path)?, shared: Mapping::of(&file)? })
     }
 
-    /// The arguments with which [`HELPER`](crate::HELPER) starts `program` under this `name`, with this clock. The
-    /// arguments of the program follow.
+    /// Returns the arguments that make [`HELPER`](crate::HELPER) run `program` with this clock and with
+    /// `name` as `argv[0]`. Append the program's own arguments to them.
     pub fn helper_arguments(&self, scope: Scope, program: &Path, name: &OsStr) -> Vec<OsString> {
         vec![scope.word().into(), self.path.clone().into(), program.into(), name.into()]
     }
 
-    /// From now on, the clock is this many nanoseconds ahead of the true time. It never shows a time before 1970.
+    /// Sets the clock `offset` nanoseconds ahead of real time. It never reports a time before 1970.
     pub fn set_offset(&self, offset: i64) {
         self.shared.get().offset.store(offset, Ordering::SeqCst);
     }
 
-    /// How programs have read it.
+    /// Returns the read statistics.
     pub fn readings(&self) -> Readings {
         let Shared { count, last_offset, .. } = self.shared.get();
         // A stub writes in the opposite order, so the offset is never older than the count.

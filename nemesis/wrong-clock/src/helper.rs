@@ -1,6 +1,6 @@
-//! The helper process: has itself traced, and becomes the program.
+//! The helper process, which attaches a tracer to itself and then execs the program.
 //!
-//! So the program has the helper's process id, parent and group, and its exit status needs no forwarding.
+//! The program keeps the helper's process ID, parent and group, so its exit status needs no forwarding.
 
 use std::ffi::{OsStr, OsString};
 use std::io;
@@ -17,22 +17,23 @@ use crate::Clock;
 #[cfg(target_arch = "x86_64")]
 use crate::tracer::trace_this_process;
 
-/// The name under which this program [starts another one with a wrong clock](Clock::helper_arguments).
+/// The `argv[0]` that makes this executable [start a program with a skewed clock](Clock::helper_arguments).
 pub const HELPER: &str = "wrong-clock";
 
-/// The name under which it tries that on itself, and the name under which it then reads the time.
+/// The `argv[0]` values for the two stages of the self-test: skewing the clock, and reading it.
 const TRIAL: &str = "wrong-clock-trial";
 const TRIAL_READER: &str = "wrong-clock-reader";
 
 const THIS_PROGRAM: &str = "/proc/self/exe";
 
-/// The exit code if the program cannot be started: that of wrong arguments in this workspace.
+/// The exit code if the program can't be started. This workspace uses the same code for usage errors.
 const NOT_STARTED: u8 = 254;
 
 /// Whether `main` has called [`helper`]. Any other program would run its own `main` in place of a helper.
 static HAS_HELPER: AtomicBool = AtomicBool::new(false);
 
-/// Which of the programs that a helper starts, directly or through scripts, get the wrong clock.
+/// Selects the programs that get the skewed clock, among those that a helper starts directly or through
+/// scripts.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub enum Scope {
@@ -56,7 +57,7 @@ impl Scope {
     }
 }
 
-/// Does the work of a helper process if these arguments of `main` are those of one, and returns its exit code.
+/// Runs as a helper and returns the exit code, if `arguments` are a helper's command line.
 #[expect(clippy::print_stderr, reason = "the parent of a helper reads its standard error")]
 pub fn helper(arguments: &[OsString]) -> Option<ExitCode> {
     HAS_HELPER.store(true, Ordering::Relaxed);
@@ -79,7 +80,7 @@ pub fn helper(arguments: &[OsString]) -> Option<ExitCode> {
     }))
 }
 
-/// Tries whether a program gets a wrong clock on this machine. The error is one sentence.
+/// Checks that clock skew works on this machine. The error message is one sentence.
 pub fn check_machine() -> io::Result<()> {
     let unsupported = |why: String| Err(io::Error::new(io::ErrorKind::Unsupported, why));
     if !HAS_HELPER.load(Ordering::Relaxed) {
@@ -97,7 +98,7 @@ pub fn check_machine() -> io::Result<()> {
     )
 }
 
-/// Starts this program again, with a clock that stands at 1970.
+/// Re-executes this program with its clock fixed at the Unix epoch.
 fn trial() -> io::Result<ExitCode> {
     // This file stays open across `exec`, and leaves nothing behind.
     let file = memfd_create(c"wrong-clock", MFdFlags::empty())?;

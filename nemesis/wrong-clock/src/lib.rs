@@ -32,7 +32,7 @@ pub use clock::{Clock, Readings};
 pub use helper::{HELPER, Scope, check_machine, helper};
 pub use program::bypasses_libc;
 
-/// For `map_err`: says what could not be done.
+/// Returns a `map_err` closure that adds the failed action to the message.
 fn cannot<E: Into<io::Error>>(what: &str) -> impl FnOnce(E) -> io::Error {
     move |error| {
         let error: io::Error = error.into();

@@ -1,12 +1,12 @@
-//! Tells from the file of a program how it reads the time.
+//! Inspects an executable to determine how it reads the time.
 
 use std::fs;
 use std::io::{self, Read as _};
 use std::path::Path;
 
-/// Whether a preloaded library cannot change this program's clock: it is written in Go, or linked statically.
+/// True for Go programs and static binaries, whose clocks a preloaded library can't change.
 pub fn bypasses_libc(program: &Path) -> io::Result<bool> {
-    /// Go puts this before the description of a build.
+    /// The marker that precedes Go's build information.
     const GO: &[u8] = b"\xff Go buildinf:";
     /// A dynamically linked program names its loader at the beginning.
     const LOADER: &[u8] = b"/ld-";

@@ -1,4 +1,4 @@
-//! The system calls for which `nix` has no safe form, and the machine code of the stubs.
+//! Wrappers for system calls that have no safe API in `nix`, and the stubs' machine code.
 #![expect(unsafe_code, reason = "this file holds all of the crate's")]
 
 use std::fs::File;
@@ -11,7 +11,7 @@ use nix::unistd::{ForkResult, Pid};
 
 use crate::clock::Shared;
 
-/// The code that a process gets into its vDSO, and the positions of its parts.
+/// The code that is injected into a process's vDSO, and the offsets of its parts.
 #[cfg(target_arch = "x86_64")]
 pub(crate) mod stubs {
     use std::mem::offset_of;
@@ -20,7 +20,7 @@ pub(crate) mod stubs {
 
     use crate::clock::Shared;
 
-    /// Addresses, which the tracer fills in: of the mapped clock, and of the kernel's functions.
+    /// Slots that the tracer fills with the addresses of the mapped clock and the kernel's functions.
     pub(crate) const CLOCK_ADDRESS: u64 = 0;
     pub(crate) const REAL_CLOCK_GETTIME: u64 = 8;
     pub(crate) const REAL_GETTIMEOFDAY: u64 = 16;
@@ -61,7 +61,7 @@ pub(crate) mod stubs {
     }
 }
 
-/// The file of a clock, in memory.
+/// A memory-mapped clock file.
 #[derive(Debug)]
 pub(crate) struct Mapping(*mut Shared);
 
@@ -106,7 +106,8 @@ pub(crate) fn fork() -> io::Result<ForkResult> {
     Ok(unsafe { nix::unistd::fork() }?)
 }
 
-/// Lets this tracer attach where Yama allows only ancestors to. Without Yama the call fails, and is not needed.
+/// Allows `tracer` to attach even if Yama restricts ptrace to ancestors. Without Yama, the call fails
+/// harmlessly.
 pub(crate) fn allow_tracer(tracer: Pid) {
     // SAFETY: the call takes no pointer.
     unsafe { libc::prctl(libc::PR_SET_PTRACER, libc::c_long::from(tracer.as_raw())) };

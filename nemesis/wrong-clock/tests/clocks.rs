@@ -51,7 +51,7 @@ fn main() -> ExitCode {
     ExitCode::SUCCESS
 }
 
-/// `reader.c`, linked in both ways.
+/// Static and dynamic builds of `reader.c`.
 struct Programs {
     folder: PathBuf,
     linked_statically: PathBuf,

@@ -1,4 +1,4 @@
-//! Our client and replies that were written by hand after the description of the API.
+//! Tests our client against responses handwritten from the API documentation.
 #![expect(clippy::unwrap_used, reason = "a test may stop where it stands")]
 
 use nemesis_net::Port;

@@ -1,4 +1,5 @@
-//! What every server of the API does, seen through our client: the one at `TOXIPROXY_URL` if it is set, otherwise ours.
+//! API conformance tests. They run our client against `TOXIPROXY_URL` if it is set, and otherwise against our
+//! server.
 #![expect(clippy::unwrap_used, reason = "a test may stop where it stands")]
 
 use std::net::SocketAddr;
@@ -32,7 +33,7 @@ async fn echoes(address: &str) -> bool {
         && reply == *b"hello"
 }
 
-/// The status code and the text of a refusal.
+/// Returns the status code and message of a rejected request.
 fn refusal<T: std::fmt::Debug>(result: Result<T, Error>) -> (u16, String) {
     match result {
         Err(Error::Refused { status, message, .. }) => (status, message),

@@ -1,4 +1,4 @@
-//! Requests to our server as bytes: status codes, texts and limits.
+//! Tests our server's status codes, messages and limits with raw HTTP requests.
 #![expect(clippy::unwrap_used, reason = "a test may stop where it stands")]
 
 use serde_json::{Value, json};
@@ -23,7 +23,7 @@ async fn ask_as(agent: &str, server: &Server, request: &str, body: &str) -> (u16
     (response.status, response.body().to_owned())
 }
 
-/// The same, and reads the body as JSON.
+/// Like `ask`, but with JSON bodies.
 async fn ask_json(server: &Server, request: &str, body: &Value) -> (u16, Value) {
     let (status, body) = ask(server, request, &body.to_string()).await;
     (status, serde_json::from_str(&body).unwrap())

@@ -37,7 +37,7 @@ impl Tracer {
         now: Time,
         cluster: Option<&Cluster>,
     ) -> io::Result<Tracer> {
-        // If this is refused, the present limit may still do.
+        // Ignore errors, because the current limit may be enough.
         let _ = sys::raise_file_limit(OPEN_FILES);
         let (stdin_reader, stdin) = io::pipe()?;
         let (stdout, stdout_writer) = io::pipe()?;
@@ -48,11 +48,11 @@ impl Tracer {
         let watchdog = Watchdog::start()?;
         let hosts = cluster.map(|cluster| Hosts::new(cluster, seed)).transpose()?;
 
-        // The first `exec` must not fail: the filter is on, but no tracer would answer the calls that report the error.
-        // So the first program is a shell.
+        // Start with a shell, because the first `exec` must not fail: the filter is already active, but no
+        // tracer would handle the calls that report the error.
         fs::metadata(SHELL).map_err(|error| io::Error::other(format!("cannot use {SHELL}: {error}")))?;
         let mut command = Command::new(SHELL);
-        // A cluster must run in the same way in any folder.
+        // A cluster's behavior must not depend on the working directory.
         let forget_folder = if cluster.is_some() { "unset PWD OLDPWD; " } else { "" };
         command
             .args(["-c", &format!(r#"{forget_folder}exec "$0" "$@""#)])
@@ -123,8 +123,9 @@ impl Tracer {
         self.prepare_program(first)
     }
 
-    /// Edits what the kernel tells a new program on its stack. Without the address of the vDSO, the program reads clocks
-    /// by system calls; in a cluster, it gets [another one](super::vdso). The 16 random bytes there come from the seed.
+    /// Edits a new program's auxiliary vector. Hiding the vDSO forces the program to read clocks with system
+    /// calls. In a cluster, it gets a [replacement vDSO](super::vdso) instead. The 16 `AT_RANDOM` bytes are
+    /// generated from the seed.
     pub(super) fn prepare_program(&mut self, process: ThreadId) -> Result<(), Errno> {
         let stopped = Call::of(process, process)?;
         if self.hosts.is_some() {
@@ -132,7 +133,7 @@ impl Tracer {
             self.record.programs.extend(fs::read_link(format!("/proc/{process}/exe")));
         }
 
-        // The stack holds the number of arguments, two lists that end with null, and then pairs of key and value.
+        // The stack holds `argc`, the null-terminated `argv` and `envp`, and then the auxiliary vector.
         let mut address = stopped.stack_pointer() + WORD;
         for is_environment in [false, true] {
             while let [entry @ (1..)] = stopped.read_words(address)? {
@@ -158,7 +159,7 @@ impl Tracer {
 
         self.member_mut(process).clock = None;
         let Some((entry, start)) = vdso else { return Ok(()) };
-        // The stored cases of single programs were timed with a stop for each reading.
+        // Outside a cluster, stored cases rely on the timing of one stop per clock read.
         if self.hosts.is_some() && self.replace_vdso(&stopped, start, file_name).is_ok() {
             return Ok(());
         }
@@ -166,7 +167,8 @@ impl Tracer {
     }
 }
 
-/// Python and the JVM would write files that the next run finds: compiled modules, and statistics in `/tmp`.
+/// Stops Python and the JVM from leaving files that would affect the next run: bytecode caches, and
+/// statistics in `/tmp`.
 fn forbid_lasting_files(command: &mut Command) {
     let mut java_options = OsString::from("-XX:-UsePerfData ");
     java_options.push(env::var_os("JAVA_TOOL_OPTIONS").unwrap_or_default());

@@ -1,4 +1,4 @@
-//! Timers that send a signal or make a file readable. The kernel's own are never armed.
+//! Emulates timers that send a signal or make a file readable. The kernel never sees their deadlines.
 
 use std::os::fd::{AsFd as _, AsRawFd as _, OwnedFd};
 use std::{fs, mem};
@@ -28,7 +28,7 @@ enum Name {
 enum Effect {
     None,
     Alarm,
-    /// The signal of a POSIX timer. It goes to the whole process unless there is a thread.
+    /// The signal of a POSIX timer. It goes to the whole process unless `thread` is set.
     Signal {
         signal: i32,
         timer: i32,
@@ -158,7 +158,7 @@ impl Tracer {
         SUCCESS
     }
 
-    /// Answers `getitimer`, `timer_gettime` and `timerfd_gettime`.
+    /// Handles `getitimer`, `timer_gettime` and `timerfd_gettime`.
     pub(super) fn get_timer(&mut self, call: &Call) -> Answer {
         let [which, result, ..] = call.arguments();
         let (name, unit) = match call.number() {
@@ -214,7 +214,7 @@ impl Tracer {
         self.arm(call, position, int(flags), [setting, previous], NANOSECOND)
     }
 
-    /// Gives a timer the setting at the first address, and writes its previous one to the second.
+    /// Arms a timer with the setting at `addresses[0]`, and writes the old setting to `addresses[1]`.
     fn arm(&mut self, call: &Call, position: usize, flags: i32, addresses: [u64; 2], unit: Time) -> Answer {
         let [setting, previous] = addresses;
         let interval = read_time(call, setting, unit)?.ok_or(Errno::EFAULT)?;

@@ -1,4 +1,4 @@
-//! What a stopped thread waits for, and how its call ends.
+//! The events that a stopped thread can wait for, and how its call completes.
 
 use std::os::fd::OwnedFd;
 
@@ -11,10 +11,10 @@ use super::polling::FileWait;
 use crate::scheduler::{Time, Wakeup};
 
 pub(super) enum Wait {
-    /// Its next turn. The call has not been looked at.
+    /// The thread's next turn. Its call hasn't been handled yet.
     Turn,
     Yield,
-    /// `remainder` is where the program wants the time that is left if a signal ends the sleep.
+    /// The end of a sleep. If a signal interrupts it, the remaining time is written to `remainder`.
     Sleep {
         deadline: Time,
         remainder: u64,
@@ -46,7 +46,7 @@ impl Wait {
 }
 
 impl Tracer {
-    /// Ends the call of a thread whose turn has come, or lets it wait again.
+    /// Completes the call of a thread that has been scheduled, or makes it wait again.
     pub(super) fn end_wait(&mut self, call: &Call, wait: Wait, wakeup: Wakeup) -> Answer {
         let is_signalled = std::mem::take(&mut self.thread(call.thread).is_signalled);
         match (wait, wakeup) {

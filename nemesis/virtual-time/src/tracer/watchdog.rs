@@ -1,6 +1,7 @@
-//! Interrupts a thread that does not come back to the tracer: it computes, or waits in a call that is not traced.
+//! Interrupts a thread that doesn't return to the tracer, because it is CPU-bound or blocked in an untraced
+//! call.
 //!
-//! This is the only place where real time counts. Computing is measured in CPU time, so a busy machine changes nothing.
+//! Only this module depends on real time. Computation is measured in CPU time, so machine load has no effect.
 
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -13,12 +14,12 @@ use crate::scheduler::ThreadId;
 use crate::sys;
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
-/// One second, in the hundredths by which the kernel reports CPU time.
+/// One second, in the 10 ms ticks that the kernel uses to report CPU time.
 const MAX_CPU_TICKS: u64 = 100;
 /// The number of checks that may find the thread asleep.
 const MAX_SLEEPING_CHECKS: u32 = 4;
 
-/// One stretch in which a thread runs.
+/// The period from resuming a thread until its next stop.
 #[derive(Clone, Copy, PartialEq, Eq)]
 struct Stretch {
     number: u64,

@@ -1,12 +1,13 @@
-//! The process that patches each program which a helper starts, directly or through scripts.
+//! The tracer process, which patches each program that a helper starts, directly or through scripts.
 //!
-//! It attaches to the helper only, and the kernel adds the helper's descendants. It lets go of a process when that
-//! starts a second thread, and ends with the last traced process. So a typical server runs untraced.
+//! It attaches only to the helper, and the kernel attaches the descendants. It detaches from a process that
+//! starts a second thread, and exits when no tracees remain. A typical server therefore runs untraced.
 //!
-//! That rule also keeps pauses exact. The tracer is in the program's process group, and is killed and stopped with it.
-//! A traced thread that takes SIGSTOP waits for the tracer before it stops its process, so other threads would run on.
+//! Detaching also keeps pauses exact. The tracer is in the program's process group, so both are stopped and
+//! killed together. A traced thread that receives SIGSTOP waits for the tracer before stopping its process,
+//! so the other threads would keep running.
 //!
-//! Left out: a program that a process starts after it has had threads reads the true time.
+//! As a result, a program sees the real time if its parent became multithreaded before starting it.
 
 mod patch;
 mod vdso;
@@ -34,13 +35,13 @@ pub(crate) fn trace_this_process(clock: &Path, scope: Scope) -> io::Result<()> {
     let ForkResult::Parent { child } = sys::fork()? else {
         drop(to_tracer);
         let tracer = Tracer { clock: clock.to_owned(), scope, unfinished: BTreeMap::new() };
-        // The helper reports a failure: it finds the socket closed.
+        // On failure, the helper sees the socket close and reports the error.
         process::exit(i32::from(tracer.run_as_orphan(helper, to_helper).is_err()));
     };
     drop(to_helper);
     waitpid(child, None)?;
 
-    // The tracer sends its id, waits for the permission, and answers with an error number.
+    // The tracer sends its PID, waits for permission to attach, and responds with an errno.
     sys::allow_tracer(Pid::from_raw(receive(&mut to_tracer)?));
     send(&mut to_tracer, 0)?;
     match receive(&mut to_tracer)? {
@@ -135,10 +136,10 @@ impl Tracer {
     }
 }
 
-/// A program that cannot be patched runs with the true time, and its readings are not counted.
+/// Reports a failed patch. The program then sees the real time, and its reads aren't counted.
 fn report(patched: io::Result<()>) {
     if let Err(error) = patched {
-        // A panic at a full disk would kill all traced processes.
+        // Ignore write errors, because panicking on a full disk would kill all tracees.
         let _ = writeln!(io::stderr(), "a program still sees the real time: {error}");
     }
 }

@@ -1,10 +1,11 @@
-//! Gives one process the wrong clock.
+//! Patches one process to use the skewed clock.
 //!
-//! The process has just passed `exec`: it has one thread, and has not looked up any symbol. So no thread runs the bytes
-//! that change, and no pointer to the kernel's functions exists. Its first write gives it a private copy of the vDSO.
+//! The process has just called `exec`, so it has one thread and hasn't resolved any symbols. No thread is
+//! running the patched bytes, and no pointers to the kernel's functions exist. The first write gives the
+//! process a private copy of the vDSO.
 //!
-//! Only the process itself can map the clock, so there are two steps, and it runs a stub in between. The symbols change
-//! last: after a failure, the process runs as if nothing had happened.
+//! Only the process itself can map the clock file, so patching takes two steps, and the process runs a stub
+//! between them. The symbols are changed last, so an earlier failure leaves the process unaffected.
 
 use std::fs::{self, File};
 use std::io;
@@ -30,7 +31,7 @@ const REPLACED: [(&str, u64); 3] =
 const CALLED: [(&str, u64); 2] =
     [("clock_gettime", stubs::REAL_CLOCK_GETTIME), ("gettimeofday", stubs::REAL_GETTIMEOFDAY)];
 
-/// The stack that the stub which maps the clock may use, in bytes.
+/// The stack space reserved for the `MAP_CLOCK` stub, in bytes.
 const STUB_STACK: u64 = 128;
 
 /// A process that is mapping the clock.

@@ -14,7 +14,7 @@ const SHT_DYNSYM: usize = 11;
 
 pub(super) struct Vdso {
     symbols: Vec<Symbol>,
-    /// The length of the file, and that of its pages.
+    /// The length of the ELF file. `size` also includes the padding.
     used: usize,
     size: usize,
 }
@@ -23,7 +23,7 @@ pub(super) struct Symbol {
     name: String,
     /// The position of the function.
     pub(super) value: u64,
-    /// The position of that number in the symbol table.
+    /// The file offset of `value` itself, within the symbol table.
     pub(super) value_position: u64,
 }
 
@@ -63,7 +63,7 @@ impl Vdso {
         Some(Vdso { symbols, used, size: image.len() })
     }
 
-    /// The position of this many unused bytes.
+    /// Returns the offset of `size` unused bytes at the end of the vDSO, if they fit.
     pub(super) fn free_offset(&self, size: usize) -> Option<u64> {
         let position = self.size.checked_sub(size)?;
         (position >= self.used).then_some(position as u64)
@@ -87,7 +87,7 @@ impl Section {
     }
 }
 
-/// The little-endian number of this many bytes at a position.
+/// Reads a little-endian integer of `BYTES` bytes at `position`.
 fn number<const BYTES: usize>(bytes: &[u8], position: usize) -> Option<usize> {
     let mut number = [0; size_of::<usize>()];
     number[..BYTES].copy_from_slice(bytes.get(position..position + BYTES)?);

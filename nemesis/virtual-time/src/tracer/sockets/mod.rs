@@ -1,4 +1,4 @@
-//! The calls on the TCP sockets of a cluster. The [network](crate::network) has their state.
+//! System calls on a cluster's TCP sockets. The [network](crate::network) holds the sockets' state.
 
 mod interfaces;
 mod options;
@@ -26,17 +26,17 @@ use crate::network::{Socket, SocketId, State};
 use crate::scheduler::Time;
 use crate::sys;
 
-/// A socket holds at least so many bytes that have arrived.
+/// The number of received bytes that a socket is guaranteed to buffer.
 const MAX_ARRIVED: usize = 100_000;
-/// The least time until a call that waits for the network looks again.
+/// The minimum delay before retrying a call that is waiting for the network.
 const RETRY_INTERVAL: Time = 100_000;
 
-/// How many bytes can be read at once, up to `limit`.
+/// Returns the number of bytes that can be read immediately, up to `limit`.
 fn arrived(file: &OwnedFd, limit: usize) -> usize {
     recv(file.as_raw_fd(), &mut vec![0; limit], MsgFlags::MSG_PEEK | MsgFlags::MSG_DONTWAIT).unwrap_or(0)
 }
 
-/// Whether the other end will send no more.
+/// True if the peer has shut down its sending side.
 fn has_ended(file: &OwnedFd) -> Result<bool, Errno> {
     let mut entry = [PollFd::new(file.as_fd(), PollFlags::from_bits_retain(libc::POLLRDHUP))];
     Ok(poll(&mut entry, PollTimeout::ZERO)? > 0)
@@ -60,7 +60,7 @@ fn read_address(call: &Call) -> Result<SocketAddrV4, Errno> {
     Ok(SocketAddrV4::new(ip.into(), u16::from_be_bytes([port_high, port_low])))
 }
 
-/// Writes an address where the second and third argument say, unless the program has declined it.
+/// Writes an address to the buffer given by the call's second and third arguments, unless it is null.
 fn write_address(call: &Call, address: SocketAddrV4) -> Result<(), Errno> {
     let [_, buffer, length, ..] = call.arguments();
     if buffer == 0 {
@@ -71,7 +71,8 @@ fn write_address(call: &Call, address: SocketAddrV4) -> Result<(), Errno> {
     write_sized(call, buffer, length, &bytes)
 }
 
-/// Writes as much of a result as fits into a buffer, whose length is at the address `length`, and sets that length.
+/// Writes a result to `buffer`, truncated to fit. `length` points to the capacity, and receives the number of
+/// bytes written.
 fn write_sized(call: &Call, buffer: u64, length: u64, bytes: &[u8]) -> Result<(), Errno> {
     let mut capacity = [0; 4];
     call.read(length, &mut capacity)?;
@@ -103,7 +104,7 @@ impl Tracer {
             // libc opens local sockets to look up users, which does no harm.
             libc::AF_INET | libc::AF_INET6 if self.hosts.is_none() => self.count_leak("socket"),
             _ if self.hosts.is_none() => {}
-            // The kernel knows no address of a host, and programs that ask it would conclude that there is none.
+            // The kernel doesn't know the virtual hosts' addresses, so a program that asked would find none.
             libc::AF_NETLINK if self.hosts().interface.is_none() => {
                 return self.refuse(call, "a list of network interfaces", Errno::EAFNOSUPPORT);
             }
@@ -184,7 +185,7 @@ impl Tracer {
         self.wait_for_files(call, FileWait::new(Question::Socket(id), vec![watched]), None)
     }
 
-    /// Ends a call that has waited for a socket, which is ready now.
+    /// Completes a call whose socket has become ready.
     pub(super) fn use_socket(&mut self, call: &Call, id: SocketId, file: OwnedFd) -> Answer {
         let is_read = matches!(
             call.number(),
@@ -192,7 +193,7 @@ impl Tracer {
         );
         let is_tcp = self.tcp_socket(id).is_some();
         if let Some(socket) = self.tcp_socket(id).filter(|socket| socket.error.is_some())
-            // What has arrived before a reset is read first.
+            // Deliver data that arrived before a reset first.
             && (!is_read || arrived(&file, 1) == 0)
         {
             return Err(take_error(socket, &file).expect("there is an error"));
@@ -266,8 +267,9 @@ impl Tracer {
         Ok(Reply::Wait(Wait::Turn))
     }
 
-    /// A long write would wait in the kernel for a reader that cannot run. So the network takes its bytes from the
-    /// program's memory. A pipe, or a Unix socket of the program's own, takes what fits, as after a signal.
+    /// Sends without blocking in the kernel, where a long write would wait for a stopped reader. For TCP, the
+    /// network copies the bytes from the program's memory. A pipe or a real Unix socket gets a partial write,
+    /// as if a signal had interrupted it.
     fn send(&mut self, call: &Call, id: SocketId, file: OwnedFd) -> Answer {
         let is_tcp = self.tcp_socket(id).is_some();
         if is_tcp {
@@ -302,7 +304,7 @@ impl Tracer {
         let never_waits = match call.number() {
             libc::SYS_sendto => fourth & libc::MSG_DONTWAIT != 0,
             libc::SYS_sendmsg => third & libc::MSG_DONTWAIT != 0,
-            // Its callers expect that it may send only a part.
+            // Callers of `sendfile` expect partial writes.
             libc::SYS_sendfile => true,
             _ => false,
         };
@@ -355,7 +357,7 @@ impl Tracer {
         Ok(())
     }
 
-    /// Answers `getsockname` and `getpeername`.
+    /// Handles `getsockname` and `getpeername`.
     pub(super) fn socket_address(&mut self, call: &Call) -> Answer {
         let Some((id, _)) = self.socket_of(call)? else { return Ok(Reply::Kernel) };
         let socket = self.tcp_socket(id).expect("it was just found");
