@@ -31,7 +31,7 @@ pub(crate) fn functions(lua: &Lua) -> Result<Table> {
     }
     table.set("bnot", lua.create_function(|_, number| Ok(!low(number)))?)?;
     table.set("bswap", lua.create_function(|_, number| Ok(low(number).swap_bytes()))?)?;
-    // A negative number of digits asks for capitals.
+    // A negative digit count selects uppercase.
     let tohex = |_: &Lua, (number, digits): (f64, Option<i32>)| {
         let (number, digits) = (low(number), digits.unwrap_or(8));
         let text = if digits < 0 { format!("{number:08X}") } else { format!("{number:08x}") };

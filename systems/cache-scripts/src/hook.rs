@@ -1,8 +1,8 @@
-//! Decides how often the interpreter asks its host whether a script may go on.
+//! Decides how often the interpreter asks its host whether a script may continue.
 //!
-//! Lua calls a hook after a number of instructions. Most take nanoseconds, but one that copies or compares huge strings
-//! can take a second. So after a slow stretch, the hook runs at every instruction for a while: a loop of slow
-//! instructions then exceeds the time limit by at most one of them.
+//! Lua calls a hook every few instructions. Most instructions take nanoseconds, but copying or comparing huge
+//! strings can take a second. After a slow interval, the hook therefore runs on every instruction for a
+//! while. A loop of slow instructions then overshoots the time limit by at most one instruction.
 
 use std::time::{Duration, Instant};
 
@@ -12,15 +12,15 @@ use crate::library;
 
 /// The usual number of instructions between two calls of the hook.
 pub(crate) const INSTRUCTIONS: u32 = 32;
-/// A stretch between two calls of the hook is slow if it takes longer than this.
+/// An interval between hook calls is slow if it exceeds this duration.
 const SLOW: Duration = Duration::from_millis(2);
-/// For how many instructions after a slow stretch the hook runs at each one. That costs far less than [`SLOW`].
+/// The number of instructions to single-step after a slow interval. This costs far less than [`SLOW`].
 const WATCHED: u32 = 1000;
 
-/// How fast the instructions of a script have been.
+/// Tracks how fast a script's instructions are running.
 pub(crate) struct Pace {
     last_call: Instant,
-    /// How many more instructions are watched one by one.
+    /// The number of instructions left to single-step.
     watched: u32,
     /// Whether the hook has to be reset for the next script.
     pub(crate) has_been_slow: bool,
@@ -33,7 +33,7 @@ impl Default for Pace {
 }
 
 impl Pace {
-    /// Notes a call of the hook, and returns the number of instructions up to the next one.
+    /// Records a hook call, and returns the number of instructions until the next call.
     fn next_stretch(&mut self) -> u32 {
         let now = Instant::now();
         let is_slow = now - self.last_call > SLOW;
@@ -49,7 +49,7 @@ pub(crate) fn set(lua: &Lua, instructions: u32) -> Result<()> {
     lua.set_global_hook(HookTriggers::new().every_nth_instruction(instructions), move |lua, _| {
         library::may_go_on()?;
         let next = library::with(|_, state| state.pace.next_stretch());
-        // Each coroutine has a count of its own, so this one may lack the change that another has made.
+        // Each coroutine has its own hook count, so this coroutine may have missed another's change.
         if next != instructions || next == 1 {
             set(lua, next)?;
         }

@@ -10,11 +10,12 @@ use crate::MEMORY;
 use crate::library::step;
 use crate::values::{DEEPEST, number, with_digits};
 
-/// The longest text that is decoded. Meanwhile its values take many times as much, outside of the interpreter.
+/// The maximum input size for decoding. The parsed values use many times more memory, outside the
+/// interpreter's limit.
 const LONGEST: usize = MEMORY / 16;
 /// How many bytes of a string are encoded in one [`step`].
 const STEP_BYTES: usize = 4096;
-/// The character that stands for the byte 0 in a text that is not UTF-8.
+/// The base code point for escaping the bytes of a string that isn't UTF-8.
 const ESCAPED: u32 = 0x10_fe00;
 
 pub(crate) fn functions(lua: &Lua) -> Result<Table> {
@@ -41,7 +42,7 @@ fn decode(lua: &Lua, text: &[u8]) -> Result<Value> {
     decoded(lua, json.map_err(Error::runtime)?, matches!(text, Cow::Owned(_)))
 }
 
-/// `cjson` accepts control characters within strings, such as a tab or a line break. JSON wants them escaped.
+/// Escapes control characters in strings, such as tabs. `cjson` accepts them unescaped, but JSON doesn't.
 fn with_escaped_controls(text: &str) -> String {
     let mut out = String::with_capacity(text.len());
     let (mut is_in_string, mut follows_backslash) = (false, false);
@@ -57,7 +58,8 @@ fn with_escaped_controls(text: &str) -> String {
     out
 }
 
-/// Strings of Lua may hold any bytes, and the parser takes only UTF-8. So a byte above ASCII becomes a character for private use.
+/// Maps non-ASCII bytes to private-use characters. Lua strings can hold any bytes, but the parser requires
+/// UTF-8.
 fn escaped(text: &[u8]) -> String {
     let code = |byte: u8| u32::from(byte) + if byte.is_ascii() { 0 } else { ESCAPED };
     text.iter().filter_map(|byte| char::from_u32(code(*byte))).collect()
@@ -164,7 +166,7 @@ fn string(text: &[u8], out: &mut Vec<u8>) -> Result<()> {
     Ok(())
 }
 
-/// Strings of Lua are bytes, and those above ASCII stay as they are.
+/// Escapes a Lua string for JSON, leaving non-ASCII bytes unchanged.
 fn escape(text: &[u8], out: &mut Vec<u8>) {
     for byte in text {
         match b"\"\\/\x08\x0c\n\r\t".iter().position(|special| special == byte) {

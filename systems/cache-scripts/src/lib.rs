@@ -31,14 +31,15 @@ use sha1::{Digest as _, Sha1};
 use hook::INSTRUCTIONS;
 use library::{RUNNING, Running};
 
-/// The memory of the interpreter, with all compiled scripts; and the longest reply of a script.
+/// The interpreter's memory limit, including compiled scripts. It also limits the size of a script's reply.
 const MEMORY: usize = 256 << 20;
-/// How many texts are kept, and how many bytes of them. Some clients send a new script with each `EVAL`.
+/// The maximum count and total size of cached script sources. Some clients send a new script with each
+/// `EVAL`.
 const MOST_KEPT: (usize, usize) = (500, 16 << 20);
 /// The name of scripts in messages.
 const CHUNK: &str = "@user_script";
 
-/// The server, for a script that runs.
+/// The interface through which a running script uses the server.
 pub trait Host {
     /// Executes a command, and adds its reply to `out`.
     fn call(&mut self, words: &[&[u8]], speaks_resp3: bool, out: &mut Vec<u8>);
@@ -49,7 +50,7 @@ pub trait Host {
         true
     }
 
-    /// Called again and again while the script runs. An error ends it, and cannot be caught.
+    /// Called periodically while the script runs. An error aborts the script, which can't catch it.
     fn may_go_on(&mut self) -> Result<(), &'static str>;
 
     /// Logs a line of the script.
@@ -61,7 +62,7 @@ pub trait Host {
 pub struct Script {
     /// The SHA-1 of its text, in hexadecimal.
     pub sha: String,
-    /// What its first line declares, if that begins with `#!`.
+    /// The flags from the shebang line, if there is one.
     pub flags: Option<Flags>,
     function: RegistryKey,
 }
@@ -77,23 +78,23 @@ pub struct Flags {
     pub refuses_clusters: bool,
 }
 
-/// An interpreter, and the scripts that it knows.
+/// An interpreter and its script cache.
 pub struct Scripts {
     lua: Lua,
     globals: Table,
     /// Calls a script with its keys and arguments.
     enter: Function,
     by_sha: HashMap<Box<[u8]>, Arc<Script>>,
-    /// To hash a text for this map is much faster than its SHA-1.
+    /// Scripts by source code. This lookup is much faster than computing the SHA-1.
     by_text: HashMap<Arc<[u8]>, Arc<Script>>,
     /// The keys of `by_text`, the oldest first.
     texts: VecDeque<Arc<[u8]>>,
-    /// The SHA-1 of the scripts that stay when their text is forgotten.
+    /// The SHA-1 hashes of the scripts that survive eviction from `by_text`.
     loaded: HashSet<String>,
 }
 
 impl Scripts {
-    /// An interpreter whose random numbers begin with this seed.
+    /// Creates an interpreter, seeding its random number generator with `seed`.
     pub fn new(seed: u32) -> Scripts {
         let build = || {
             let lua = Lua::new_with(StdLib::STRING | StdLib::TABLE | StdLib::MATH, LuaOptions::default())?;
@@ -122,20 +123,20 @@ impl Scripts {
         build().expect("the sandbox does not depend on any input")
     }
 
-    /// The script with this SHA-1, in any case.
+    /// Looks up a script by its SHA-1, ignoring case.
     pub fn get(&self, sha: &[u8]) -> Option<Arc<Script>> {
         self.by_sha.get(sha).or_else(|| self.by_sha.get(&*sha.to_ascii_lowercase())).cloned()
     }
 
-    /// How many scripts it knows.
+    /// The number of cached scripts.
     pub fn count(&self) -> usize {
         self.by_sha.len()
     }
 
-    /// Compiles a script, unless it is known. One that `stays` is never forgotten.
+    /// Compiles a script unless it is cached. If `stays` is true, the script is never evicted.
     ///
     /// # Errors
-    /// The reply for a text that is no script.
+    /// Returns the error reply if `text` is not a valid script.
     pub fn load(&mut self, text: &[u8], stays: bool) -> Result<Arc<Script>, String> {
         let script = match self.by_text.get(text) {
             Some(known) => Arc::clone(known),
@@ -237,7 +238,7 @@ fn sha1(bytes: &[u8]) -> String {
     format!("{:x}", Sha1::digest(bytes))
 }
 
-/// The flags in a line such as `#!lua flags=no-writes`, and the code behind it.
+/// Parses a shebang such as `#!lua flags=no-writes`. Returns the flags and the remaining code.
 fn flags(text: &[u8]) -> Result<(Option<Flags>, &[u8]), String> {
     if !text.starts_with(b"#!") {
         return Ok((None, text));

@@ -1,6 +1,6 @@
 //! The functions through which a script reaches its [`Host`].
 //!
-//! They are created once, and the host exists only during a run. So they find it in a variable of the thread.
+//! The functions are created once, but the host exists only during a run, so they find it in a thread-local.
 
 use std::time::Instant;
 use std::{fmt, mem};
@@ -12,12 +12,12 @@ use smallvec::SmallVec;
 use crate::hook::{INSTRUCTIONS, Pace};
 use crate::{CHUNK, Host, MEMORY, sha1, values};
 
-/// A value of Lua takes less than this many times the bytes that it has in the protocol.
+/// An upper bound on the ratio of a Lua value's memory use to its RESP size.
 const GROWTH: usize = 64;
 
 scoped_tls_hkt::scoped_thread_local!(pub(crate) static mut RUNNING: for<'a> &'a mut (dyn Current + 'a));
 
-/// A script that runs.
+/// A running script.
 pub(crate) struct Running<'a> {
     host: &'a mut dyn Host,
     pub(crate) state: State,
@@ -25,11 +25,11 @@ pub(crate) struct Running<'a> {
 
 #[derive(Default)]
 pub(crate) struct State {
-    /// Whether it wants the replies to its commands in RESP3.
+    /// True if the script has selected RESP3 for command replies.
     pub(crate) speaks_resp3: bool,
-    /// Why the host has ended it.
+    /// The reason that the host aborted the script.
     pub(crate) ended: Option<&'static str>,
-    /// Where it has failed.
+    /// The line at which the script failed.
     pub(crate) line: Option<usize>,
     pub(crate) pace: Pace,
     /// How often [`step`] was called.
@@ -37,7 +37,7 @@ pub(crate) struct State {
     buffer: Vec<u8>,
 }
 
-/// [`Running`] without its lifetime, which a variable of a thread cannot have.
+/// Erases the lifetime of [`Running`], so that it can be stored in a thread-local.
 pub(crate) trait Current {
     fn parts(&mut self) -> (&mut dyn Host, &mut State);
 }
@@ -118,7 +118,7 @@ pub(crate) fn may_go_on() -> Result<()> {
     })
 }
 
-/// Counts one round of a loop in Rust as an instruction of the script.
+/// Counts one iteration of a Rust loop as a script instruction.
 pub(crate) fn step() -> Result<()> {
     let steps = with(|_, state| {
         state.steps = state.steps.wrapping_add(1);
@@ -169,8 +169,9 @@ fn call(lua: &Lua, words: &MultiValue, raises: bool) -> Result<Value> {
     value
 }
 
-/// Creates values from so many `bytes` of a request or a reply. If they certainly fit, the memory limit is off meanwhile:
-/// with it, `mlua` guards each step by a call of its own, which took half the time of a short script.
+/// Runs `work`, which builds Lua values from a request or reply of size `bytes`. If the values are sure to
+/// fit, the memory limit is lifted meanwhile. With a limit, `mlua` wraps each step in a protected call, which
+/// took half the run time of a short script.
 pub(crate) fn create<T>(lua: &Lua, bytes: usize, work: impl FnOnce() -> Result<T>) -> Result<T> {
     if lua.used_memory() + bytes * GROWTH > MEMORY {
         return work();
@@ -180,7 +181,7 @@ pub(crate) fn create<T>(lua: &Lua, bytes: usize, work: impl FnOnce() -> Result<T
     lua.set_memory_limit(MEMORY).and(created)
 }
 
-/// An error as `xpcall` and `coroutine.resume` pass it to a script. A script that the host has ended must not go on.
+/// Converts an error for `xpcall` and `coroutine.resume`. Fails if the host has aborted the script.
 fn raised(lua: &Lua, error: Value) -> Result<Value> {
     may_go_on()?;
     let Value::Error(error) = error else { return Ok(error) };
@@ -191,7 +192,7 @@ fn raised(lua: &Lua, error: Value) -> Result<Value> {
     Ok(Value::String(text))
 }
 
-/// An error as `pcall` returns it: Redis reduces an error reply to its text.
+/// Converts an error for `pcall`. As in Redis, an error reply becomes a plain string.
 fn caught(lua: &Lua, error: Value) -> Result<Value> {
     let error = raised(lua, error)?;
     Ok(match &error {
@@ -200,7 +201,7 @@ fn caught(lua: &Lua, error: Value) -> Result<Value> {
     })
 }
 
-/// Notes the line of an error that the script has not caught.
+/// Records the line number of an uncaught error.
 fn failed(lua: &Lua, error: Value) -> Value {
     let line = |level| {
         lua.inspect_stack(level, |frame| {
@@ -218,7 +219,7 @@ pub(crate) fn reply_to(error: &Value) -> String {
         Value::Error(error) if is_reply(error) => message(error),
         Value::Error(error) => format!("ERR {}", message(error)),
         Value::Table(table) if let Ok(text) = table.raw_get("err") => text,
-        // To ask a table for its text could run more of the script.
+        // Converting a table to a string could run script code through `__tostring`.
         Value::Table(_) => "ERR unknown error".to_owned(),
         Value::String(text) => format!("ERR {}", text.to_string_lossy()),
         other => format!("ERR {}", other.to_string().unwrap_or_default()),

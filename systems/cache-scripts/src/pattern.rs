@@ -1,10 +1,10 @@
-//! Matches the patterns of Lua 5.1 (reference manual, section 5.4.1), and can be interrupted.
+//! An interruptible matcher for Lua 5.1 patterns (reference manual, section 5.4.1).
 //!
-//! A pattern such as `(.-),(.-),(.-);` backtracks for a time that grows with a power of the text's length. Lua's own
-//! matcher is one call of C, during which no hook runs. This one counts its steps, and regularly asks whether to go on.
+//! A pattern such as `(.-),(.-),(.-);` can backtrack for polynomial time. Lua's matcher is a single C call,
+//! during which no hook runs. This matcher counts its steps and regularly checks whether it may continue.
 //!
-//! Patterns have no alternatives, so a pattern is a list of items, and only the length of a repeated item is a choice.
-//! Open choices are kept on a stack, at most one per item.
+//! Patterns have no alternation, so a pattern is a list of items, and the only choice is how often an item
+//! repeats. Backtracking points are kept on a stack, at most one per item.
 
 use std::ops::Range;
 
@@ -13,19 +13,19 @@ use smallvec::SmallVec;
 
 /// The longest pattern, in bytes. It bounds the cost of one step.
 const LONGEST: usize = 4096;
-/// The most captures of a pattern, as in Lua.
+/// The maximum number of captures, as in Lua.
 const MAX_CAPTURES: usize = 32;
-/// How many steps are taken between two questions whether to go on.
+/// The number of steps between checks for interruption.
 const STEPS: usize = 10_000;
 
-/// What one byte of the text must be.
+/// A character class, which matches one byte.
 #[derive(Clone, Copy)]
 enum Class<'a> {
     Any,
     Byte(u8),
     /// The byte after a `%`.
     Escaped(u8),
-    /// What stands between `[` and `]`.
+    /// The bytes between `[` and `]`.
     Set(&'a [u8]),
 }
 
@@ -64,14 +64,14 @@ pub(crate) enum Capture {
     Position(usize),
 }
 
-/// Searches one text for one pattern.
+/// Searches a string for a pattern.
 pub(crate) struct Matcher<'a> {
     text: &'a [u8],
     items: SmallVec<[Item<'a>; 16]>,
-    /// Those of the last match.
+    /// The captures of the last match.
     pub(crate) captures: SmallVec<[Capture; 4]>,
     is_anchored: bool,
-    /// For each open choice: its item, where its repetitions begin, and where they end at present.
+    /// The backtracking stack: each repeated item's index, and the range that it currently matches.
     choices: SmallVec<[(usize, Range<usize>); 8]>,
     steps: usize,
     may_go_on: fn() -> Result<()>,
@@ -194,14 +194,14 @@ impl Parser {
     }
 }
 
-/// The part of a pattern that counts: in Lua 5.1, a zero byte ends it.
+/// Truncates a pattern at its first zero byte, as Lua 5.1 does.
 pub(crate) fn until_zero(pattern: &[u8]) -> &[u8] {
     &pattern[..memchr::memchr(0, pattern).unwrap_or(pattern.len())]
 }
 
 impl<'a> Matcher<'a> {
-    /// If the pattern `may_anchor`, a leading `^` makes it match only where a search begins. An error of `may_go_on`
-    /// ends the search.
+    /// Compiles a pattern. If `may_anchor` is true, a leading `^` anchors it to the start of the search. An
+    /// error from `may_go_on` aborts the search.
     pub(crate) fn new(
         text: &'a [u8],
         pattern: &'a [u8],
@@ -243,7 +243,7 @@ impl<'a> Matcher<'a> {
         Ok(None)
     }
 
-    /// Counts work, and asks whether to go on when enough has been done.
+    /// Counts steps, and periodically checks for interruption.
     pub(crate) fn spend(&mut self, steps: usize) -> Result<()> {
         self.steps += steps;
         if self.steps < STEPS {
@@ -333,7 +333,7 @@ impl<'a> Matcher<'a> {
         Ok(None)
     }
 
-    /// Takes the next length of the latest choice that has one left. Returns its item, and where that ends now.
+    /// Backtracks to the latest item that can match another length. Returns its index and new end offset.
     fn backtrack(&mut self) -> Option<(usize, usize)> {
         loop {
             let (index, taken) = self.choices.pop()?;

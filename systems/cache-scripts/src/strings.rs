@@ -20,7 +20,7 @@ pub(crate) fn functions(lua: &Lua) -> Result<Table> {
     ])
 }
 
-/// The offset for a position of Lua, which counts from 1, or from the end if it is negative.
+/// Converts a Lua position to an offset. Positions start at 1, and negative ones count from the end.
 #[expect(clippy::cast_possible_truncation, reason = "Lua cuts off fractions, too")]
 fn offset(position: Option<f64>, text: &[u8]) -> usize {
     let position = position.map_or(1, |position| position as isize);
@@ -43,7 +43,7 @@ fn no_match() -> MultiValue {
     [Value::Nil].into_iter().collect()
 }
 
-/// Adds the captures of a match to `values`. Without any, `whole` counts as one.
+/// Appends a match's captures to `values`, or `whole` if the pattern has no captures.
 fn with_captures(
     lua: &Lua,
     text: &[u8],
@@ -137,7 +137,7 @@ fn expand(
             out.push(byte);
             continue;
         }
-        // After a last `%`, Lua reads the zero that ends its strings.
+        // After a trailing `%`, Lua reads the string's NUL terminator.
         match bytes.next().unwrap_or(0) {
             b'0' => out.extend_from_slice(&text[found.clone()]),
             b'1' if captures.is_empty() => out.extend_from_slice(&text[found.clone()]),

@@ -1,8 +1,9 @@
-//! The limits of the sandbox. What scripts return is compared with Redis in the tests of the server.
+//! Tests of the sandbox's limits. The server's tests compare script results with Redis.
 
 use super::*;
 
-/// Answers a command with its number of words, and ends a script after so many questions.
+/// A host that replies with each command's word count, and aborts the script after this many `may_go_on`
+/// calls.
 struct Counting(u32);
 
 impl Host for Counting {
@@ -27,7 +28,7 @@ fn run(scripts: &mut Scripts, text: &str) -> String {
     run_for(scripts, text, 200_000)
 }
 
-/// Runs a script that is ended after so many questions.
+/// Runs a script, aborting it after `questions` calls to `may_go_on`.
 fn run_for(scripts: &mut Scripts, text: &str, questions: u32) -> String {
     let mut out = Vec::new();
     match scripts.load(text.as_bytes(), false) {
@@ -146,7 +147,7 @@ fn loop_is_ended_within_a_few_rounds() {
 
 #[test]
 fn every_instruction_is_checked_after_a_slow_one() {
-    /// Is slow to log, and counts the questions.
+    /// A host that logs slowly and counts calls to `may_go_on`.
     struct Slow(u32);
 
     impl Host for Slow {

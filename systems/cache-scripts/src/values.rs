@@ -1,14 +1,14 @@
-//! Converts replies to values of Lua and back, as Redis does. No metamethod is called.
+//! Converts between replies and Lua values, as Redis does. Never calls metamethods.
 
 use cache::reply::{self, Counted, Counts, Sink as _};
 use mlua::{Error, Lua, Result, Table, Value};
 
 use crate::library::step;
 
-/// How deep tables may be nested. One may contain itself.
+/// The maximum nesting depth. A limit is needed because a table can contain itself.
 pub(crate) const DEEPEST: usize = 100;
 
-/// Takes one reply of the server from the beginning of `bytes`.
+/// Consumes one reply from the start of `bytes`, and converts it to a Lua value.
 pub(crate) fn read(lua: &Lua, bytes: &mut &[u8]) -> Result<Value> {
     let (number, rest) = reply::header(bytes);
     let (kind, line) = (bytes[0], &bytes[1..bytes.len() - rest.len() - 2]);
@@ -47,14 +47,14 @@ pub(crate) fn read(lua: &Lua, bytes: &mut &[u8]) -> Result<Value> {
     }
 }
 
-/// Writes what a script has returned.
+/// Encodes a script's return value as a reply.
 pub(crate) struct Writer<'a> {
     pub(crate) out: &'a mut Vec<u8>,
-    /// Whether the client does.
+    /// True if the client uses RESP3.
     pub(crate) speaks_resp3: bool,
     /// Whether the script has chosen RESP3, in which `false` is not the null value.
     pub(crate) has_booleans: bool,
-    /// How long `out` may become.
+    /// The maximum length of `out`.
     pub(crate) most: usize,
 }
 
@@ -114,7 +114,7 @@ impl Writer<'_> {
         table.sequence_values().try_for_each(|element| self.write(&element?, depth))
     }
 
-    /// A reply of one line. The kinds that RESP2 does not have are strings there.
+    /// Writes a single-line reply. In RESP2, types that only RESP3 has become bulk strings.
     fn line(&mut self, kind: char, text: &str) {
         let text = text.replace(['\r', '\n'], " ");
         if self.speaks_resp3 || matches!(kind, '+' | '-') {
@@ -146,7 +146,7 @@ pub(crate) fn number(value: &Value) -> Option<f64> {
     value.as_number().or(value.as_integer().map(|integer| integer as f64))
 }
 
-/// A number with at most so many digits, as `%g` of C prints it.
+/// Formats a number with at most `digits` significant digits, like C's `%g`.
 pub(crate) fn with_digits(number: f64, digits: u8) -> String {
     if number.fract() == 0.0 && number.abs() < 1e14 {
         return number.to_string();

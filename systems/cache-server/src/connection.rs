@@ -1,4 +1,4 @@
-//! The connection of a client: its requests that were not executed yet, and the replies that were not sent yet.
+//! A client connection, with its pending requests and unsent replies.
 
 use std::collections::VecDeque;
 use std::io::{self, Read as _, Write as _};
@@ -22,13 +22,13 @@ use crate::commands::Transaction;
 use crate::relay::{Origin, Route};
 use crate::replicas::Waiting;
 
-/// How many bytes are read at once. The rest waits until the other clients had their turn.
+/// The maximum number of bytes to read per turn. The rest waits until other clients have had their turns.
 pub(crate) const PIECE: usize = 64 << 10;
-/// No request of a client is executed while its unsent replies are so many bytes larger than its backlog. So the server
-/// keeps whichever is smaller, requests or replies, at most twice.
+/// A client's requests are paused while its unsent replies exceed its backlog by this many bytes. The server
+/// therefore buffers at most about twice the smaller of a pipeline's requests and replies.
 const UNTAKEN: usize = 1 << 20;
 
-/// A connection of a client.
+/// A client connection.
 #[derive(Debug)]
 #[expect(clippy::struct_excessive_bools, reason = "each is true at another time")]
 pub(crate) struct Connection {
@@ -42,29 +42,29 @@ pub(crate) struct Connection {
     pub(crate) number: u64,
     /// The name that the client gave the connection.
     pub(crate) name: Bytes,
-    /// Whether it uses version 3 of the protocol, and not version 2.
+    /// True if the client uses RESP3 rather than RESP2.
     pub(crate) speaks_resp3: bool,
     pub(crate) opened: Millis,
     /// The name of its last command, and its time.
     pub(crate) last_command: (&'static str, Millis),
     /// The received bytes that follow `input`.
     pub(crate) backlog: Backlog,
-    /// Since when the client has taken none of its replies, if that was noticed.
+    /// The time at which the server noticed that the client had stopped reading replies.
     pub(crate) stalled_since: Option<Instant>,
     /// The received bytes that were not executed yet.
     pub(crate) input: Vec<u8>,
-    /// The next request has at least this many bytes. Fewer are not parsed again.
+    /// The minimum length of the next request. Parsing isn't retried until this many bytes have arrived.
     pub(crate) least: usize,
-    /// The positions of those words of the next request that have arrived.
+    /// The byte ranges of the arguments received so far for an incomplete request.
     pub(crate) words: Vec<Range<usize>>,
     /// Replies, of which the first `taken` bytes were sent.
     pub(crate) replies: Vec<u8>,
     taken: usize,
-    /// Where the last message ends that tells the client to discard all values, if it was not sent yet.
+    /// The offset in `replies` of the end of the last unsent invalidate-all message.
     discards: usize,
     pub(crate) login: Login,
     pub(crate) database: usize,
-    /// When the last `SELECT` was refused, if it was.
+    /// The time of the last `SELECT`, if it was rejected.
     pub(crate) refused_select: Option<Instant>,
     pub(crate) transaction: Transaction,
     /// Whether there are invalidations among the replies that were not sent yet.
@@ -77,24 +77,25 @@ pub(crate) struct Connection {
     pub(crate) has_overflowed: bool,
     /// The replies that may not be sent yet, in order.
     held: VecDeque<Held>,
-    /// How many held replies were released so far, and how many of them the client was told again after.
+    /// The number of `held` entries released so far. `repeated` is its value when invalidations were last
+    /// resent.
     released: u64,
     repeated: u64,
-    /// What the client has to be told again behind them.
+    /// The invalidations to resend after the held replies.
     repeats: Repeats,
-    /// What the client was answered, in async mode.
+    /// The state that this client's replies have depended on, for `WAIT` in async mode.
     pub(crate) asked: Asked,
     /// Why the next request cannot be executed yet.
     pub(crate) blocked: Option<Blocked>,
     /// Whether there are requests that can be executed as soon as nothing blocks them.
     pub(crate) left: bool,
-    /// Whether there may be something to read. The kernel reports it only once.
+    /// True if the socket may have unread data. Readiness events are edge-triggered.
     pub(crate) readable: bool,
     /// Whether the client has closed its side: the end of the stream follows the remaining bytes.
     pub(crate) hung_up: bool,
     /// Whether nothing more is read, and the connection closes when all replies are sent.
     pub(crate) closing: bool,
-    /// Whether nothing more is executed, either.
+    /// True if no further requests are executed, even if they have already been read.
     pub(crate) has_quit: bool,
 }
 
@@ -104,7 +105,7 @@ pub(crate) enum Blocked {
     /// The shard of this command is being handed over, or its primary can't be reached yet. The time is when the
     /// command began to wait.
     Handover(Duration),
-    /// Other nodes have yet to acknowledge what the client was answered.
+    /// `WAIT` is waiting for replicas to acknowledge the client's earlier commands.
     Replicas(Waiting),
     /// The Raft thread has not answered the last `CACHE STATUS` yet.
     Status,
@@ -185,7 +186,7 @@ impl Connection {
         self.origin.as_ref().map_or_else(|| self.stream.socket().peer_addr(), |origin| Ok(origin.address))
     }
 
-    /// Whether too many replies are not sent yet.
+    /// True if too many reply bytes are unsent.
     pub(crate) fn is_behind(&self) -> bool {
         self.unsent() > UNTAKEN + self.backlog.len()
     }
@@ -195,7 +196,8 @@ impl Connection {
         self.replies.len() - self.taken
     }
 
-    /// Whether the client may be unable to send the rest of its requests, which it may do before it reads.
+    /// True if requests must be buffered to avoid a deadlock, because a client may send its whole pipeline
+    /// before it reads any reply.
     pub(crate) fn needs_backlog(&self) -> bool {
         // A client that has closed its side has sent everything.
         let is_sending = self.readable && !self.closing && !self.hung_up && !self.stream.has_ended();
@@ -211,13 +213,13 @@ impl Connection {
     pub(crate) fn read_ahead(&mut self, piece: &mut [u8]) -> io::Result<()> {
         match self.receive(piece)? {
             Some(length) => self.backlog.push(&piece[..length]),
-            // The end is read again after the backlog.
+            // EOF is read again once the backlog is empty.
             None => self.hung_up = true,
         }
         Ok(())
     }
 
-    /// Whether it has subscribed in RESP2, where replies could not be told from messages.
+    /// True for a RESP2 subscriber, whose replies would be indistinguishable from messages.
     pub(crate) fn only_listens(&self) -> bool {
         self.is_subscribed && !self.speaks_resp3
     }
@@ -244,7 +246,7 @@ impl Connection {
         }
     }
 
-    /// Whether its next request has to be tried again and again.
+    /// True if the connection is blocked on a condition that must be polled.
     pub(crate) fn retries(&self) -> bool {
         matches!(self.blocked, Some(Blocked::Handover(..) | Blocked::Replicas(_)))
     }
@@ -277,7 +279,7 @@ impl Connection {
         if let Some(Blocked::Keys(ticket)) = self.blocked { Some(ticket) } else { None }
     }
 
-    /// Returns what the held replies wait for.
+    /// Returns the conditions that the held replies are waiting for.
     pub(crate) fn held_waits(&self) -> impl Iterator<Item = &Wait> {
         self.held.iter().map(|held| &held.wait)
     }
@@ -302,17 +304,17 @@ impl Connection {
         true
     }
 
-    /// Whether there are replies that wait.
+    /// True if any replies are held.
     pub(crate) fn holds(&self) -> bool {
         !self.held.is_empty()
     }
 
-    /// The position of the first reply that waits.
+    /// The offset at which held replies start, or the end of the buffer if there are none.
     fn end(&self) -> usize {
         self.held.front().map_or(self.replies.len(), |held| held.from)
     }
 
-    /// Adds notices before the replies that wait, and before position `upto`.
+    /// Inserts invalidations before the held replies, and no later than offset `upto`.
     pub(crate) fn insert(&mut self, message: &[u8], is_everything: bool, upto: usize) {
         let end = self.end().min(upto);
         self.replies.splice(end..end, message.iter().copied());
@@ -323,12 +325,12 @@ impl Connection {
         }
     }
 
-    /// Whether the last notice tells the client to discard all values, and is still on its way.
+    /// True if the last sendable message invalidates all keys and hasn't been fully sent.
     pub(crate) fn discards_all(&self) -> bool {
         self.discards > self.taken && self.discards == self.end()
     }
 
-    /// Notices are sent before the replies that wait. They have to be sent again behind these.
+    /// Schedules invalidations to be resent after the held replies, which may contain stale values.
     pub(crate) fn repeat_later(&mut self, notices: &[Notice]) {
         if self.holds() {
             let last = self.released + self.held.len() as u64;
@@ -343,18 +345,18 @@ impl Connection {
         !self.repeats.is_empty()
     }
 
-    /// The notices to send again, if replies were released since this was last asked.
+    /// Returns the invalidations to resend, if replies have been released since the last call.
     pub(crate) fn repeats(&mut self) -> Vec<Notice> {
         let is_new = mem::replace(&mut self.repeated, self.released) < self.released;
         if is_new { self.repeats.after(self.released) } else { Vec::new() }
     }
 
-    /// Since when its oldest reply waits.
+    /// The time at which the oldest held reply started waiting.
     pub(crate) fn waits_since(&self) -> Option<Duration> {
         self.held.front().map(|held| held.since)
     }
 
-    /// What to do with the connection, after its replies were written.
+    /// Decides what to do with the connection after writing its replies.
     pub(crate) fn next(&self) -> Next {
         let can_execute = !self.is_behind() && (self.left || self.has_more());
         let can_read_ahead = self.needs_backlog() && self.backlog.has_room();
@@ -406,7 +408,7 @@ impl Connection {
         if self.taken == self.replies.len() {
             (self.taken, self.discards, self.is_told) = (0, 0, false);
             self.replies.clear();
-            // One long reply must not keep its memory for ever.
+            // Release the memory that a large reply needed.
             self.replies.shrink_to(PIECE);
             if matches!(self.route, Route::Draining) && self.blocked.is_none() && self.stream.is_flushed() {
                 self.route = Route::Drained(Instant::now());
@@ -437,7 +439,7 @@ mod tests {
 
     use super::*;
 
-    /// What a reply waits for that is not acknowledged yet.
+    /// Returns the `Wait` of an unacknowledged reply.
     fn wait() -> Wait {
         let (node, incarnation, address) = (NodeId(1), Incarnation(1), String::new());
         let register = Proposal::Register { node, incarnation, replaces: None, address, founders: 1 };

@@ -34,27 +34,27 @@ const QUEUE: usize = 1024;
 const PATIENCE: Duration = Duration::from_secs(3);
 /// The timeout of an operator's request: long enough for the election of a new leader.
 const DECISION: Duration = Duration::from_secs(10);
-/// The pause before such a request is proposed again.
+/// The delay before retrying an operator's proposal.
 const AGAIN: Duration = Duration::from_millis(100);
 
-/// The answer to a request that was carried out.
+/// The response to a successful request.
 pub(crate) const DONE: &str = "OK";
 
-/// The answer to a request whose outcome is open.
+/// The response when a request's outcome is unknown.
 const UNSURE: &str = "CLUSTERDOWN it is not known whether this took effect; try again";
-/// The answer to a request when there is no leader.
+/// The response when there is no leader.
 const LATE: &str = "CLUSTERDOWN no leader answers";
 
 /// Events for the event loop.
 #[derive(Debug)]
 pub(crate) enum Event {
-    /// The Raft node has started, with this number.
+    /// The Raft node has started with this ID.
     Started(NodeId, Members),
     /// The map has changed.
     Map(Arc<Map>),
     /// Another process has connected.
     Connected(node::Other),
-    /// The answer to [`Request::Status`]: an error if there is no leader.
+    /// The response to [`Request::Status`], or an error if there is no leader.
     Status(Asker, Result<String, String>),
     /// The outcome of [`Request::Enable`].
     Enabled(Feature, Result<(), String>),
@@ -68,18 +68,19 @@ pub(crate) enum Event {
     Ended(String, u8),
 }
 
-/// The slot and the number of the connection that asked: another connection may have the slot by now.
+/// The index and ID of the requesting connection. The ID detects reuse of the index by another connection.
 pub(crate) type Asker = (usize, u64);
 
 /// Requests of the event loop to the Raft thread.
 #[derive(Debug)]
 pub(crate) enum Request {
     Propose(Proposal),
-    /// Return the state on which all nodes have agreed, to this process.
+    /// Read the committed cluster state, and report it from this observer's point of view.
     Status(Asker, Observer),
     /// Propose this for an operator, and report the outcome.
     Decide(Asker, Proposal),
-    /// Remove the node with this id or name, and report the outcome. The nodes are down, as far as this process can tell.
+    /// Remove the node with this ID or name, and report the outcome. The set lists the nodes that this
+    /// process believes are down.
     Forget(Asker, Bytes, Arc<Map>, BTreeSet<NodeId>),
     /// Enable a feature, and report the outcome.
     Enable(Feature),
@@ -210,7 +211,7 @@ async fn run(
                 });
             }
             Some(Request::Find(node)) => {
-                // The list of the first start has no nodes that came later.
+                // The initial member list is only a fallback, because it lacks nodes that joined later.
                 let listed = plan.place.members.iter().find(|member| member.node == node);
                 let listed = listed.map(|member| member.peer_urls[0].clone());
                 let Some(url) = handle.peer_url(node).or(listed) else { continue };
@@ -246,7 +247,7 @@ async fn forget(
         return forget_unregistered(&Members(handle.clone()), &asked, map).await;
     };
     if let (None, Some(name), true) = (named, handle.name(node), asked == node.to_string()) {
-        // Numbers look like names, and a replaced node has another number.
+        // Node numbers look like names, but a replacement node gets a new number, so the two can differ.
         return Err(format!(
             "ERR number {} was started with --name {name}: use that name, or the id",
             node.0
@@ -277,8 +278,8 @@ async fn forget_unregistered(members: &Members, name: &str, map: &Map) -> Result
     }
 }
 
-/// Proposes a change for an operator. Without an answer, as when the Raft leader has just ended, it is proposed again: the
-/// second time it changes nothing.
+/// Proposes an operator's change. Retries if there is no result, for example after the Raft leader crashed.
+/// This is safe because the proposals are idempotent.
 async fn decide(handle: &node::Handle<Machine>, proposal: &Proposal) -> Result<String, String> {
     let deadline = Instant::now() + DECISION;
     let mut is_repeated = false;
@@ -292,7 +293,7 @@ async fn decide(handle: &node::Handle<Machine>, proposal: &Proposal) -> Result<S
                     };
                     return why_it_stays(&map, *node, is_repeated).map_or(Ok(DONE.to_owned()), Err);
                 }
-                // It was so before.
+                // The map was already in the requested state.
                 _ => return Ok(DONE.to_owned()),
             },
             Ok(refused) if let Some(advice) = handle.needs_upgrade(&refused) => {
@@ -311,7 +312,7 @@ async fn decide(handle: &node::Handle<Machine>, proposal: &Proposal) -> Result<S
     }
 }
 
-/// Why a node cannot be removed; `None` if an earlier attempt has done it.
+/// Explains why a node can't be removed. Returns `None` if an earlier attempt already removed it.
 fn why_it_stays(map: &Map, node: NodeId, is_repeated: bool) -> Option<String> {
     let why = if map.leaving.contains(&node) || map.forgotten.contains(&node) {
         if is_repeated {
@@ -326,7 +327,7 @@ fn why_it_stays(map: &Map, node: NodeId, is_repeated: bool) -> Option<String> {
     Some(format!("ERR {why}"))
 }
 
-/// The message when a node cannot join, with advice that applies here.
+/// Formats a join error, with advice specific to the cache.
 fn said(why: &JoinError, name: &str) -> String {
     match why {
         JoinError::Place(Misplaced::Blank { folder, .. }) => format!(

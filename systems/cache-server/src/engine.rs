@@ -1,16 +1,16 @@
-//! Where the keys of a process are.
+//! The storage behind a server: a local store or a cluster.
 
 use cache::store::{DATABASES, Limit};
 use cache::{Store, request};
 
 use crate::cluster::Cluster;
 
-/// What executes commands about keys.
+/// The backend that executes commands on keys.
 #[derive(Debug)]
 pub(crate) enum Engine {
-    /// A process without a cluster.
+    /// A standalone server.
     Alone(Box<Store>),
-    /// A process of a cluster.
+    /// A cluster node.
     Cluster(Box<Cluster>),
 }
 
@@ -40,7 +40,7 @@ impl Engine {
         }
     }
 
-    /// As [`cache::store::read_ahead`].
+    /// Prefetches data for upcoming requests. See [`cache::store::read_ahead`].
     pub(crate) fn read_ahead(&self, database: usize, bytes: &[u8]) -> usize {
         match self {
             Engine::Alone(store) => store.read_ahead(database, bytes),

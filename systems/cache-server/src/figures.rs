@@ -31,7 +31,7 @@ const NAMES: [(&str, &str); 15] = [
     ),
 ];
 
-/// Where those of [`NAMES`] stand that also have a meaning without a cluster.
+/// The range of [`NAMES`] that also applies to a standalone server.
 const WITHOUT_CLUSTER: Range<usize> = 7..12;
 
 /// The current values of the metrics.
@@ -106,7 +106,7 @@ impl Figures {
     }
 }
 
-/// How many shards a node should hold, and does not hold in sync.
+/// Counts the shards that are assigned to a node but aren't in sync on it.
 pub(crate) fn missing(map: &Map, own: NodeId) -> usize {
     let should = |shard: usize| map.homes(shard).any(|home| home == own);
     let lacks = |shard: usize| !map.shards[shard].members.contains(&own);

@@ -1,6 +1,8 @@
-//! Keeps the members of the Raft cluster in step with the map: nodes that the map has forgotten are removed, the map learns
-//! of those that were removed otherwise, and the first five nodes vote. More voters would make every change of the map
-//! slower, and protect it hardly better.
+//! Keeps the Raft membership consistent with the cluster map.
+//!
+//! Nodes that the map has forgotten are removed from Raft, and nodes removed from Raft are removed from the
+//! map. The first five nodes become voters. More voters would slow down every map change and add little fault
+//! tolerance.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,9 +13,9 @@ use raft::{Change, Membership, NodeId};
 use tokio::sync::watch;
 use tokio::time::sleep;
 
-/// How many nodes vote.
+/// The maximum number of voters.
 const VOTERS: usize = 5;
-/// The time between two looks.
+/// The interval between checks.
 const PAUSE: Duration = Duration::from_millis(300);
 
 /// Runs until the node ends.
@@ -26,7 +28,7 @@ pub(crate) async fn run(handle: Handle<Machine>, own: NodeId, map: watch::Receiv
             if let Some(node) = map.removed_before(&members) {
                 drop(handle.write(Proposal::Leave { node }.encode(), None).await);
             }
-            // One removal may have to wait for another. A refused one is tried again.
+            // A removal may be rejected while another is in progress. The next check retries it.
             for node in map.forgotten.iter().copied().filter(|node| members.contains(*node)) {
                 let removes =
                     |members: &Membership| members.contains(node).then_some(Change::Remove(node)).ok_or(());
@@ -54,7 +56,8 @@ pub(crate) async fn warn_of_open_peer_ports(handle: Handle<Machine>) {
     }
 }
 
-/// Two voters are worse than one, since both are needed.
+/// True if this learner should be promoted. Avoids ending up with two voters, which is less available than
+/// one because a quorum needs both.
 fn may_vote(members: &Membership, own: NodeId) -> bool {
     let (voters, learners) = (members.voters().len(), members.learners());
     learners.contains(&own) && voters < VOTERS && (voters > 1 || learners.len() > 1)

@@ -1,4 +1,4 @@
-//! The stream from another process.
+//! An inbound stream from a peer.
 
 use std::io::{self, Read as _};
 use std::time::Duration;
@@ -14,7 +14,7 @@ use prost::Message as _;
 use crate::outgoing::{GREETING, GREETING_WITH_PASSWORD};
 use crate::relay;
 
-/// How many bytes are read at once.
+/// The maximum number of bytes per read.
 pub(crate) const PIECE: usize = 256 << 10;
 /// The longest handshake. Only after a valid one may a stream send longer messages.
 const LONGEST_HELLO: usize = 4 << 10;
@@ -107,7 +107,7 @@ impl Incoming {
             return Err(invalid("its greeting is too long"));
         }
         if self.bytes.len() < 4 + length {
-            // Room for all of a long message, so that it is not moved again and again while it arrives.
+            // Reserve space up front, so that a long message isn't copied repeatedly as it arrives.
             self.bytes.reserve((4 + length - self.bytes.len()).min(LONGEST_IN_CLUSTER));
             return Ok(None);
         }
@@ -125,7 +125,7 @@ impl Incoming {
     }
 }
 
-/// What a stream carries.
+/// An item decoded from a peer stream.
 #[derive(Debug)]
 pub(crate) enum Said {
     Hello(Hello),

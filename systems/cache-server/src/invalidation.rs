@@ -1,7 +1,8 @@
-//! Tells clients which of the values that they keep are outdated.
+//! Sends invalidations for client-side caching.
 //!
-//! An invalidation is sent at once, before the replies that still wait for acknowledgements. These can have outdated values:
-//! so it is [repeated](cache::tracking::Repeats) behind each of them.
+//! An invalidation is sent immediately, ahead of replies that are still waiting for acknowledgements. Those
+//! replies may contain stale values, so the invalidation is [repeated](cache::tracking::Repeats) after each
+//! of them.
 //!
 //! As in Redis, a message has a single key, except in broadcast mode: there, the keys that changed together are sorted into
 //! one message per prefix.
@@ -33,7 +34,8 @@ pub(crate) fn send(
     told
 }
 
-/// Sends notices that concern a client. Returns the connection that got them: its own, or the one that it has chosen.
+/// Sends a client's invalidations. Returns the connection that received a message: the client's own, or its
+/// redirect target.
 pub(crate) fn tell(
     client: ClientId,
     notices: &[Notice],
@@ -50,14 +52,14 @@ pub(crate) fn tell(
     let place = if is_foreign { None } else { places.get(&target).copied() };
     let Some((place, connection)) = place.and_then(|place| Some((place, connections[place].as_mut()?)))
     else {
-        // The client can no longer learn of changes, and has to know that.
+        // Tell the client that it will no longer receive invalidations.
         let is_known = known.is_broken;
         tracking.break_redirect(client);
         let own = places.get(&client).copied().filter(|_| !is_known)?;
         say_broken(connections[own].as_mut()?, target);
         return Some(own);
     };
-    // As in Redis, a client gets invalidations as messages of the channel only through another connection.
+    // As in Redis, a RESP2 client only receives invalidations through a redirect.
     if known.redirect.is_none() && !connection.speaks_resp3 {
         return None;
     }
@@ -65,8 +67,8 @@ pub(crate) fn tell(
     Some(place)
 }
 
-/// Sends notices to the client whose turn it is. Its replies of this turn begin at `from`, and may have to wait. So the notices
-/// stand before them, and again behind.
+/// Sends invalidations to the client being served. This turn's replies start at `from`. If they may be held,
+/// the invalidations go both before and after them.
 pub(crate) fn tell_in_turn(
     connection: &mut Connection,
     notices: &[Notice],
@@ -85,8 +87,8 @@ pub(crate) fn tell_in_turn(
     }
 }
 
-/// Adds notices before the replies that wait, and before position `upto`. If the client is behind, it is told to discard all
-/// values, and nothing more until it has taken that: so its buffer stays small.
+/// Inserts invalidations before the held replies, and no later than offset `upto`. To bound its buffer, a
+/// slow client gets one invalidate-all message instead, and no further invalidations until that is sent.
 fn add(connection: &mut Connection, notices: &[Notice], prefixes: &[Bytes], upto: usize) {
     if notices.is_empty() || connection.discards_all() {
         return;

@@ -43,7 +43,8 @@ impl Turn<'_> {
     pub(crate) fn load_users(&mut self) -> Result<(), LoadError> {
         self.server.load_users(self.connection.login.name())?;
 
-        // During its turn, this connection isn't in its place. It gets its reply before it is closed.
+        // The current connection is taken out of `connections` during its turn, so renew it separately. It
+        // gets its reply before it is closed.
         if let Some(login) = self.server.renewed_login(self.connection) {
             self.connection.login = login;
         } else {

@@ -1,7 +1,7 @@
-//! The stream to another process: a queue of batches that it has not acknowledged yet.
+//! An outbound stream to a peer, with a queue of unacknowledged batches.
 //!
-//! When a connection breaks, the next one sends all of them again, and the receiver skips those that it has. Nothing is
-//! received over this connection: acknowledgements arrive on the stream that the other process opens.
+//! After a reconnect, all queued batches are resent, and the receiver skips duplicates. The stream is
+//! one-way: acknowledgements arrive on the stream that the peer opens.
 
 use std::collections::VecDeque;
 use std::io::{self, IoSlice, Read as _, Write as _};
@@ -18,7 +18,7 @@ use node::tls::Stream;
 
 /// The first bytes of a stream. They tell it apart from other protocols at the same port.
 pub(crate) const GREETING: &[u8; 8] = b"cache/1\n";
-/// The first bytes in a cluster with a password. Its digest follows.
+/// The greeting in a cluster with a password. The password's digest follows it.
 pub(crate) const GREETING_WITH_PASSWORD: &[u8; GREETING.len()] = b"cache/1+";
 /// How many buffers one system call writes at most.
 const AT_ONCE: usize = 32;
@@ -28,7 +28,7 @@ const RETRY: Duration = Duration::from_millis(100);
 /// for minutes before it retransmits.
 const STUCK: Duration = Duration::from_secs(2);
 
-/// Where a process listens.
+/// A peer's address.
 #[derive(Clone, Debug)]
 pub(crate) struct Address {
     pub(crate) socket: SocketAddr,
@@ -37,7 +37,7 @@ pub(crate) struct Address {
 }
 
 impl Address {
-    /// The process that is known as `host:port`, and is reached at `socket`.
+    /// Creates the address of a peer that is known as `host:port` and reached at `socket`.
     pub(crate) fn new(socket: SocketAddr, host_and_port: &str) -> Address {
         let host = host_and_port.rsplit_once(':').map_or(host_and_port, |(host, _)| host);
         Address { socket, host: host.to_owned() }
@@ -70,7 +70,7 @@ pub(crate) struct Outgoing {
     batches: VecDeque<(u64, Vec<u8>)>,
     /// The size of all `batches`, in bytes.
     size: usize,
-    /// How many of them were written to the current connection.
+    /// The number of `batches` that have been fully written to the current connection.
     given: usize,
     /// The latest acknowledgement, if it was not written yet.
     ack: Option<Vec<u8>>,
@@ -78,8 +78,8 @@ pub(crate) struct Outgoing {
     /// The oldest batch, and when it became the oldest, or when the kernel last accepted more of a batch that was
     /// partly written.
     oldest: Option<(u64, Duration)>,
-    /// Whether the kernel accepted more of a batch that was partly written. Then the other process still receives: over
-    /// a broken connection, the send buffer stays full.
+    /// True if the kernel accepted more of a partly written batch. This shows that the peer is still
+    /// receiving, because the send buffer of a broken connection stays full.
     moves: bool,
 }
 
@@ -87,9 +87,9 @@ pub(crate) struct Outgoing {
 struct Connection {
     stream: Stream<TcpStream>,
     is_open: bool,
-    /// What is written before the next batch: the handshake, or an acknowledgement.
+    /// The bytes to write before the next batch: the handshake or an acknowledgement.
     first: Vec<u8>,
-    /// How many bytes of that batch were written.
+    /// The number of bytes of the next batch that have been written.
     begun: usize,
 }
 
@@ -110,8 +110,8 @@ impl Outgoing {
         }
     }
 
-    /// The address of the other process is known. If it was not before, the next attempt to connect need not wait: as soon
-    /// as a node has its first copies, replies of others depend on this stream.
+    /// Sets the peer's address. If it was unknown, skips the reconnect delay, because replies depend on this
+    /// stream as soon as a new node holds its first copies.
     pub(crate) fn found(&mut self, address: Address) {
         if self.address.replace(address).is_none() {
             self.dialled = Duration::ZERO;
@@ -147,7 +147,7 @@ impl Outgoing {
         }
     }
 
-    /// Whether it is time to connect. Closes a connection over which nothing is acknowledged any more.
+    /// Returns true if it is time to connect. Also closes a connection that has stopped making progress.
     pub(crate) fn is_due(&mut self, now: Duration) -> bool {
         let oldest = self.batches.front().map(|(number, _)| *number);
         if mem::take(&mut self.moves) || oldest != self.oldest.map(|(number, _)| number) {
@@ -176,7 +176,7 @@ impl Outgoing {
         }
     }
 
-    /// Handles an event of the kernel for the connection.
+    /// Handles a readiness event for the connection.
     pub(crate) fn changed(&mut self) {
         let Some(connection) = &mut self.connection else { return };
         if !connection.is_open {
@@ -194,8 +194,8 @@ impl Outgoing {
                 Err(_) => return self.connection = None,
             }
         }
-        // The other side sends nothing here but its part of a TLS handshake, so this only continues that, and finds out
-        // whether the other side has closed the connection.
+        // The peer sends no data on this stream. Reading only drives the TLS handshake and detects a closed
+        // connection.
         match connection.stream.read(&mut [0; 64]) {
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => self.write(),
             Err(error) if error.kind() == io::ErrorKind::Interrupted => self.write(),

@@ -9,7 +9,7 @@ use raft::NodeId;
 
 use crate::topology;
 
-/// Which data would move. An error names a node that does not exist.
+/// Describes the data that would move. Fails if a node is unknown, or if no node would remain.
 pub(crate) fn describe(map: &Map, asked: &Preview) -> Result<String, String> {
     let unknown = |id: &[u8]| format!("ERR Unknown node {}", String::from_utf8_lossy(id));
     let find = |id: &bytes::Bytes| topology::node_of(id, map).ok_or_else(|| unknown(id));

@@ -1,4 +1,4 @@
-//! `WAIT` in async mode, where an answer does not mean that other nodes have the write.
+//! `WAIT` in async mode, where a reply doesn't imply that the write has been replicated.
 
 use std::time::Duration;
 
@@ -7,10 +7,10 @@ use cache::reply;
 use crate::cluster::Cluster;
 use crate::connection::{Blocked, Connection};
 
-/// After this long, a client that has closed its side gets an answer even if it set no limit.
+/// The maximum wait for a client that has closed its side, even if it set no timeout.
 const LONGEST: Duration = Duration::from_secs(5);
 
-/// A `WAIT` that is not answered yet.
+/// A pending `WAIT`.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Waiting {
     replicas: usize,
@@ -25,8 +25,8 @@ impl Waiting {
         Waiting { replicas, since: now, limit }
     }
 
-    /// Writes the number of replicas that have everything that the client was answered, if these are enough or the time is
-    /// up. Otherwise the client goes on waiting.
+    /// Replies with the number of replicas that have caught up with this client, if there are enough or the
+    /// timeout has expired. Otherwise the client stays blocked.
     pub(crate) fn answer(self, connection: &mut Connection, cluster: &Cluster) {
         let waited = cluster.now().saturating_sub(self.since);
         let is_over =
@@ -38,7 +38,7 @@ impl Waiting {
             }
             Some(replicas) => replicas,
             None => {
-                // Something may be lost. The next `WAIT` is about what follows.
+                // Some writes may have been lost. The next `WAIT` covers only later commands.
                 connection.asked = cache::replication::Asked::default();
                 0
             }

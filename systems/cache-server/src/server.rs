@@ -1,14 +1,13 @@
 //! The event loop.
 //!
-//! Each pass takes the events of the kernel, and gives every connection that has something to do one turn: read a
-//! piece, execute the complete requests, write the replies. So a client that sends without end does not delay the
-//! others.
+//! Each pass polls for events and gives every ready connection one turn: read a chunk, execute the complete
+//! requests, and write the replies. A client that sends continuously therefore can't starve the others.
 //!
-//! In a cluster, a pass begins with the messages of the other processes, and ends with one message to each of them. The
-//! replies of the pass are sent when the others have acknowledged that message; until then they are held back.
+//! In a cluster, a pass starts by handling messages from peers, and ends by sending one message to each peer.
+//! The pass's replies are held until the peers acknowledge that message.
 //!
-//! The kernel reports a change of a socket only once. So the server remembers what a turn leaves undone, and the next
-//! pass does not wait for events.
+//! Socket events are edge-triggered, so the server remembers any work that a turn leaves unfinished. The next
+//! pass then polls without blocking.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::convert::Infallible;
@@ -57,7 +56,7 @@ const LISTENER: Token = Token(usize::MAX);
 const WAKER: Token = Token(usize::MAX - 1);
 /// How long a pass waits for events. After that, expired keys are removed.
 const REST: Duration = Duration::from_millis(100);
-/// The number of parts of the hash table, in a process without a cluster.
+/// The number of hash table partitions in a standalone server.
 const PARTS: usize = 256;
 /// How many empty buffers for replies are kept.
 const SPARE: usize = 64;
@@ -104,11 +103,11 @@ pub struct Server {
     starved: BTreeSet<usize>,
     /// The metrics of a process without a cluster, and when they were updated.
     figures: Option<(Arc<Figures>, Instant)>,
-    /// The places of all connections, by number.
+    /// Maps each client ID to its index in `connections`.
     pub(crate) places: BTreeMap<ClientId, usize>,
-    /// What clients keep, and have to be told when it changes.
+    /// The keys that clients have cached, and their pending invalidations.
     pub(crate) tracking: Tracking,
-    /// Whether new connections may wait to be accepted.
+    /// True if connections may be waiting to be accepted.
     waiting: bool,
     pub(crate) expiry: Expiry,
     pub(crate) engine: Engine,
@@ -124,7 +123,7 @@ pub struct Server {
     pub(crate) needs_dispatch: bool,
     /// True if the current request has executed `SWAPDB`, which causes no events.
     pub(crate) has_swapped_databases: bool,
-    /// The interpreter, from the first script on.
+    /// The Lua interpreter, created on first use.
     pub(crate) scripts: Option<Box<Scripts>>,
     /// Set while other clients have their turns during a script.
     pub(crate) busy_script: Option<Busy>,
@@ -269,22 +268,22 @@ impl Server {
         }
     }
 
-    /// From now on, a process without a cluster keeps these figures up to date.
+    /// Starts updating a standalone server's metrics, and returns them.
     pub(crate) fn publish_figures(&mut self) -> Arc<Figures> {
         Arc::clone(&self.figures.insert((Arc::default(), Instant::now())).0)
     }
 
-    /// The connection at a place, unless it has its turn.
+    /// Returns the connection at index `place`. A connection is absent during its own turn.
     pub(crate) fn connection(&self, place: usize) -> Option<&Connection> {
         self.connections[place].as_ref()
     }
 
-    /// From now on, the time is that of these clocks.
+    /// Sets the server's clock.
     pub(crate) fn read_time_of(&mut self, clock: Clock) {
         self.clock = clock;
     }
 
-    /// From now on, commands are executed by this cluster.
+    /// Switches the server to cluster mode.
     pub(crate) fn join(&mut self, cluster: Cluster) {
         self.clock = cluster.clock().clone();
         self.engine = Engine::Cluster(Box::new(cluster));
@@ -293,7 +292,7 @@ impl Server {
     /// Serves clients until an error occurs.
     ///
     /// # Errors
-    /// The kernel reports no more events, or the process cannot stay in its cluster.
+    /// Polling fails, or the process cannot stay in its cluster.
     pub fn run(&mut self) -> io::Result<Infallible> {
         match self.serve() {
             Err(End::System(error)) => Err(error),
@@ -362,15 +361,15 @@ impl Server {
                 turns.append(&mut self.invalidate());
                 turns.sort_unstable();
                 turns.dedup();
-                // A client that learns that its write is done can expect that the others have been told of it.
+                // Send invalidations first, so that they are on their way before a writer gets its reply.
                 let is_told =
                     |place: &usize| self.connections[*place].as_ref().is_some_and(|known| known.is_told);
                 turns.sort_by_key(|place| !is_told(place));
             }
             // Subscribers get a message no later than its publisher gets the reply.
             self.write_woken();
-            // All replies are sent together. A client that got its reply earlier would send the next request at once,
-            // and cause a pass of its own.
+            // Send all replies together. A client that got its reply early would immediately send its next
+            // request and cause an extra pass.
             for place in turns {
                 self.write(place);
             }
@@ -431,8 +430,8 @@ impl Server {
         }
     }
 
-    /// Lets the connections continue that wait for room in the backlogs. If there is none, disconnects the client with the
-    /// largest backlog among those that take no replies.
+    /// Resumes the connections that are waiting for backlog memory. If none is free, disconnects the client
+    /// with the largest backlog among those that have stopped reading replies.
     fn relieve_starved(&mut self) {
         self.starved.retain(|place| self.connections[*place].as_ref().is_some_and(Connection::needs_backlog));
         if self.starved.is_empty() {
@@ -474,7 +473,7 @@ impl Server {
         Millis(self.clock.now().wall.0 / 1_000_000)
     }
 
-    /// Tells clients which of the values that they keep are outdated. Returns the connections that have something to send.
+    /// Queues pending invalidations. Returns the connections that now have data to send.
     fn invalidate(&mut self) -> Vec<usize> {
         if !self.tracking.is_on() {
             return Vec::new();
@@ -482,7 +481,7 @@ impl Server {
         invalidation::send(&mut self.tracking, &mut self.connections, &self.places)
     }
 
-    /// Whether this pass has changed so much that it has to be sent before more is executed.
+    /// True if this pass has changed so much data that it must be sent before more requests run.
     fn is_full(&self) -> bool {
         matches!(&self.engine, Engine::Cluster(cluster) if cluster.node.changed() > FULL || self.outbox.is_full())
     }
@@ -509,7 +508,7 @@ impl Server {
                 self.tracking.clear();
             }
             news.moved.iter().for_each(|shard| self.tracking.move_away(*shard));
-            // At once, whatever else has to wait.
+            // Send these invalidations immediately, even if replies are held.
             for place in self.invalidate() {
                 self.write(place);
             }
@@ -550,7 +549,8 @@ impl Server {
         cluster.finish(self.poll.registry(), now, clients, self.counts)?;
         self.tracking.changed_all(&cluster.node.take_changes(), None);
         let time = cluster.now();
-        // Invalidations leave before the replies to the changes that caused them. Errors show again below.
+        // Send invalidations before the replies to the writes that caused them. Errors recur below and are
+        // handled there.
         for place in &self.holding {
             let Some(connection) = self.connections[*place].as_mut().filter(|known| known.has_repeats())
             else {
@@ -591,7 +591,7 @@ impl Server {
         Ok(())
     }
 
-    /// Takes the new connections of all ports.
+    /// Accepts new connections on all ports.
     fn accept(&mut self) {
         self.waiting = false;
         for index in 0..self.listeners.len() {
@@ -607,7 +607,8 @@ impl Server {
         }
     }
 
-    /// Adds a connection, and returns its place. Beyond the limit it is closed with an error.
+    /// Adds a connection and returns its index. If the client limit is reached, closes it with an error
+    /// instead.
     pub(crate) fn add(&mut self, mut stream: Stream<TcpStream>, is_sentinel: bool) -> Option<usize> {
         // In an unsharded cluster, each client may need a second descriptor for its link.
         let possible = if self.view.is_some() { self.descriptors / 2 } else { self.descriptors };
@@ -649,7 +650,7 @@ impl Server {
         if connection.replies.capacity() == 0 {
             connection.replies = self.spare.pop().unwrap_or_default();
         }
-        // The turn of a busy script has the buffer while others have theirs.
+        // Allocate a new buffer if a busy script's turn is still using the shared one.
         let mut piece = self.piece.take().unwrap_or_else(|| vec![0; PIECE].into());
         let mut turn = Turn::new(self, &mut connection, place, now);
         let mut is_open = !turn.connection.route.parses_requests() || turn::serve(&mut turn, &mut piece);
@@ -673,7 +674,7 @@ impl Server {
         is_open
     }
 
-    /// Gives a turn to all connections but that of a busy script. The events of the kernel stay for the next pass.
+    /// Serves the other connections while a script is busy. Readiness events are left for the next pass.
     pub(crate) fn serve_others(&mut self, now: Millis) {
         self.accept();
         // A client that mistyped its password must still be able to log in and kill the script.
@@ -719,7 +720,7 @@ impl Server {
     }
 }
 
-/// Why the server ends.
+/// The reason that the server stopped.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum End {
     #[error("{0}")]

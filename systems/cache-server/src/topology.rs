@@ -1,4 +1,4 @@
-//! The replies to `CLUSTER`: which node serves which slots. With them, clients ask the right node directly.
+//! Replies to `CLUSTER`, which tell clients which node serves each slot.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -29,10 +29,11 @@ pub(crate) fn first_slot(shard: usize, shards: usize) -> u16 {
     u16::try_from(shard * usize::from(slots::SLOTS) / shards).unwrap_or(u16::MAX)
 }
 
-/// Ranges of neighbouring slots with the same primary: the primary, the first slot and the last.
+/// Returns the ranges of adjacent slots with the same primary, as (primary, first slot, last slot).
 ///
-/// Some clients close the connection of a node as soon as it is not listed, with the requests that are under way there. So a
-/// node in `drained` is listed with one slot of the last shard that it served. For that one, it [sends clients to the primary](Cluster::redirect).
+/// Some clients disconnect from a node as soon as it is unlisted, which aborts their in-flight requests. A
+/// node in `drained` therefore stays listed with one slot of the last shard that it served. It
+/// [redirects](Cluster::redirect) requests for that slot to the primary.
 fn ranges(map: &Map, drained: &BTreeMap<usize, NodeId>) -> Vec<(NodeId, u16, u16)> {
     let size = usize::from(slots::SLOTS) / map.shards.len();
     let mut ranges: Vec<(NodeId, u16, u16)> = Vec::new();

@@ -1,4 +1,4 @@
-//! The commands with which clients choose what they are told about changed keys: `CLIENT TRACKING` and its relatives.
+//! `CLIENT TRACKING` and related commands, which configure client-side caching.
 
 use cache::command::{Client, Mode, TrackingOptions};
 use cache::reply::{self, Sink};
@@ -7,7 +7,7 @@ use cache::tracking::{ClientId, Tracking};
 use crate::connection::Connection;
 use crate::server::Server;
 
-/// Answers a subcommand of `CLIENT` about tracking. All others are ignored.
+/// Executes a tracking subcommand of `CLIENT`. Ignores other subcommands.
 pub(crate) fn answer(connection: &mut Connection, asked: Client, server: &mut Server) {
     let number = connection.number;
     let tracking = &mut server.tracking;

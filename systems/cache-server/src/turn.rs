@@ -1,4 +1,4 @@
-//! The turn of a connection: read a piece of what its client has sent, and execute the complete requests.
+//! A connection's turn: read a chunk of input, and execute the complete requests.
 
 use std::mem;
 use std::ops::Range;
@@ -18,12 +18,12 @@ use crate::relay::Route;
 
 /// How long a command waits for the handover of its shard.
 const PARKED: Duration = Duration::from_secs(5);
-/// How many positions of words fit into the memory that is kept between two requests.
+/// The capacity that the argument buffer keeps between requests.
 const WORDS: usize = 1 << 10;
-/// The longest word of a client that has yet to give the password.
+/// The maximum argument length for an unauthenticated client.
 const LONGEST_OF_STRANGERS: usize = 16 << 10;
 
-/// How far the bytes of a client have been executed.
+/// Progress through a client's input.
 struct Progress {
     /// The length of the requests that were executed.
     done: usize,
@@ -35,7 +35,7 @@ struct Progress {
 pub(crate) fn serve(turn: &mut Turn<'_>, piece: &mut [u8]) -> bool {
     let connection = &mut *turn.connection;
     if connection.needs_backlog() && connection.backlog.has_room() {
-        // A client without the password gets no memory for a backlog.
+        // Don't spend backlog memory on an unauthenticated client.
         if connection.login.is_missing() || connection.read_ahead(piece).is_err() {
             return false;
         }
@@ -90,7 +90,7 @@ fn execute(turn: &mut Turn<'_>, bytes: &[u8]) -> Progress {
     invalidate(turn.connection, &mut turn.server.tracking, &mut from, may_wait);
     let mut parked = resume(turn);
     let mut progress = Progress { done: 0, has_more: true };
-    // How many of the next requests have their memory in the caches of the processor.
+    // The number of upcoming requests whose data has been prefetched into the CPU cache.
     let mut ahead = 0;
     while !turn.connection.is_behind() && !turn.connection.has_quit && turn.connection.blocked.is_none() {
         let rest = &bytes[progress.done..];
@@ -123,7 +123,8 @@ fn execute(turn: &mut Turn<'_>, bytes: &[u8]) -> Progress {
     progress
 }
 
-/// Ends what has blocked the connection, if it can. Returns since when its next request waits for a handover.
+/// Unblocks the connection if possible. If its next request was waiting for a handover, returns the time at
+/// which that wait began.
 fn resume(turn: &mut Turn<'_>) -> Option<Duration> {
     match turn
         .connection
@@ -137,8 +138,8 @@ fn resume(turn: &mut Turn<'_>) -> Option<Duration> {
     None
 }
 
-/// Executes the request at the beginning of `bytes`, if it is complete. One that has to wait stays there, so its length
-/// counts as 0.
+/// Executes the first request in `bytes`, if it is complete. A request that must wait isn't consumed, so its
+/// length is reported as 0.
 fn execute_next(turn: &mut Turn<'_>, bytes: &[u8], parked: Option<Duration>) -> Result<Found, Malformed> {
     let (typed, mut words) =
         (request::is_typed(bytes).then(|| request::typed(bytes)).transpose()?, SmallVec::<[&[u8]; 8]>::new());
@@ -169,7 +170,7 @@ fn execute_next(turn: &mut Turn<'_>, bytes: &[u8], parked: Option<Duration>) -> 
     Ok(Found::Whole(0))
 }
 
-/// Finds the next request. The words that were found of an incomplete one are kept until the rest has arrived.
+/// Parses the next request. If it is incomplete, keeps the arguments found so far.
 fn find(
     connection: &mut Connection,
     bytes: &[u8],
@@ -177,7 +178,7 @@ fn find(
     words: &mut Vec<Range<usize>>,
 ) -> Result<Found, Malformed> {
     words.clear();
-    // One long request must not keep its memory for ever.
+    // Release the memory that a large request needed.
     words.shrink_to(WORDS);
     if !connection.words.is_empty() {
         *words = mem::take(&mut connection.words);
@@ -189,14 +190,14 @@ fn find(
     Ok(found)
 }
 
-/// Tells the client of this connection which of the values that it keeps are outdated, if it gets that itself. Its replies of
-/// this turn begin at `from`, and may have to wait in a cluster.
+/// Sends this client's pending invalidations, unless it redirects them. This turn's replies start at `from`,
+/// and may be held in a cluster.
 fn invalidate(connection: &mut Connection, tracking: &mut Tracking, from: &mut usize, may_wait: bool) {
     if tracking.client(connection.number).is_none_or(|client| client.redirect.is_some()) {
         return;
     }
     let notices = tracking.take(connection.number);
-    // In RESP2, only another connection can get them.
+    // RESP2 clients only receive invalidations through a redirect.
     if connection.speaks_resp3
         && let Some(client) = tracking.client(connection.number)
     {

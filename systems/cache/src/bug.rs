@@ -9,7 +9,7 @@ pub use known_bugs::cache_added::Bug as AddedBug;
 pub struct Bugs(#[cfg(feature = "bugs")] u32);
 
 impl Bugs {
-    /// None.
+    /// Returns the empty set.
     pub const fn none() -> Bugs {
         Bugs(
             #[cfg(feature = "bugs")]
@@ -17,7 +17,7 @@ impl Bugs {
         )
     }
 
-    /// Just these.
+    /// Returns a set of exactly these bugs.
     #[cfg(feature = "bugs")]
     pub fn of(bugs: impl IntoIterator<Item = Bug>) -> Bugs {
         Bugs(bugs.into_iter().fold(0, |set, bug| set | 1 << (bug as u32)))
@@ -41,13 +41,13 @@ impl Bugs {
         false
     }
 
-    /// Whether this one is on.
+    /// True if `bug` is enabled.
     #[cfg(feature = "bugs")]
     pub fn has(self, bug: Bug) -> bool {
         self.0 & 1 << (bug as u32) != 0
     }
 
-    /// Whether this one is on. In this build, none can be.
+    /// Always false, because this build has no switchable bugs.
     #[cfg(not(feature = "bugs"))]
     pub fn has(self, _bug: Bug) -> bool {
         false

@@ -1,4 +1,4 @@
-//! What the server says about itself: `INFO` and `COMMAND`.
+//! The introspection commands `INFO` and `COMMAND`.
 
 use cache::command::table::Spec;
 use cache::reply::{self, Counts, Sink};
@@ -9,7 +9,7 @@ use crate::engine::Engine;
 use crate::pubsub::Kind;
 use crate::server::Server;
 
-/// The version of Redis that clients are told. Some use client-side caching only from this one on.
+/// The Redis version that we report. Some clients require at least this version for client-side caching.
 pub(super) const REDIS: &str = "7.4.0";
 
 pub(super) fn mode(server: &Server) -> &'static str {
@@ -31,7 +31,7 @@ pub(super) fn commands<'a>(known: impl ExactSizeIterator<Item = Option<&'a Spec>
         for key in known.positions {
             reply::integer(out.bytes(), key);
         }
-        // Categories of access rights, hints, another description of the keys, and subcommands: clients work without them.
+        // Leave the ACL categories, tips, key specs and subcommands empty. Clients work without them.
         out.set(0);
         (0..3).for_each(|_| reply::list(out.bytes(), 0));
     }

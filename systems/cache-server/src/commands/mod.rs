@@ -1,12 +1,12 @@
-//! What happens to a request. All take one way, whether a client, a transaction or a script sends them:
+//! Command dispatch. Commands from clients, transactions and scripts all take the same path:
 //!
 //! ```text
 //! request ─ is it allowed now? ─ queued, after MULTI
 //!                              └ execute ─ what the table names: the store, `transaction`, `script`, or `session`
 //! ```
 //!
-//! A transaction or a script calls [`Turn::execute`] for each of its commands, and no other client's comes between them.
-//! They check the user's permissions for each command first.
+//! A transaction or script checks the user's permissions for each command, and then calls [`Turn::execute`].
+//! No other client's commands run in between.
 
 mod acl;
 mod clients;
@@ -43,11 +43,12 @@ pub(crate) use settings::{NOTIFICATIONS, Settings};
 pub(crate) use slowlog::Slowlog;
 pub(crate) use transaction::Transaction;
 
-/// Many clients send commands behind a `SELECT` without waiting for its answer. If it is refused, so are they: they must
-/// not be executed in another database. After this long, the connection is closed, too: it may be back in a pool.
+/// Many clients pipeline commands after `SELECT`. If it fails, those commands are rejected too, so that they
+/// don't run in the wrong database. After this long, such a command also closes the connection, which may
+/// have been returned to a pool.
 const TOGETHER: Duration = Duration::from_secs(1);
 
-/// A command has either written its reply, or is refused.
+/// The outcome of a command. `Ok` means that it has written its own reply.
 type Done = Result<(), Refusal>;
 
 fn error(text: impl std::fmt::Display) -> Refusal {
@@ -58,14 +59,14 @@ pub(crate) fn is(word: &[u8], name: &str) -> bool {
     word.eq_ignore_ascii_case(name.as_bytes())
 }
 
-/// The turn of a connection.
+/// The context for executing one connection's requests.
 pub(crate) struct Turn<'a> {
     pub(crate) server: &'a mut Server,
     pub(crate) connection: &'a mut Connection,
     pub(crate) place: usize,
-    /// The time stands still during a request, so no key expires within a transaction or a script.
+    /// The current time. It is frozen during a request, so no key expires inside a transaction or script.
     pub(crate) now: Millis,
-    /// What its replies so far wait for.
+    /// The condition for releasing the replies written so far.
     pub(crate) wait: Option<Wait>,
     unit: Option<Unit>,
 }
@@ -75,7 +76,7 @@ pub(crate) struct Turn<'a> {
 struct Unit {
     /// The slot of all its keys, in a cluster.
     slot: Option<u16>,
-    /// Whether it may use more memory. That is decided once, so that it is not refused half-way.
+    /// True if the unit may use more memory. This is decided once, so that it isn't rejected halfway through.
     has_room: Option<bool>,
 }
 
@@ -89,7 +90,8 @@ impl<'a> Turn<'a> {
         Turn { server, connection, place, now, wait: None, unit: None }
     }
 
-    /// Answers a request of the client. Returns false if it has to be tried again later, which it only does if it `may_wait`.
+    /// Handles a client request. Returns false if it must be retried later, which only happens if `may_wait`
+    /// is true.
     pub(crate) fn request(&mut self, words: &[&[u8]], may_wait: bool) -> bool {
         let Some(name) = words.first() else { return true };
         self.server.counts.commands += 1;
@@ -131,7 +133,7 @@ impl<'a> Turn<'a> {
         true
     }
 
-    /// The command of a request, if this client may send it now.
+    /// Looks up a request's command, and checks that this client may run it now.
     fn admit(&mut self, words: &[&[u8]]) -> Result<&'static Spec, Refusal> {
         let spec = table::find(words).map_err(|reason| match words.first() {
             Some(name) if name.eq_ignore_ascii_case(b"sentinel") => {
@@ -215,7 +217,7 @@ impl<'a> Turn<'a> {
         }
     }
 
-    /// Executes a command of a transaction or a script, and writes its reply in any case.
+    /// Executes a command within a transaction or script. Always writes a reply, even on error.
     fn execute_within(&mut self, spec: &'static Spec, words: &[&[u8]]) {
         let mut execute = || {
             if let (Some(unit), Engine::Cluster(cluster)) = (&mut self.unit, &mut self.server.engine) {
@@ -239,7 +241,7 @@ impl<'a> Turn<'a> {
         };
         match execute() {
             Ok(()) => {}
-            // Clients would take the place in the script, which follows the text, for a part of the address.
+            // Clients would mistake the script location that is appended to `MOVED` for part of the address.
             Err(Refusal::Error(text)) if text.starts_with("MOVED") => {
                 self.refuse(&error("ERR Script attempted to access a non local key in a cluster node"));
             }
@@ -304,7 +306,7 @@ impl<'a> Turn<'a> {
         done.map(|()| self.connection.replies.drain(start..).collect())
     }
 
-    /// A unit for these keys, if this process can execute all of it now.
+    /// Creates a `Unit` for these keys. Fails unless this node can execute all of it now.
     fn unit_for<'k>(&mut self, keys: impl Iterator<Item = &'k [u8]>, writes: bool) -> Result<Unit, Refusal> {
         match &mut self.server.engine {
             // Another client must not evict keys in the middle of a script.

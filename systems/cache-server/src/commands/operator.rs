@@ -18,7 +18,7 @@ impl Turn<'_> {
     pub(super) fn cluster_command(&mut self, command: Command) -> Done {
         let cluster = require_cluster(&mut self.server.engine)?;
         let (asker, connection) = ((self.place, self.connection.number), &mut *self.connection);
-        // The Raft thread answers these.
+        // The Raft thread responds to these requests, so the connection blocks until then.
         let wait = |is_asked: bool| {
             if is_asked { Ok(Some(Blocked::Status)) } else { Err(error("CLUSTERDOWN too many requests")) }
         };
@@ -70,8 +70,8 @@ fn require_cluster(engine: &mut Engine) -> Result<&mut Cluster, Refusal> {
     engine.cluster().ok_or_else(|| error(NO_CLUSTER))
 }
 
-/// Writes, for each shard of which this process has an in-sync copy, the number of its last record and the digest of its
-/// content. A copy that is on its way to another node is behind for as long as that takes.
+/// Writes the last sequence number and the content digest of each shard for which this node is in sync.
+/// Copies that are still being transferred are skipped, because they lag until the move finishes.
 fn digest(cluster: &Cluster, out: &mut Vec<u8>) {
     let shards = 0..cluster.node.map().shards.len();
     let held: Vec<String> = shards

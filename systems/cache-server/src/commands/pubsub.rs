@@ -116,8 +116,8 @@ impl Turn<'_> {
     }
 }
 
-/// Why a client that has subscribed may not send this command, if it may not: in RESP2, the messages of the channel could not
-/// be told from its reply. As in Redis, a command that does not exist gets another error.
+/// Returns an error if a subscriber may not send this command. In RESP2, its reply would be indistinguishable
+/// from a channel message. As in Redis, an unknown subcommand gets a different error.
 #[cold]
 pub(super) fn forbidden_for_subscriber(spec: &Spec, words: &[&[u8]]) -> Option<String> {
     if spec.name.ends_with("subscribe") || ["ping", "quit", "reset"].contains(&spec.name) {

@@ -1,7 +1,7 @@
-//! `EVAL`, its relatives, and `SCRIPT`.
+//! `EVAL`, its variants, and `SCRIPT`.
 //!
-//! A script runs on the thread of the server, and only on the primary: its commands have effects as any others. If it
-//! takes long, the other clients are answered meanwhile, but only with `BUSY`, unless they kill it.
+//! A script runs on the server thread, and only on the primary. The effects of its commands are replicated as
+//! usual. During a long script, other clients get `BUSY` for all but a few commands, such as `SCRIPT KILL`.
 
 use std::mem;
 use std::time::{Duration, Instant};
@@ -15,14 +15,14 @@ use cache_scripts::{Host, Script, Scripts};
 use super::permissions::denied_in_script;
 use super::{Done, Turn, Unit, error, is};
 
-/// How often the other clients are answered while a script is busy.
+/// How often other clients are served while a script is busy.
 const ANSWER_EVERY: Duration = Duration::from_millis(10);
 
-/// What other clients know of a script that takes long.
+/// The state of a long-running script, as other clients see it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Busy {
     Reading,
-    /// To kill it would leave half of its changes.
+    /// The script has written, so killing it would leave partial changes.
     HasWritten,
     Killed,
 }
@@ -39,7 +39,7 @@ impl Turn<'_> {
         if spec.name == "script" && is(words[1], "kill") {
             return self.kill_script();
         }
-        // The server lends itself to the script, so it cannot keep the interpreter meanwhile.
+        // Move the interpreter out of the server, because the script borrows the server mutably.
         let mut scripts =
             self.server.scripts.take().unwrap_or_else(|| Box::new(Scripts::new(rand::random())));
         let done = if spec.name == "script" {
@@ -164,7 +164,7 @@ impl Turn<'_> {
     }
 }
 
-/// The server, for a script that runs.
+/// The `Host` for a running script.
 struct Running<'a, 'b> {
     turn: &'a mut Turn<'b>,
     declared_keys: &'a [&'a [u8]],
@@ -173,7 +173,7 @@ struct Running<'a, 'b> {
     may_write: bool,
     busy: Busy,
     began: Instant,
-    /// How long it had run when the other clients were last answered.
+    /// The script's elapsed time when other clients were last served.
     answered: Duration,
 }
 

@@ -42,7 +42,8 @@ impl Turn<'_> {
             "client" if has(1, "info") => return self.client_info(&words[2..]),
             "client" if has(1, "kill") => return self.client_kill(&words[2..]),
             "client" if has(1, "unblock") => return self.client_unblock(&words[2..]),
-            // It is refused, and the client would take each reply for that of another command.
+            // Suppressing replies isn't supported. Disconnect, or the client would match replies to the wrong
+            // commands.
             "client" if has(1, "reply") && !has(2, "on") => self.connection.quit(),
             _ => {}
         }

@@ -1,4 +1,5 @@
-//! `CONFIG GET` and `CONFIG SET`. Settings have the names of Redis, and concern one process until it ends.
+//! `CONFIG GET` and `CONFIG SET`. Settings use Redis's names. Changes affect only this process and aren't
+//! persisted.
 
 use bytes::Bytes;
 use cache::command::table::{self, Spec};
@@ -27,7 +28,7 @@ const ENCODING_HINTS: [(&[&str], i64); 5] = [
 pub(crate) struct Settings {
     pub(super) busy_reply_threshold: i64,
     pub(super) script_time_limit: i64,
-    /// In microseconds; with -1, no command is slow.
+    /// The slow log threshold in microseconds, or -1 to disable the log.
     pub(super) slower_than: i64,
     pub(super) slowlog_length: i64,
     packed_fields: i64,
@@ -101,14 +102,15 @@ impl Settings {
         }
     }
 
-    /// To read the clock twice takes as long as a fast command. So these are only timed for a limit below a millisecond.
+    /// True if the command should be timed. Two clock reads cost as much as a fast command, so fast commands
+    /// are only timed if the threshold is below a millisecond.
     pub(super) fn may_be_slow(&self, spec: &Spec) -> bool {
         self.slower_than >= 0 && (self.slower_than < 1000 || !spec.has(table::FAST))
     }
 }
 
 impl Turn<'_> {
-    /// What clients ask for, and cannot change.
+    /// Returns the read-only settings that clients query.
     fn fixed(&self) -> [(&'static str, String); 4] {
         [
             ("aclfile", self.server.acl.file().map(|path| path.display().to_string()).unwrap_or_default()),

@@ -1,4 +1,4 @@
-//! `SLOWLOG`: the latest requests that took long.
+//! `SLOWLOG`: the most recent slow requests.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -15,7 +15,7 @@ const BYTES: usize = 128;
 /// The words after which a request may have a password, for example in `ACL SETUSER` or `COMMAND GETKEYS AUTH`.
 const SECRET_WORDS: [&str; 5] = ["acl", "auth", "masterauth", "requirepass", "tls-key-file-pass"];
 
-/// The entries as replies, the latest first.
+/// The slow log. Entries are stored as encoded replies, newest first.
 #[derive(Debug, Default)]
 pub(crate) struct Slowlog {
     entries: VecDeque<Vec<u8>>,

@@ -1,7 +1,8 @@
 //! `MULTI`, `EXEC`, `DISCARD`, `WATCH` and `UNWATCH`.
 //!
-//! Only the primary of a key sees all changes to it. So a watch holds for one primary term, and `EXEC` reads the watched
-//! keys once more: its reply then waits for their shards, which shows that this process still led them.
+//! Only a key's primary sees all changes to it, so a watch is valid for one primary term. `EXEC` reads the
+//! watched keys again. That makes its reply wait for their shards, which confirms that this node was still
+//! the primary.
 
 use std::mem;
 
@@ -17,7 +18,7 @@ use super::permissions::denied_in_transaction;
 use super::{Done, Turn, error, is};
 use crate::engine::Engine;
 
-/// What a queued word or a watched key takes beside its bytes.
+/// The memory overhead per queued argument or watched key, in bytes.
 const OVERHEAD: usize = 64;
 
 /// A command with its words.
@@ -27,7 +28,7 @@ type Queued = (&'static Spec, Vec<Vec<u8>>);
 #[derive(Debug, Default)]
 pub(crate) struct Transaction {
     queue: Option<Vec<Queued>>,
-    /// Whether a command was refused since `MULTI`.
+    /// True if a command has been rejected since `MULTI`.
     is_spoiled: bool,
     watched: Vec<Watched>,
     bytes: usize,
@@ -47,15 +48,15 @@ impl Transaction {
         self.queue.is_some()
     }
 
-    /// Forgets the commands and the watches. Returns whether a command has changed a watched key.
+    /// Clears the queue and the watches. Returns true if a watched key was modified.
     pub(crate) fn end(&mut self, client: ClientId, watches: &mut Watches) -> bool {
         watches
             .remove(client, mem::take(self).watched.iter().map(|watched| (watched.database, &*watched.key)))
     }
 }
 
-/// Whether a command may need more memory. What a script does is only known when it runs, and by then the commands
-/// before it have run.
+/// True if a command may need more memory. Any script that can write counts, because its actual behavior is
+/// only known after the earlier commands have run.
 fn may_grow(spec: &Spec) -> bool {
     let is_writing_script = spec.has(table::COUNTED_KEYS) && !spec.has(table::READS);
     spec.has(table::GROWS) || is_writing_script
@@ -81,7 +82,8 @@ impl Turn<'_> {
         self.connection.transaction.end(self.connection.number, &mut self.server.watches)
     }
 
-    /// A request with this name is refused before it is queued, so its transaction must not be executed.
+    /// Marks the open transaction as failed because command `name` was rejected. A rejected `EXEC` discards
+    /// it.
     pub(super) fn spoil_transaction(&mut self, name: &[u8], refusal: Refusal) -> Refusal {
         self.connection.transaction.is_spoiled = self.connection.transaction.is_open();
         match refusal {
@@ -116,7 +118,7 @@ impl Turn<'_> {
         self.status("QUEUED")
     }
 
-    /// A transaction may be as long as one request.
+    /// Counts `words` against the transaction's size limit, which equals the limit for one request.
     fn reserve(&mut self, words: &[&[u8]]) -> Done {
         let (most, bytes) = (2 * self.server.engine.longest(), &mut self.connection.transaction.bytes);
         let after = *bytes + words.iter().map(|word| word.len() + OVERHEAD).sum::<usize>();
@@ -166,7 +168,8 @@ impl Turn<'_> {
         let commands: Vec<(&Spec, Vec<&[u8]>)> =
             queue.iter().map(|(spec, words)| (*spec, words.iter().map(Vec::as_slice).collect())).collect();
         let any = |flag| commands.iter().any(|(spec, _)| spec.has(flag));
-        // The changes of two shards are not lost together, so the watched keys must be in the same one.
+        // Shards can lose writes independently, so the watched keys must be in the same shard as the other
+        // keys.
         let watched = transaction.watched.iter().map(|watched| &*watched.key);
         let keys = commands.iter().flat_map(|(spec, words)| spec.keys(words)).chain(watched);
         let unit = match self.unit_for(keys, any(table::WRITES) || any(table::COUNTED_KEYS)) {

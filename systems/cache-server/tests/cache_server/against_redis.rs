@@ -1,4 +1,4 @@
-//! Compares this server with Redis: the same commands get the same replies, to the byte, error texts included.
+//! Checks that this server's replies match Redis's byte for byte, including error messages.
 //!
 //! Where Redis is not installed, this test reports that it was skipped, and passes.
 
@@ -12,8 +12,8 @@ use nemesis_net::{Launch, Port, Process, Supervisor};
 use crate::fixtures::server::launch;
 use crate::fixtures::wait::{TIMEOUT, until};
 
-/// Commands that both servers have. Left out are `IFEQ`, which Redis 7.0 does not have, `DBSIZE`, which counts expired
-/// keys in Redis, and `GETEX` with an invalid time, which Redis refuses only if the key exists.
+/// Commands that both servers support. This omits `IFEQ` (not in Redis 7.0), `DBSIZE` (Redis counts expired
+/// keys), and `GETEX` with an invalid time (Redis rejects it only if the key exists).
 const COMMANDS: [&str; 145] = [
     "ROLE",
     "ROLE x",
@@ -162,8 +162,8 @@ const COMMANDS: [&str; 145] = [
     "SET d 1 XX GET",
 ];
 
-/// Commands about client-side caching, and some that change or read keys. `ID` stands for the number of the last connection.
-/// Left out is `NOLOOP` without `BCAST`: Redis forgets that such a client keeps a value when it changes the key itself.
+/// Client-side caching commands, plus some reads and writes. `ID` is replaced by the last connection's ID.
+/// `NOLOOP` without `BCAST` is omitted, because Redis stops tracking a key when such a client writes it.
 const TRACKING: [&str; 53] = [
     "CLIENT TRACKING ON",
     "CLIENT TRACKING ON",
@@ -238,13 +238,14 @@ pub(crate) fn start(program: &str, folder: &Path, more: &[&str]) -> Option<Serve
 }
 
 impl Server {
-    /// All replies to a command, and to an `ECHO` behind it that marks their end.
+    /// Sends a command followed by an `ECHO` end marker, and returns all replies.
     fn ask(&mut self, command: &str) -> String {
         ask(&mut self.stream, &format!("{command}\r\nECHO <end>\r\n"))
     }
 }
 
-/// What is received until the end mark is there, which the last of these commands returns. An invalidation can follow it.
+/// Sends `commands` and reads until the end marker, which the last command returns. An invalidation may
+/// follow the marker.
 fn ask(stream: &mut TcpStream, commands: &str) -> String {
     stream.write_all(commands.as_bytes()).unwrap();
     let (mut said, mut piece) = (Vec::new(), [0; 4096]);
@@ -259,7 +260,7 @@ fn ask(stream: &mut TcpStream, commands: &str) -> String {
 /// Three connections to one server.
 struct Clients {
     streams: Vec<TcpStream>,
-    /// The number of the last one.
+    /// The client ID of the last connection.
     last: String,
     _always: TcpStream,
     _server: Server,
@@ -281,7 +282,7 @@ impl Clients {
         Clients { streams, last, _always: always, _server: server }
     }
 
-    /// What each client receives after one of them has sent a command.
+    /// Sends a command from one client, and returns the data that each client receives.
     fn ask(&mut self, client: usize, command: &str) -> Vec<String> {
         let command = command.replace("ID", &self.last);
         let reply = ask(&mut self.streams[client], &format!("{command}\r\nPING <end>\r\n"));
@@ -291,7 +292,8 @@ impl Clients {
         if !command.starts_with("HELLO") {
             said[client].insert_str(0, &reply);
         }
-        // Redis sends invalidations in broadcast mode at the end of a pass, and so behind the first end mark.
+        // In broadcast mode, Redis sends invalidations at the end of an event loop iteration, after the first
+        // end marker.
         let marks = ["*2\r\n$4\r\npong\r\n$5\r\n<end>\r\n", "$5\r\n<end>\r\n"];
         let number = format!(":{}\r\n", self.last);
         let plain = |text: String| {
@@ -312,7 +314,8 @@ impl Clients {
     }
 }
 
-/// Redis tells a client repeatedly to discard all values if several others redirect to it. Once is enough.
+/// Deduplicates `message`. Redis repeats an invalidate-all message if several clients redirect to one
+/// connection.
 fn once(text: &str, message: &str) -> String {
     if text.contains(message) { text.replace(message, "") + message } else { text.to_owned() }
 }
@@ -345,7 +348,7 @@ fn replies_match_redis() {
         }
         assert_eq!(our_reply, its_reply, "step {step}: {command}");
         if command.starts_with("SELECT") {
-            // After a refused one, Redis goes on in the database before, and we do not.
+            // After a failed `SELECT`, Redis keeps using the previous database, but we reject commands.
             assert_eq!(ours.ask("SELECT 0"), redis.ask("SELECT 0"));
         }
     }
@@ -427,7 +430,7 @@ fn broadcast_invalidations_are_batched_as_in_redis() {
 pub(crate) struct Random(u64);
 
 impl Random {
-    /// Has the seed of the property tests, which is fixed in the gate.
+    /// Creates a generator with the property tests' seed, which is fixed in CI.
     pub(crate) fn seeded() -> Random {
         Random(std::env::var("PROPTEST_RNG_SEED").map_or(1, |seed| seed.parse().unwrap()))
     }

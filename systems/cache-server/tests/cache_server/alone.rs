@@ -1,4 +1,4 @@
-//! Tests of a process without a cluster.
+//! Tests of a standalone server.
 
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
@@ -27,7 +27,7 @@ fn invalid_request_ends_the_connection_after_earlier_replies() {
     assert!(server.ask(b"INFO\r\n").contains("\r\nrole:master\r\n"));
 }
 
-/// Clients go on after a refused SELECT.
+/// Pipelining clients keep sending commands after a failed `SELECT`.
 #[test]
 fn commands_that_depend_on_a_refused_one_are_refused() {
     let server = Running::start();
@@ -38,7 +38,7 @@ fn commands_that_depend_on_a_refused_one_are_refused() {
     assert!(replies.ends_with("+RESET\r\n$-1\r\n"), "{replies}");
 }
 
-/// A client that expects no replies would take each one for that of a later command.
+/// A client that expects no replies would match each reply to a later command.
 #[test]
 fn refused_client_reply_ends_the_connection() {
     let server = Running::start();
@@ -49,7 +49,7 @@ fn refused_client_reply_ends_the_connection() {
     assert_eq!(server.ask(b"GET a\r\n"), "$-1\r\n");
 }
 
-/// As a browser sends it for a page of another origin.
+/// Simulates a browser's cross-origin request.
 #[test]
 fn request_of_a_web_page_changes_nothing() {
     let server = Running::start();

@@ -22,7 +22,8 @@ fn mode_of_the_first_start_stays() {
 #[test]
 fn wait_returns_when_replicas_have_everything() {
     let mut cluster = Cluster::start_with(&["--replication", "async", "--async-window", "250"]);
-    // If the machine is slow, the primary refuses the write before it arrives: then this begins again.
+    // On a slow machine, the primary may already be rejecting writes when this one arrives. Retry in that
+    // case.
     until("a write is answered although the replicas are paused", || {
         let first = cluster.primary("key");
         let others = [(first + 1) % 3, (first + 2) % 3];

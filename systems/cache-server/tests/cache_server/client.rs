@@ -10,7 +10,7 @@ use crate::fixtures::wait::TIMEOUT;
 pub(crate) struct Reply(pub(crate) String, pub(crate) Vec<Reply>);
 
 impl Reply {
-    /// Such as `*2 :1 text`.
+    /// Formats the reply on one line, such as `*2 :1 text`.
     pub(crate) fn line(&self) -> String {
         self.1.iter().fold(self.0.clone(), |line, element| format!("{line} {}", element.line()))
     }
@@ -55,7 +55,7 @@ impl Client {
             .map_or_else(|error| error.kind() == ErrorKind::ConnectionReset, |length| length == 0)
     }
 
-    /// The reply to the last of these commands, which `; ` separates.
+    /// Sends commands separated by `; `, and returns the last reply.
     pub(crate) fn ask(&mut self, commands: &str) -> String {
         commands.split("; ").fold(String::new(), |_, command| self.send(command).receive().line())
     }

@@ -1,7 +1,7 @@
 //! Tests of a cluster of three processes.
 //!
-//! A node that stalls for 400 ms is replaced, so on a busy machine the primary of a key can change at any time. Like a real
-//! client, a test sends its requests again when they were refused for that reason.
+//! A node that stalls for 400 ms is replaced, so on a busy machine a key's primary can change at any time.
+//! Like real clients, the tests retry requests that are rejected for that reason.
 
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
@@ -112,7 +112,7 @@ impl Cluster {
         until("a node serves the requests", || (0..self.nodes.len()).find_map(ask))
     }
 
-    /// The replies of a node, unless it is down, refuses a request because it is not the primary, or closes the connection.
+    /// Returns a node's replies, or `None` if it is down, isn't the primary, or closes the connection.
     pub(crate) fn served_by(&self, node: usize, requests: &[u8]) -> Option<String> {
         let said = self.nodes[node].try_ask(&[requests, b"PING\r\n"].concat()).ok()?;
         let replies = said.strip_suffix("+PONG\r\n")?;
@@ -132,7 +132,7 @@ impl Cluster {
         self.nodes[node].start_again(&self.flags[node]);
     }
 
-    /// The reply of one node to the request to forget another. It may need a leader.
+    /// Sends `CLUSTER FORGET` to node `asked`, retrying until a leader has decided it.
     fn forget(&self, asked: usize, forgotten: usize) -> String {
         let request = format!("CLUSTER FORGET n{}\r\n", forgotten + 1);
         until("the request is decided", || self.served_by(asked, request.as_bytes()))
@@ -142,7 +142,7 @@ impl Cluster {
         self.status(node, "losses").parse().unwrap()
     }
 
-    /// From the next restart on, the node does without this flag.
+    /// Removes a flag and its value, effective from the node's next restart.
     pub(crate) fn drop_flag(&mut self, node: usize, flag: &str) {
         let place = self.flags[node].iter().position(|given| given == flag).unwrap();
         self.flags[node].drain(place..place + 2);
@@ -242,7 +242,8 @@ fn lost_node_is_replaced_at_once() {
 fn stopped_node_hands_its_data_over() {
     let mut cluster = Cluster::start();
     assert_eq!(cluster.ask(b"SET key 1\r\n"), "+OK\r\n");
-    // A node that has to detect a failure never serves at once. After a handover it does, unless a process stalls.
+    // Failure detection always causes a delay. After a handover, a node serves immediately unless a process
+    // stalls.
     until("the others serve at once, and so does the node after its start", || {
         let first = cluster.primary("key");
         let ending = cluster.nodes[first].process.stop(TIMEOUT).unwrap();
@@ -329,7 +330,7 @@ fn invalid_peer_streams_are_refused() {
 const DISCARD_KEY: &str = ">2\r\n$10\r\ninvalidate\r\n*1\r\n$3\r\nkey\r\n";
 const DISCARD_ALL: &str = ">2\r\n$10\r\ninvalidate\r\n_\r\n";
 
-/// A client of the node that serves `key`, and keeps its value.
+/// Returns the primary of `key`, and a client that tracks the key there.
 fn tracking(cluster: &Cluster) -> (usize, TcpStream) {
     until("a client keeps the value", || {
         let node = cluster.primary("key");
@@ -340,7 +341,7 @@ fn tracking(cluster: &Cluster) -> (usize, TcpStream) {
     })
 }
 
-/// What a client receives until one of these texts. `None` if the connection ends before.
+/// Reads until one of `ends` arrives. Returns `None` if the connection closes first.
 fn read_until(client: &mut TcpStream, ends: &[&str]) -> Option<String> {
     let (mut said, mut piece) = (String::new(), [0; 4096]);
     while !ends.iter().any(|end| said.contains(end)) {
@@ -356,7 +357,8 @@ fn read_until(client: &mut TcpStream, ends: &[&str]) -> Option<String> {
 #[test]
 fn clients_learn_that_a_key_has_moved() {
     let mut cluster = Cluster::start();
-    // If a process stalls, the client has to discard all values before the key moves. It is told in any case.
+    // If a process stalls, the client gets an invalidate-all message before the key moves. Either way, it is
+    // notified.
     until("the message names the key", || {
         let (node, mut client) = tracking(&cluster);
         let ending = cluster.nodes[node].process.stop(TIMEOUT).unwrap();
@@ -378,7 +380,7 @@ fn clients_learn_that_their_node_may_have_been_replaced() {
     until("the message is about all keys", || {
         let (node, mut client) = tracking(&cluster);
         let others = [(node + 1) % 3, (node + 2) % 3];
-        // This reply waits for the others. What the client has to know must not.
+        // The reply waits for the paused replicas, but the invalidation must not.
         for other in others {
             cluster.nodes[other].process.pause().unwrap();
         }

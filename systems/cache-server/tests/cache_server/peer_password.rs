@@ -45,9 +45,10 @@ impl Cluster {
         node
     }
 
-    /// Expects that a new node ends with one sentence.
+    /// Asserts that a new node exits with a one-sentence error.
     ///
-    /// A founder starts if the others have not answered within a second. So an attempt that took as long is repeated.
+    /// An initial member starts anyway if its peers don't respond within a second, so slower attempts are
+    /// retried.
     fn refuses(&self, node: usize, password: &str) {
         const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
         let (port, stderr) = (Port::reserve().unwrap(), self.data.path().join("stderr"));
@@ -113,7 +114,8 @@ fn restart_with_wrong_password_is_logged_once() {
     second.process.kill().unwrap();
     let second = cluster.start(2, WRONG);
     second.until_logged("stream rejected");
-    // Each side logs that it refuses links, and that its own is refused. The second node also refuses streams.
+    // Each side logs that it rejects links, and that its own link is rejected. The second node also rejects
+    // streams.
     let lines = || [&first, &second].map(|node| node.log().matches(DIFFER).count());
     until("both sides log it", || (lines() == [2, 3]).then_some(()));
     std::thread::sleep(Duration::from_secs(2));

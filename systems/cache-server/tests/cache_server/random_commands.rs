@@ -21,8 +21,8 @@ pub(crate) const OF_KEYS: &str = "GET key, SET key value, SET key value how, SET
     PEXPIREAT key time when, PEXPIRE key -1, PEXPIRETIME key, PERSIST key, DBSIZE, SELECT database, KEYS pattern, \
     SCAN 0 COUNT 10000 MATCH pattern, SCAN 0 COUNT 10000 TYPE HASH, GET, NOTHING key";
 
-/// Commands for lists, sets, sorted sets and bitmaps. Random choices are asked for everything or nothing. The key `lex`
-/// has equal scores, because ranges by member are undefined otherwise.
+/// Commands for lists, sets, sorted sets and bitmaps. Commands that pick random members request all or none.
+/// The key `lex` has equal scores, because lexicographic ranges are undefined otherwise.
 pub(crate) const OF_COLLECTIONS: &str = "LPUSH list member member, RPUSH list member member member, LPUSHX list member, \
     RPUSHX list member, LPOP list, RPOP list, LPOP list index, RPOP list index, LLEN list, LINDEX list index, \
     LSET list index member, LRANGE list index index, LRANGE list 0 -1, LTRIM list index index, LREM list number member, \
@@ -162,7 +162,7 @@ fn step(random: &mut Random, focus: &'static str) -> Step {
     (client, format!("{script}{command}"))
 }
 
-/// Removes what may differ: the order of keys and of a set's members, and what a server says about itself.
+/// Removes legitimate differences: the order of keys and set members, and server information.
 fn normalize(command: &str, reply: &mut Reply, queued: &mut Vec<String>) {
     let is_any_of = |names: &str| command.split(' ').any(|word| names.split(' ').any(|name| name == word));
     match command {

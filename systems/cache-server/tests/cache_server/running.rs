@@ -37,12 +37,12 @@ impl Running {
         stream
     }
 
-    /// All replies to these bytes.
+    /// Sends `bytes` and returns all replies.
     pub(crate) fn ask(&self, bytes: &[u8]) -> String {
         self.try_ask(bytes).unwrap()
     }
 
-    /// The same for a process that may have ended, or may reset the connection.
+    /// Like `ask`, but returns an error if the process has exited or resets the connection.
     pub(crate) fn try_ask(&self, bytes: &[u8]) -> io::Result<String> {
         try_ask(self.address, bytes)
     }

@@ -1,4 +1,5 @@
-//! Transactions, scripts and `SCAN`, where a comparison with one Redis does not reach: clusters, time, and limits.
+//! Tests of transactions, scripts and `SCAN` that a comparison with standalone Redis can't cover: clusters,
+//! timing and limits.
 
 use std::collections::BTreeSet;
 
@@ -7,10 +8,10 @@ use crate::cluster::Cluster;
 use crate::fixtures::wait::until;
 use crate::running::Running;
 
-/// Its pattern backtracks for hours.
+/// A script whose pattern backtracks for hours.
 const SLOW_PATTERN: &str = r#"EVAL 'return ("12,"):rep(300):match("^(.-),(.-),(.-),(.-),(.-),(.-)!")' 0"#;
 
-/// These commands, which `; ` separates, as the lines of a request.
+/// Encodes commands separated by `; ` as inline requests.
 fn requests(commands: &[&str]) -> String {
     commands.join("; ").replace("; ", "\r\n") + "\r\n"
 }
@@ -145,7 +146,7 @@ fn slow_pattern_reaches_the_time_limit() {
     );
 }
 
-/// A cluster client repeats a call at the next node.
+/// A cluster client retries a failed call on the next node.
 #[test]
 fn slow_pattern_leaves_no_node_of_a_cluster_busy() {
     let cluster = Cluster::start_with(&[]);
@@ -173,7 +174,7 @@ fn transaction_with_a_script_is_refused_whole_at_full_memory() {
     assert_eq!(client.ask("EXISTS page"), ":1");
 }
 
-/// Else a lock that is taken behind the script expires early.
+/// Otherwise, a lock that is acquired right after the script would expire early.
 #[test]
 fn time_goes_on_after_a_slow_script() {
     let server = Running::start();

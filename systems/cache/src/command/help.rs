@@ -132,7 +132,7 @@ const HELP: [Help; 10] = [
     },
 ];
 
-/// The subcommands of the command with this name, which is in lower case.
+/// Looks up a command's subcommands by its name, ignoring case.
 pub fn help(name: &[u8]) -> Option<&'static Help> {
     HELP.iter().find(|help| help.name.as_bytes().eq_ignore_ascii_case(name))
 }

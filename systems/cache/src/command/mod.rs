@@ -1,7 +1,8 @@
 //! Commands, with the names, arguments and errors of Redis.
 //!
-//! The [`table`] says what executes a request. Stores work on its words as they were received. A [`Command`] is a request
-//! as a value: for the commands about the server, and for callers that keep a command, as the model checker does.
+//! The [`table`] maps each request to its handler. Stores work directly on the raw arguments. A [`Command`]
+//! is a parsed, owned request. It is used for server commands, and by callers that store commands, such as
+//! the model checker.
 
 mod help;
 pub(crate) mod options;
@@ -19,9 +20,9 @@ use crate::store::Millis;
 /// A parsed command.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Command {
-    /// Reply with this text, or with `PONG`.
+    /// Reply with this string, or with `PONG`.
     Ping(Option<Bytes>),
-    /// Reply with this text.
+    /// Reply with this string.
     Echo(Bytes),
     /// Read a key.
     Get(Bytes),
@@ -68,9 +69,9 @@ pub enum Command {
     DbSize,
     /// Remove all keys.
     FlushAll,
-    /// Facts about the server.
+    /// Server information (`INFO`).
     Info,
-    /// The facts in the sections with these names.
+    /// The named sections of `INFO`.
     InfoAbout(Vec<Bytes>),
     /// The settings of the server whose names match these patterns.
     Config(Vec<Bytes>),
@@ -83,12 +84,11 @@ pub enum Command {
     /// How many replicas have acknowledged the earlier commands. `WAIT` is parsed as [`WaitFor`](Command::WaitFor).
     #[doc(hidden)]
     Wait,
-    /// Wait until so many replicas have acknowledged the earlier commands, but no longer than this, in milliseconds. With 0
-    /// there is no limit.
+    /// Wait until enough replicas have acknowledged the earlier commands, or until the timeout.
     WaitFor {
         /// The number of replicas.
         replicas: usize,
-        /// The limit.
+        /// The timeout in milliseconds, or 0 for none.
         timeout: u64,
     },
     /// Select a database.
@@ -99,9 +99,9 @@ pub enum Command {
     Reset,
     /// A subcommand of `CLIENT`, about the connection.
     Client(Client),
-    /// Receive the messages of these channels, or none of them any more.
+    /// Subscribe to or unsubscribe from channels.
     Subscribe {
-        /// Whether to receive them.
+        /// True to subscribe, false to unsubscribe.
         is_on: bool,
         /// The channels. With `UNSUBSCRIBE`, none means all.
         channels: Vec<Bytes>,
@@ -110,15 +110,15 @@ pub enum Command {
     Cluster(Cluster),
     /// List the subcommands of a command.
     Help(&'static Help),
-    /// A command that has no effect here, and is answered with `OK`.
+    /// A no-op that replies `OK`.
     Nothing,
-    /// What the nodes of the cluster have agreed on.
+    /// The committed cluster state.
     Status,
     /// A digest of each shard that this node holds.
     Digest,
-    /// A request of an operator of the cluster.
+    /// An administrative request for the cluster.
     Request(Request),
-    /// Which data would move if nodes came or left.
+    /// Preview the data that would move if nodes were added or removed.
     Preview(Preview),
     /// End the connection.
     Quit,
@@ -126,7 +126,7 @@ pub enum Command {
     Other {
         /// Its name and its arguments.
         words: Vec<Bytes>,
-        /// Those of them that are keys.
+        /// The arguments that are keys.
         keys: Vec<Bytes>,
     },
 }
@@ -258,13 +258,13 @@ pub enum Refused {
     /// The name of a connection has an invalid character.
     #[error("ERR Client names cannot contain spaces, newlines or special characters.")]
     Name,
-    /// `REDIRECT` is there twice.
+    /// `REDIRECT` was given twice.
     #[error("ERR A client can only redirect to a single other client")]
     Redirects,
     /// The timeout is negative.
     #[error("ERR timeout is negative")]
     Timeout,
-    /// The command is for a type or a feature that was left out.
+    /// The command belongs to an unsupported type or feature.
     #[error("ERR unknown command '{0}': cache-server does not support {1}")]
     LeftOut(String, &'static str),
     /// Any other error, with its code.
@@ -299,7 +299,7 @@ impl Command {
         }
     }
 
-    /// Whether a [`Store`](crate::Store) executes it, since it is not about the server or the connection.
+    /// True if a [`Store`](crate::Store) executes the command. False for server and connection commands.
     pub fn is_about_keys(&self) -> bool {
         self.spec().is_some_and(|spec| matches!(spec.runner, Runner::Store(_)))
     }
@@ -309,14 +309,14 @@ impl Command {
         self.spec().is_some_and(table::Spec::writes)
     }
 
-    /// Whether it reads keys and can never change one. Clients that [track](crate::tracking) keys may keep what it returns.
+    /// True for a read-only command on keys. Clients that [track](crate::tracking) keys may cache its result.
     pub fn reads(&self) -> bool {
         !self.keys().is_empty()
             && !matches!(self, Command::GetEx(..))
             && self.spec().is_some_and(|spec| spec.has(table::READS))
     }
 
-    /// Whether it may need more memory than before. It is refused when the memory is used up.
+    /// True if the command may use more memory. Such commands are rejected when memory is full.
     pub fn needs_memory(&self) -> bool {
         self.spec().is_some_and(|spec| spec.has(table::GROWS))
     }
@@ -328,7 +328,7 @@ impl Command {
     /// Parses a request of at least one word, received at the time `now`.
     ///
     /// # Errors
-    /// The request is not a valid command. The error text is that of Redis.
+    /// The request is not a valid command. The error message matches Redis's.
     pub fn parse(words: &[Bytes], now: Millis) -> Result<Command, Refused> {
         let plain: Vec<&[u8]> = words.iter().map(|word| &**word).collect();
         let (spec, name, arguments) = (table::find(&plain)?, &words[0], &words[1..]);
@@ -434,7 +434,7 @@ impl Command {
             (b"command", [what, names @ ..]) if what.eq_ignore_ascii_case(b"info") => {
                 Command::CommandInfo(names.to_vec())
             }
-            // Help texts. There are none, and clients work without them.
+            // We have no command docs, and clients work without them.
             (b"command", [what, ..]) if what.eq_ignore_ascii_case(b"docs") => {
                 Command::CommandInfo(Vec::new())
             }
@@ -486,7 +486,7 @@ fn set_until(key: &Bytes, value: &Bytes, at: Millis) -> Command {
     Command::Set(Set { key, value, expires, condition: Condition::None, get: false })
 }
 
-/// The part of a client's text that an error message repeats.
+/// Truncates client input for quoting in an error message.
 pub fn shown(text: &[u8]) -> String {
     String::from_utf8_lossy(&text[..text.len().min(128)]).into_owned()
 }
@@ -506,7 +506,7 @@ pub fn integer(text: &[u8]) -> Option<i64> {
     is_plain.then(|| str::from_utf8(text).ok()?.parse().ok())?
 }
 
-/// The same for an argument.
+/// Parses an integer argument like `integer`, but returns Redis's error on failure.
 pub fn number(text: &[u8]) -> Result<i64, Refused> {
     integer(text).ok_or(Refused::Number)
 }
