@@ -16,7 +16,7 @@ pub const LONGEST_IN_CLUSTER: usize = 32 << 20;
 const MOST: usize = i32::MAX as usize;
 /// The maximum number of strings in a request to a cluster, where a node that is busy for too long is
 /// replaced.
-const MOST_IN_CLUSTER: usize = 1 << 20;
+const MAX_CLUSTER_WORDS: usize = 1 << 20;
 /// The maximum length of an inline request, in bytes.
 const LONGEST_LINE: usize = 64 << 10;
 const UNBALANCED: Malformed = Malformed::new("unbalanced quotes in request");
@@ -118,7 +118,7 @@ fn list(bytes: &[u8], longest: usize, words: &mut Vec<Range<usize>>) -> Result<F
         return Ok(Found::Part(bytes.len() + 1));
     };
     let count = usize::try_from(count).unwrap_or(0); // Redis takes a negative one for none
-    if count > if longest > LONGEST_IN_CLUSTER { MOST } else { MOST_IN_CLUSTER } {
+    if count > if longest > LONGEST_IN_CLUSTER { MOST } else { MAX_CLUSTER_WORDS } {
         return Err(Malformed::new("invalid multibulk length"));
     }
     let mut at = words.last().map_or(first, |word| word.end + 2);

@@ -54,7 +54,7 @@ mod tests {
 
     /// The expected slots are those that Redis returns for `CLUSTER KEYSLOT`.
     #[test]
-    fn slots_are_those_of_redis() {
+    fn slots_match_redis() {
         for (key, expected) in [("123456789", 12_739), ("foo", 12_182), ("", 0)] {
             assert_eq!(slot(key.as_bytes()), expected, "{key}");
         }

@@ -29,7 +29,7 @@ const BEAT: Duration = Duration::from_millis(50);
 const STILL: Duration = Duration::from_millis(75);
 /// How long a process keeps responding to clients after handing over all its shards. Clients still see it in
 /// the node list for the first second, and then learn that it is gone.
-const DRAINED: Duration = Duration::from_millis(1200);
+const DRAIN_TIME: Duration = Duration::from_millis(1200);
 /// The shorter drain period for a process that has no responsive peers.
 const ALONE: Duration = Duration::from_millis(200);
 /// The number of expired keys that each tick removes from each shard. A server removes the rest with
@@ -108,7 +108,7 @@ impl Timers {
             sent.proposals = policy.tick(node, now);
             let is_free = policy.may_end(node, now);
             self.free_since = self.free_since.or(Some(now)).filter(|_| is_free);
-            let rest = if policy.hears_any(now) { DRAINED } else { ALONE };
+            let rest = if policy.hears_any(now) { DRAIN_TIME } else { ALONE };
             sent.may_end = self.free_since.is_some_and(|since| now.saturating_sub(since) >= rest);
         }
         sent.beats = now.saturating_sub(self.beaten) >= BEAT;

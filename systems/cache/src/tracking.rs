@@ -29,7 +29,7 @@ pub const MOST: usize = 1_000_000;
 
 /// The maximum number of pending invalidations per client. Beyond that, the client must discard its whole
 /// cache.
-const MOST_NOTICES: usize = 1_000;
+const MAX_NOTICES: usize = 1_000;
 
 /// The maximum number of invalidations to repeat. Beyond that, the client must discard its whole cache.
 const MOST_REPEATS: usize = 100;
@@ -110,7 +110,7 @@ impl Notices {
         if notices.last() == Some(&Notice::Everything) {
             return;
         }
-        if notices.len() < MOST_NOTICES {
+        if notices.len() < MAX_NOTICES {
             notices.push(Notice::Key(key.clone()));
         } else {
             *notices = vec![Notice::Everything];

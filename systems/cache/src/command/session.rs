@@ -7,7 +7,7 @@ use bytes::Bytes;
 use super::{Refused, integer, shown};
 
 /// The maximum number of nodes that a rebalance preview can add.
-const MOST_NEW: usize = 100;
+const MAX_NEW: usize = 100;
 
 /// The arguments of `HELLO`.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -136,7 +136,7 @@ pub(super) fn preview(words: &[Bytes]) -> Result<Preview, Refused> {
     for [option, value] in pairs {
         if option.eq_ignore_ascii_case(b"remove") {
             preview.remove.push(value.clone());
-        } else if option.eq_ignore_ascii_case(b"add") && preview.add.len() < MOST_NEW {
+        } else if option.eq_ignore_ascii_case(b"add") && preview.add.len() < MAX_NEW {
             let node = Preview::new_node(&String::from_utf8_lossy(value));
             preview.add.push(node.ok_or(Refused::Number)?);
         } else {

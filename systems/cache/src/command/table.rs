@@ -64,7 +64,7 @@ pub const PEEK_TYPE: &Spec = &store("type", 2, ONE_KEY, FAST, keys::peek_type);
 pub const PEEK_LAST_ID: &Spec = &store("xread", 2, ONE_KEY, FAST, streams::peek_last_id);
 
 /// The most common commands of the data types that are not supported.
-const LEFT_OUT: [(&str, &str); 5] = [
+const UNSUPPORTED: [(&str, &str); 5] = [
     ("sorting", "sort sort_ro"),
     ("consumer groups", "xack xautoclaim xclaim xgroup xpending xreadgroup"),
     ("stream metadata commands", "xinfo xsetid"),
@@ -220,7 +220,10 @@ pub fn find(words: &[&[u8]]) -> Result<&'static Spec, Refused> {
 #[cold]
 fn unknown(words: &[&[u8]]) -> Refused {
     let name = shown(words[0]);
-    match LEFT_OUT.iter().find(|(_, names)| names.split(' ').any(|known| known.eq_ignore_ascii_case(&name))) {
+    match UNSUPPORTED
+        .iter()
+        .find(|(_, names)| names.split(' ').any(|known| known.eq_ignore_ascii_case(&name)))
+    {
         Some((what, _)) => Refused::LeftOut(name, what),
         None => Refused::Unknown {
             name,

@@ -87,7 +87,7 @@ impl Node {
         }
         self.keep_or_drop(shard, known, is_member)?;
         if is_primary {
-            self.take_office(shard, known);
+            self.become_primary(shard, known);
         }
         Ok(())
     }
@@ -146,7 +146,7 @@ impl Node {
     }
 
     /// Becomes the primary: applies its tail, and sends it to the other members (D5).
-    fn take_office(&mut self, shard: usize, known: &Shard) {
+    fn become_primary(&mut self, shard: usize, known: &Shard) {
         let (sends, splits) = (!self.has(Bug::KeepTail), self.has(Bug::SplitTransaction));
         let limit = Limit { bytes: usize::MAX, ..self.limit() };
         let holding = &mut self.shards[shard];

@@ -123,7 +123,7 @@ impl Node {
             // `confirmed` holds for all shards, and is nearly always enough.
             let is_confirmed = wait.batch <= self.confirmed
                 || wait.batch <= self.acked_by(self.required(shard))
-                || self.has(Bug::AnswerAfterMajority) && self.most_have(shard, wait.batch);
+                || self.has(Bug::AnswerAfterMajority) && self.majority_has(shard, wait.batch);
             if !is_large || !is_confirmed {
                 progress = Progress::Waiting;
             }
@@ -137,7 +137,7 @@ impl Node {
     }
 
     /// True if a majority of this process and its required peers have the batch.
-    fn most_have(&self, shard: usize, batch: u64) -> bool {
+    fn majority_has(&self, shard: usize, batch: u64) -> bool {
         let acked: Vec<bool> =
             self.required(shard).map(|node| batch <= self.acked_by([node].into_iter())).collect();
         acked.iter().filter(|acked| **acked).count() + 1 > acked.len().div_ceil(2)

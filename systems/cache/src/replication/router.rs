@@ -17,7 +17,7 @@ use crate::store::{Context, Millis, Store};
 
 /// No write is executed once a pass has changed this many bytes: its message must have less than 4 GiB. Only a script or a
 /// series of commands such as `SUNIONSTORE` gets that far, because other effects are about as long as their commands.
-const MOST_CHANGED: usize = 1 << 30;
+const MAX_CHANGED: usize = 1 << 30;
 
 /// The error for a write to a collection while some replica may be unable to decode it.
 const NOT_ENABLED: &str = "TRYAGAIN lists, sets and sorted sets are not enabled in this cluster yet";
@@ -269,7 +269,7 @@ impl Node {
         if writes && known.members.len() < self.map.min_in_sync {
             return error("NOREPLICAS Not enough good replicas to write.");
         }
-        if writes && self.changed > MOST_CHANGED {
+        if writes && self.changed > MAX_CHANGED {
             return error("OOM a script or a transaction may change 1 GiB at most");
         }
         None

@@ -61,7 +61,7 @@ proptest! {
 
     /// Entries move when others are removed or change their size. The content must not depend on that.
     #[test]
-    fn content_is_that_of_a_map(steps in steps()) {
+    fn content_matches_model(steps in steps()) {
         let (mut store, mut copy, mut now) = (Store::with_random_seed(3), Store::default(), NOW);
         let mut expected: BTreeMap<Vec<u8>, (Vec<u8>, Option<u64>)> = BTreeMap::new();
         for (number, step) in steps.into_iter().enumerate() {
