@@ -36,7 +36,7 @@ const AT_ONCE: usize = 1024;
 /// The number of appends from a burst that are submitted together when commits are fast.
 const SLICE: u64 = 20;
 /// The maximum length of an ID string.
-const LONGEST_ID: usize = 64;
+const MAX_ID_LEN: usize = 64;
 
 type Answer = Result<BatchAppendResp, Status>;
 
@@ -296,7 +296,7 @@ impl Collected {
         let number = match convert::id(message.correlation_id.as_ref()) {
             Ok(number) => number,
             Err(why) => {
-                let is_short = |id: &Uuid| !matches!(&id.value, Some(uuid::Value::String(text)) if text.len() > LONGEST_ID);
+                let is_short = |id: &Uuid| !matches!(&id.value, Some(uuid::Value::String(text)) if text.len() > MAX_ID_LEN);
                 let correlation = message.correlation_id.filter(is_short);
                 return Ok(Some(Batch { correlation, refusal: Some(why), ..Batch::default() }));
             }

@@ -25,8 +25,8 @@ const LOOK: Duration = Duration::from_secs(1);
 /// The time limit for using one view. While a view exists, the store must copy the data that it changes.
 const TURN: Duration = Duration::from_millis(100);
 /// The initial and the maximum timeout for reading the first view.
-const FIRST_READ: Duration = Duration::from_millis(250);
-const LONGEST_READ: Duration = Duration::from_secs(10);
+const MIN_READ_TIMEOUT: Duration = Duration::from_millis(250);
+const MAX_READ_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long to wait for a leader after a start, before asking again.
 const ELECTION: Duration = Duration::from_millis(20);
 /// The pause after each view, which lets one view cover many events under load.
@@ -96,7 +96,7 @@ async fn send_views(
     let mut all = news.of(&Source::All);
     // At startup, the node may not know which log entries are committed, so the first view uses a
     // linearizable read. In a stale view, a projection could be missing and its files would look obsolete.
-    let (mut has_all, mut allowed) = (false, FIRST_READ);
+    let (mut has_all, mut allowed) = (false, MIN_READ_TIMEOUT);
     while let Some(Wanted { after, is_idle, has_output, reply }) = wanted.recv().await {
         let mut is_due = false;
         let view = loop {
@@ -113,7 +113,7 @@ async fn send_views(
                 // Just after startup, the request to the leader may be lost. Retrying is faster than waiting
                 // for its timeout.
                 let Ok(reply) = timeout(allowed, handle.read(())).await else {
-                    allowed = (2 * allowed).min(LONGEST_READ);
+                    allowed = (2 * allowed).min(MAX_READ_TIMEOUT);
                     continue;
                 };
                 reply
