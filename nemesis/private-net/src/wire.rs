@@ -16,9 +16,9 @@ use rand_chacha::ChaCha8Rng;
 use crate::frame::{ACK, FIN, Ports, SYN, Segment, is_udp};
 
 /// The maximum number of connections that a wire tracks. Others recover through normal retransmission.
-const MOST_CONNECTIONS: usize = 4096;
+const MAX_CONNECTIONS: usize = 4096;
 /// The maximum queueing delay on a rate-limited link. Excess frames are dropped, as in a router.
-const LONGEST_BACKLOG: Duration = Duration::from_millis(500);
+const MAX_BACKLOG: Duration = Duration::from_millis(500);
 /// How much later a reordered frame and a duplicate arrive, as in the simulator.
 const REORDERED: [Duration; 2] = [Duration::from_millis(5), Duration::from_millis(25)];
 const DUPLICATE: [Duration; 2] = [Duration::ZERO, Duration::from_millis(100)];
@@ -143,7 +143,7 @@ impl Wire {
     /// Drops the frame if the wire is cut, and returns the kind of cut.
     pub(crate) fn stop(&mut self, frame: &[u8]) -> Option<Sever> {
         let (cut, segment) = (self.cut.as_mut()?, Segment::of(frame));
-        if cut.connections.len() < MOST_CONNECTIONS {
+        if cut.connections.len() < MAX_CONNECTIONS {
             cut.connections.extend(segment.map(Segment::ports));
         }
         let how = cut.how;
@@ -168,7 +168,7 @@ impl Wire {
     fn keep(&mut self, frame: &[u8]) {
         let Some(segment) = Segment::of(frame) else { return };
         let key = (segment.ports(), segment.length() > 0);
-        if self.lost.len() < 2 * MOST_CONNECTIONS || self.lost.contains_key(&key) {
+        if self.lost.len() < 2 * MAX_CONNECTIONS || self.lost.contains_key(&key) {
             self.lost.insert(key, frame.to_vec());
         }
     }
@@ -217,7 +217,7 @@ impl Disturbance {
     fn turn(&mut self, now: Duration, bytes: usize) -> Option<Duration> {
         let Some(kilobytes) = self.conditions.rate else { return Some(now) };
         let takes = Duration::from_millis(bytes as u64).checked_div(kilobytes)?;
-        (self.free <= now + LONGEST_BACKLOG).then(|| {
+        (self.free <= now + MAX_BACKLOG).then(|| {
             self.free = self.free.max(now) + takes;
             self.free
         })
@@ -226,7 +226,7 @@ impl Disturbance {
     /// The state of this segment's connection.
     fn connection(&mut self, now: Duration, segment: Segment<'_>, rng: &mut ChaCha8Rng) -> Connection {
         let LinkConditions { connections: share, reset, .. } = self.conditions;
-        if self.connections.len() > MOST_CONNECTIONS {
+        if self.connections.len() > MAX_CONNECTIONS {
             self.connections.pop_first();
         }
         if segment.has(SYN) {

@@ -55,8 +55,7 @@ fn random_schedule_depends_on_the_seed() {
     assert_eq!(Schedule::overlapping(7, &Kinds::default(), 3, MINUTE), Schedule::default());
 }
 
-/// A kind in the mix must occur, and each kind must be in the mix of more than a third of the schedules,
-/// since not every fault has an effect.
+/// Each fault kind must occur in at least half of the schedules, because not every fault has an effect.
 #[test]
 #[ignore = "night: takes long"]
 fn every_kind_is_in_at_least_half_of_the_schedules() {

@@ -27,10 +27,10 @@ use crate::types::{Proxy, Toxic};
 pub const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The largest reply that is read, in bytes.
-const LARGEST_REPLY: usize = 16 * 1024 * 1024;
+const MAX_REPLY: usize = 16 * 1024 * 1024;
 
 /// The maximum number of characters that an error quotes from a non-JSON response.
-const LONGEST_QUOTE: usize = 200;
+const MAX_QUOTE: usize = 200;
 
 /// Servers reject browser user agents, which some HTTP libraries send by default.
 const AGENT: &str = concat!("harness/", env!("CARGO_PKG_VERSION"));
@@ -229,7 +229,7 @@ impl Client {
                 handshake(TokioIo::new(stream)).await.map_err(|error| no_answer(cause(&error)))?;
             let _connection = AbortOnDropHandle::new(tokio::spawn(connection));
             let reply = requests.send_request(request).await.map_err(|error| no_answer(cause(&error)))?;
-            let (status, body) = (reply.status(), Limited::new(reply.into_body(), LARGEST_REPLY));
+            let (status, body) = (reply.status(), Limited::new(reply.into_body(), MAX_REPLY));
             let body = body.collect().await.map_err(|error| no_answer(cause(&*error)))?.to_bytes();
             Ok((status, body))
         };
@@ -273,7 +273,7 @@ impl Reply {
     }
 
     fn quote(&self) -> String {
-        String::from_utf8_lossy(&self.body).trim().chars().take(LONGEST_QUOTE).collect()
+        String::from_utf8_lossy(&self.body).trim().chars().take(MAX_QUOTE).collect()
     }
 }
 

@@ -38,8 +38,8 @@ const SPIN_WEIGHT: u32 = 2_000;
 const EMPTY_POLL_WEIGHT: u32 = 250;
 /// The weight that a nap removes. It is small because the thread will probably keep spinning.
 const NAP_WEIGHT: u32 = 100;
-const SHORTEST_NAP: Time = 20_000;
-const LONGEST_NAP: Time = 4_000_000;
+const MIN_BACKOFF: Time = 20_000;
+const MAX_BACKOFF: Time = 4_000_000;
 
 /// The load of one call, as the virtual time needed to drain it. This allows 250,000 calls per second.
 const CALL_LOAD: Time = 4_000;
@@ -162,7 +162,7 @@ impl Scheduler {
             id,
             state,
             weight: 0,
-            next_nap: SHORTEST_NAP,
+            next_nap: MIN_BACKOFF,
             is_suspended: false,
             is_in_futex_queue: false,
         });
@@ -248,7 +248,7 @@ impl Scheduler {
     pub(crate) fn got_input(&mut self, id: ThreadId) {
         let thread = self.thread(id);
         thread.weight = 0;
-        thread.next_nap = SHORTEST_NAP;
+        thread.next_nap = MIN_BACKOFF;
     }
 
     /// Puts a spinning or yielding thread to sleep for `at_least` or longer, unless it is woken.
@@ -256,7 +256,7 @@ impl Scheduler {
         let now = self.now;
         let thread = self.thread(id);
         let deadline = now + thread.next_nap.max(at_least);
-        thread.next_nap = LONGEST_NAP.min(2 * thread.next_nap);
+        thread.next_nap = MAX_BACKOFF.min(2 * thread.next_nap);
         thread.weight = thread.weight.min(SPIN_WEIGHT - NAP_WEIGHT);
         self.set_state(self.position(id), State::Waiting { deadline: Some(deadline) });
     }

@@ -15,7 +15,7 @@ use tokio::time::timeout;
 use tower::ServiceExt as _;
 
 /// The maximum number of concurrent connections. Additional clients wait.
-const MOST_CONNECTIONS: usize = 256;
+const MAX_CONNECTIONS: usize = 256;
 
 /// How long a connection may be idle, or take to send the head of a request.
 const IDLE_TIMEOUT: Duration = Duration::from_mins(1);
@@ -24,7 +24,7 @@ const IDLE_TIMEOUT: Duration = Duration::from_mins(1);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(25);
 
 /// The largest head of a request, in bytes.
-const LARGEST_HEAD: usize = 16 * 1024;
+const MAX_HEAD: usize = 16 * 1024;
 
 /// The delay after a failed accept. If file descriptors have run out, an immediate retry won't help.
 const ACCEPT_RETRY: Duration = Duration::from_millis(20);
@@ -34,7 +34,7 @@ pub(super) async fn serve(listener: TcpListener, routes: Router) {
     let mut connections = JoinSet::new();
     loop {
         tokio::select! {
-            accepted = listener.accept(), if connections.len() < MOST_CONNECTIONS => match accepted {
+            accepted = listener.accept(), if connections.len() < MAX_CONNECTIONS => match accepted {
                 Ok((client, _)) => {
                     connections.spawn(answer(client, routes.clone()));
                 }
@@ -62,7 +62,7 @@ async fn answer(client: TcpStream, routes: Router) {
     let served = http1::Builder::new()
         .timer(TokioTimer::new())
         .header_read_timeout(IDLE_TIMEOUT)
-        .max_buf_size(LARGEST_HEAD)
+        .max_buf_size(MAX_HEAD)
         .serve_connection(TokioIo::new(client), service)
         .await;
     if let Err(error) = served {

@@ -11,10 +11,10 @@ use crate::refusal::Refusal;
 use crate::types::{Proxy, Toxic, ToxicFields};
 
 /// The maximum number of proxies. Each needs file descriptors for its listener and its connections.
-const MOST_PROXIES: usize = 1000;
+const MAX_PROXIES: usize = 1000;
 
 /// The longest name or address, in bytes.
-const LONGEST_TEXT: usize = 1000;
+const MAX_STRING: usize = 1000;
 
 /// The proxies. One request at a time reads or changes them.
 #[derive(Debug)]
@@ -189,15 +189,15 @@ async fn add_or_replace(all: &mut All<'_>, mut proxy: LiveProxy, open: bool) -> 
 }
 
 fn has_room(all: &All<'_>) -> Result<(), Refusal> {
-    if all.len() < MOST_PROXIES {
+    if all.len() < MAX_PROXIES {
         return Ok(());
     }
-    Err(Refusal::Limit(format!("this server supports at most {MOST_PROXIES} proxies")))
+    Err(Refusal::Limit(format!("this server supports at most {MAX_PROXIES} proxies")))
 }
 
 fn short(text: String) -> Result<String, Refusal> {
-    if text.len() <= LONGEST_TEXT {
+    if text.len() <= MAX_STRING {
         return Ok(text);
     }
-    Err(Refusal::Limit(format!("names and addresses are limited to {LONGEST_TEXT} bytes")))
+    Err(Refusal::Limit(format!("names and addresses are limited to {MAX_STRING} bytes")))
 }

@@ -8,7 +8,7 @@ use crate::refusal::Refusal;
 use crate::types::{Proxy, Toxic, ToxicFields};
 
 /// The maximum number of toxics per proxy. Each uses memory on every connection.
-const MOST_TOXICS: usize = 32;
+const MAX_TOXICS: usize = 32;
 
 /// A proxy, open or closed. Dropping it closes it.
 #[derive(Debug)]
@@ -115,8 +115,8 @@ impl LiveProxy {
         if self.place(&toxic.name).is_ok() {
             return Err(Refusal::ToxicExists);
         }
-        if self.toxics.len() >= MOST_TOXICS {
-            return Err(Refusal::Limit(format!("a proxy is limited to {MOST_TOXICS} toxics")));
+        if self.toxics.len() >= MAX_TOXICS {
+            return Err(Refusal::Limit(format!("a proxy is limited to {MAX_TOXICS} toxics")));
         }
         self.latest_toxic += 1;
         self.toxics.push((self.latest_toxic, toxic.clone()));

@@ -26,7 +26,7 @@ use crate::types::{Proxy, Toxic};
 const VERSION: &str = "2.12.0";
 
 /// The maximum request body size in bytes, enough to list the maximum number of proxies.
-const LARGEST_BODY: usize = 512 * 1024;
+const MAX_BODY: usize = 512 * 1024;
 
 /// The content type that Toxiproxy gives to errors, though they are JSON.
 const PLAIN: [(HeaderName, &str); 1] = [(CONTENT_TYPE, "text/plain; charset=utf-8")];
@@ -48,8 +48,8 @@ pub(super) fn routes(proxies: Arc<Proxies>) -> Router {
         .route("/version", get(version))
         .route("/metrics", get(metrics))
         .fallback(async || (StatusCode::NOT_FOUND, PLAIN, "404 page not found\n"))
-        .layer(from_fn(refuse_browsers))
-        .layer(DefaultBodyLimit::max(LARGEST_BODY))
+        .layer(from_fn(reject_browsers))
+        .layer(DefaultBodyLimit::max(MAX_BODY))
         .with_state(proxies)
 }
 
@@ -85,7 +85,7 @@ impl IntoResponse for Refusal {
 }
 
 /// Rejects requests from browsers, so that a web page can't control proxies on the user's machine.
-async fn refuse_browsers(headers: HeaderMap, request: Request, next: Next) -> Response {
+async fn reject_browsers(headers: HeaderMap, request: Request, next: Next) -> Response {
     let is_browser = headers.get(USER_AGENT).is_some_and(|agent| agent.as_bytes().starts_with(b"Mozilla/"));
     if is_browser || headers.contains_key(ORIGIN) {
         return (StatusCode::FORBIDDEN, PLAIN, "User agent not allowed\n").into_response();
@@ -97,7 +97,7 @@ fn decode<T: DeserializeOwned>(body: Body) -> Reply<T> {
     match body {
         Ok(body) => read(&body),
         Err(rejection) if rejection.status() == StatusCode::PAYLOAD_TOO_LARGE => {
-            Err(Refusal::Limit(format!("a request body is limited to {LARGEST_BODY} bytes")))
+            Err(Refusal::Limit(format!("a request body is limited to {MAX_BODY} bytes")))
         }
         Err(rejection) => Err(Refusal::BadBody(rejection.body_text())),
     }

@@ -22,7 +22,7 @@ const WALL_ORIGIN: Time = 1_893_456_000 * SECOND;
 /// The other clocks' value at time 0. It is nonzero because programs subtract from it.
 const MONOTONIC_ORIGIN: Time = 100_000 * SECOND;
 /// Shorter sleeps count as spinning, as in Go's monitor thread.
-const SHORTEST_SLEEP: Time = 100 * MICROSECOND;
+const MIN_SLEEP: Time = 100 * MICROSECOND;
 /// Go's monitor thread sleeps for between these two times, depending on the load. In a cluster it always gets the longer
 /// one, because it would otherwise cause a large share of all stops.
 const GO_MONITOR_MIN_SLEEP: Time = 20 * MICROSECOND;
@@ -152,8 +152,8 @@ impl Tracer {
         let may_be_go = self.hosts.is_some() && call.number() == libc::SYS_nanosleep;
         match self.time_left(deadline) {
             GO_MONITOR_MIN_SLEEP if may_be_go => self.scheduler.nap(thread, GO_MONITOR_MAX_SLEEP),
-            1..SHORTEST_SLEEP if may_be_go => self.scheduler.nap(thread, CLUSTER_NAP),
-            length @ ..SHORTEST_SLEEP => self.scheduler.nap(thread, length),
+            1..MIN_SLEEP if may_be_go => self.scheduler.nap(thread, CLUSTER_NAP),
+            length @ ..MIN_SLEEP => self.scheduler.nap(thread, length),
             _ => self.scheduler.wait(thread, Some(deadline)),
         }
         Ok(Reply::Wait(Wait::Sleep { deadline, remainder }))
