@@ -12,7 +12,7 @@ use crate::values::{DEEPEST, number, with_digits};
 
 /// The maximum input size for decoding. The parsed values use many times more memory, outside the
 /// interpreter's limit.
-const LONGEST: usize = MEMORY / 16;
+const MAX_INPUT: usize = MEMORY / 16;
 /// How many bytes of a string are encoded in one [`step`].
 const STEP_BYTES: usize = 4096;
 /// The base code point for escaping the bytes of a string that isn't UTF-8.
@@ -33,7 +33,7 @@ pub(crate) fn functions(lua: &Lua) -> Result<Table> {
 }
 
 fn decode(lua: &Lua, text: &[u8]) -> Result<Value> {
-    if text.len() > LONGEST {
+    if text.len() > MAX_INPUT {
         return Err(Error::runtime("cjson.decode takes 16 MiB at most"));
     }
     let text = str::from_utf8(text).map_or_else(|_| Cow::Owned(escaped(text)), Cow::Borrowed);

@@ -12,7 +12,7 @@ use mlua::{Error, Result};
 use smallvec::SmallVec;
 
 /// The longest pattern, in bytes. It bounds the cost of one step.
-const LONGEST: usize = 4096;
+const MAX_PATTERN: usize = 4096;
 /// The maximum number of captures, as in Lua.
 const MAX_CAPTURES: usize = 32;
 /// The number of steps between checks for interruption.
@@ -208,7 +208,7 @@ impl<'a> Matcher<'a> {
         may_anchor: bool,
         may_go_on: fn() -> Result<()>,
     ) -> Result<Matcher<'a>> {
-        if pattern.len() > LONGEST {
+        if pattern.len() > MAX_PATTERN {
             return Err(Error::runtime("pattern too complex"));
         }
         let is_anchored = may_anchor && pattern.starts_with(b"^");

@@ -26,7 +26,7 @@ use crate::replicas::Waiting;
 pub(crate) const PIECE: usize = 64 << 10;
 /// A client's requests are paused while its unsent replies exceed its backlog by this many bytes. The server
 /// therefore buffers at most about twice the smaller of a pipeline's requests and replies.
-const UNTAKEN: usize = 1 << 20;
+const MAX_UNSENT: usize = 1 << 20;
 
 /// A client connection.
 #[derive(Debug)]
@@ -188,7 +188,7 @@ impl Connection {
 
     /// True if too many reply bytes are unsent.
     pub(crate) fn is_behind(&self) -> bool {
-        self.unsent() > UNTAKEN + self.backlog.len()
+        self.unsent() > MAX_UNSENT + self.backlog.len()
     }
 
     /// The size of the replies that are not sent yet.

@@ -31,11 +31,11 @@ use crate::{features, housekeeping, readiness, sentinel, strategy, topology};
 /// The capacity of the request queue. Proposals that do not fit are repeated anyway.
 const QUEUE: usize = 1024;
 /// The timeout of a status request.
-const PATIENCE: Duration = Duration::from_secs(3);
+const STATUS_TIMEOUT: Duration = Duration::from_secs(3);
 /// The timeout of an operator's request: long enough for the election of a new leader.
-const DECISION: Duration = Duration::from_secs(10);
+const DECISION_TIMEOUT: Duration = Duration::from_secs(10);
 /// The delay before retrying an operator's proposal.
-const AGAIN: Duration = Duration::from_millis(100);
+const RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// The response to a successful request.
 pub(crate) const DONE: &str = "OK";
@@ -190,7 +190,7 @@ async fn run(
             Some(Request::Status(asker, observer)) => {
                 tokio::spawn(async move {
                     let status =
-                        tokio::time::timeout(PATIENCE, read_status(&Members(handle), &observer)).await;
+                        tokio::time::timeout(STATUS_TIMEOUT, read_status(&Members(handle), &observer)).await;
                     let late = || Err(LATE.to_owned());
                     notify.send(Event::Status(asker, status.unwrap_or_else(|_elapsed| late())));
                 });
@@ -271,7 +271,7 @@ async fn forget_unregistered(members: &Members, name: &str, map: &Map) -> Result
     }
     // If the node registers meanwhile, housekeeping notices that Raft has removed it, and removes it from the map.
     let removal = |known: &Membership| known.contains(node).then_some(Change::Remove(node)).ok_or(());
-    match tokio::time::timeout(DECISION, members.0.change(removal)).await {
+    match tokio::time::timeout(DECISION_TIMEOUT, members.0.change(removal)).await {
         Ok(Ok(Outcome::Failed(why))) => Err(format!("CLUSTERDOWN {why}")),
         Ok(Ok(Outcome::Unknown(_))) | Err(_) => Err(UNSURE.to_owned()),
         Ok(Ok(_) | Err(())) => Ok(DONE.to_owned()),
@@ -281,7 +281,7 @@ async fn forget_unregistered(members: &Members, name: &str, map: &Map) -> Result
 /// Proposes an operator's change. Retries if there is no result, for example after the Raft leader crashed.
 /// This is safe because the proposals are idempotent.
 async fn decide(handle: &node::Handle<Machine>, proposal: &Proposal) -> Result<String, String> {
-    let deadline = Instant::now() + DECISION;
+    let deadline = Instant::now() + DECISION_TIMEOUT;
     let mut is_repeated = false;
     loop {
         let answer = match timeout_at(deadline, handle.write(proposal.encode(), None)).await {
@@ -291,7 +291,7 @@ async fn decide(handle: &node::Handle<Machine>, proposal: &Proposal) -> Result<S
                     let Outcome::Done(Reply::Map(map)) = handle.read(()).await else {
                         return Err(UNSURE.to_owned());
                     };
-                    return why_it_stays(&map, *node, is_repeated).map_or(Ok(DONE.to_owned()), Err);
+                    return removal_error(&map, *node, is_repeated).map_or(Ok(DONE.to_owned()), Err);
                 }
                 // The map was already in the requested state.
                 _ => return Ok(DONE.to_owned()),
@@ -305,15 +305,15 @@ async fn decide(handle: &node::Handle<Machine>, proposal: &Proposal) -> Result<S
                 UNSURE.to_owned()
             }
         };
-        if Instant::now() + AGAIN >= deadline {
+        if Instant::now() + RETRY_DELAY >= deadline {
             return Err(if is_repeated { UNSURE.to_owned() } else { answer });
         }
-        sleep(AGAIN).await;
+        sleep(RETRY_DELAY).await;
     }
 }
 
 /// Explains why a node can't be removed. Returns `None` if an earlier attempt already removed it.
-fn why_it_stays(map: &Map, node: NodeId, is_repeated: bool) -> Option<String> {
+fn removal_error(map: &Map, node: NodeId, is_repeated: bool) -> Option<String> {
     let why = if map.leaving.contains(&node) || map.forgotten.contains(&node) {
         if is_repeated {
             return None;

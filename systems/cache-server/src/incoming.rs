@@ -17,7 +17,7 @@ use crate::relay;
 /// The maximum number of bytes per read.
 pub(crate) const PIECE: usize = 256 << 10;
 /// The longest handshake. Only after a valid one may a stream send longer messages.
-const LONGEST_HELLO: usize = 4 << 10;
+const MAX_HELLO: usize = 4 << 10;
 
 /// A connection that another process has opened.
 #[derive(Debug)]
@@ -103,7 +103,7 @@ impl Incoming {
         let Some(length) = self.bytes.first_chunk().map(|length| u32::from_le_bytes(*length) as usize) else {
             return Ok(None);
         };
-        if self.hello.is_none() && length > LONGEST_HELLO {
+        if self.hello.is_none() && length > MAX_HELLO {
             return Err(invalid("its greeting is too long"));
         }
         if self.bytes.len() < 4 + length {

@@ -21,12 +21,12 @@ pub(crate) const GREETING: &[u8; 8] = b"cache/1\n";
 /// The greeting in a cluster with a password. The password's digest follows it.
 pub(crate) const GREETING_WITH_PASSWORD: &[u8; GREETING.len()] = b"cache/1+";
 /// How many buffers one system call writes at most.
-const AT_ONCE: usize = 32;
+const MAX_SLICES: usize = 32;
 /// The time between two attempts to connect.
 const RETRY: Duration = Duration::from_millis(100);
 /// A connection is replaced when nothing was acknowledged over it for this long: after a partition, the kernel may wait
 /// for minutes before it retransmits.
-const STUCK: Duration = Duration::from_secs(2);
+const STALL_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A peer's address.
 #[derive(Clone, Debug)]
@@ -156,7 +156,7 @@ impl Outgoing {
         let waits_since = self.oldest.map_or(now, |(_, since)| since.max(self.dialled));
         // A proxy may have accepted a large batch that it is still delivering. Sending it again would never help.
         let size = self.batches.front().map_or(0, |(_, bytes)| bytes.len());
-        if now.saturating_sub(waits_since) > STUCK + transfer_allowance(size) {
+        if now.saturating_sub(waits_since) > STALL_TIMEOUT + transfer_allowance(size) {
             self.connection = None;
         }
         self.connection.is_none() && (self.dialled.is_zero() || now.saturating_sub(self.dialled) >= RETRY)
@@ -212,10 +212,10 @@ impl Outgoing {
             if connection.first.is_empty() && connection.begun == 0 {
                 connection.first = mem::take(&mut self.ack).unwrap_or_default();
             }
-            let mut slices = [IoSlice::new(&[]); AT_ONCE];
+            let mut slices = [IoSlice::new(&[]); MAX_SLICES];
             slices[0] = IoSlice::new(&connection.first);
             // A waiting acknowledgement is sent right after the batch that is partly written, and before all others.
-            let most = if self.ack.is_some() { 1 } else { AT_ONCE };
+            let most = if self.ack.is_some() { 1 } else { MAX_SLICES };
             for (slice, (_, batch)) in slices[1..].iter_mut().zip(self.batches.range(self.given..)).take(most)
             {
                 *slice = IoSlice::new(batch);

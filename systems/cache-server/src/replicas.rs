@@ -8,7 +8,7 @@ use crate::cluster::Cluster;
 use crate::connection::{Blocked, Connection};
 
 /// The maximum wait for a client that has closed its side, even if it set no timeout.
-const LONGEST: Duration = Duration::from_secs(5);
+const HANGUP_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A pending `WAIT`.
 #[derive(Clone, Copy, Debug)]
@@ -30,7 +30,7 @@ impl Waiting {
     pub(crate) fn answer(self, connection: &mut Connection, cluster: &Cluster) {
         let waited = cluster.now().saturating_sub(self.since);
         let is_over =
-            self.limit.is_some_and(|limit| waited >= limit) || connection.hung_up && waited >= LONGEST;
+            self.limit.is_some_and(|limit| waited >= limit) || connection.hung_up && waited >= HANGUP_TIMEOUT;
         let replicas = match cluster.node.replicas_with(&connection.asked) {
             Some(replicas) if replicas < self.replicas && !is_over => {
                 connection.blocked = Some(Blocked::Replicas(self));

@@ -21,7 +21,7 @@ const PARKED: Duration = Duration::from_secs(5);
 /// The capacity that the argument buffer keeps between requests.
 const WORDS: usize = 1 << 10;
 /// The maximum argument length for an unauthenticated client.
-const LONGEST_OF_STRANGERS: usize = 16 << 10;
+const MAX_UNAUTHENTICATED: usize = 16 << 10;
 
 /// Progress through a client's input.
 struct Progress {
@@ -144,7 +144,7 @@ fn execute_next(turn: &mut Turn<'_>, bytes: &[u8], parked: Option<Duration>) -> 
     let (typed, mut words) =
         (request::is_typed(bytes).then(|| request::typed(bytes)).transpose()?, SmallVec::<[&[u8]; 8]>::new());
     let longest =
-        if turn.connection.login.is_missing() { LONGEST_OF_STRANGERS } else { turn.server.engine.longest() };
+        if turn.connection.login.is_missing() { MAX_UNAUTHENTICATED } else { turn.server.engine.longest() };
     let found = match &typed {
         Some(None) => return Ok(Found::Part(bytes.len() + 1)),
         Some(Some((line, length))) => {

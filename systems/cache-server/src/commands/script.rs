@@ -16,7 +16,7 @@ use super::permissions::denied_in_script;
 use super::{Done, Turn, Unit, error, is};
 
 /// How often other clients are served while a script is busy.
-const ANSWER_EVERY: Duration = Duration::from_millis(10);
+const SERVE_INTERVAL: Duration = Duration::from_millis(10);
 
 /// The state of a long-running script, as other clients see it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -246,7 +246,7 @@ impl Host for Running<'_, '_> {
         if is_over(server.settings.script_time_limit) {
             return Err("ERR Script ended at the script-time-limit; its writes so far stay.");
         }
-        if is_over(server.settings.busy_reply_threshold) && lasted >= self.answered + ANSWER_EVERY {
+        if is_over(server.settings.busy_reply_threshold) && lasted >= self.answered + SERVE_INTERVAL {
             server.busy_script = Some(self.busy);
             server.serve_others(self.turn.now);
             self.answered = self.began.elapsed();
