@@ -69,7 +69,7 @@ fn messages_round_trip() {
 }
 
 #[test]
-fn truncated_and_extended_messages_refused() {
+fn truncated_and_extended_messages_rejected() {
     for envelope in messages() {
         let bytes = encode_envelope(&envelope);
         for end in 0..bytes.len() {

@@ -1,7 +1,7 @@
-//! Golden scripts give the recorded output.
+//! Checks that the golden scripts produce their recorded output.
 //!
-//! [`raft::script`] describes their syntax. `UPDATE_GOLDENFILES=1 cargo test -p raft scripts::` records
-//! the output anew. Commit a recording only if you can explain every changed line.
+//! [`raft::script`] describes their syntax. `UPDATE_GOLDENFILES=1 cargo test -p raft scripts::` updates the
+//! recordings. Commit a recording only if you can explain every changed line.
 #![cfg(all(feature = "bugs", feature = "script"))]
 
 use std::fs;

@@ -159,7 +159,7 @@ fn interrupted_transfer_ends() {
     }
 }
 
-/// The last answer, if it is a refusal.
+/// Pops the last response, and returns the reason if it is a rejection.
 fn refused(cluster: &mut Cluster) -> Option<Refusal> {
     match cluster.answers.pop() {
         Some((_, Answer::Refused { why, .. })) => Some(why),

@@ -44,7 +44,7 @@ fn core(cluster: &Cluster, id: NodeId) -> &Raft {
     cluster.nodes[&id].raft.as_ref().unwrap()
 }
 
-/// Fires a node's election timer after a time in which no leader counts as live, and delivers all messages.
+/// Advances time until no leader counts as live, fires a node's election timer, and delivers all messages.
 fn elect(cluster: &mut Cluster, id: NodeId) {
     cluster.advance(LATER);
     cluster.timeout(id, Timer::Election);

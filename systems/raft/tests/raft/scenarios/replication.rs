@@ -29,8 +29,8 @@ fn figure_7_followers_converge() {
         for ((_, log), id) in FOLLOWERS.into_iter().zip(2..) {
             restart_with(&mut cluster, NodeId(id), 7, log);
         }
-        // c and d have logs that are more up to date, and vote against it. The votes of the other four
-        // suffice.
+        // Followers c and d have more up-to-date logs and deny their votes, but the other four votes are
+        // enough.
         elect(&mut cluster, NodeId(1));
         heartbeat(&mut cluster, NodeId(1));
         let all: Vec<u64> = LEADER.iter().copied().chain([8]).collect();
@@ -41,7 +41,7 @@ fn figure_7_followers_converge() {
     }
 }
 
-/// Each follower of Figure 7 with the leader and a node equal to it: at most two appends are rejected.
+/// Each follower from Figure 7 catches up after rejecting at most two appends.
 #[test]
 fn rejection_skips_a_whole_term() {
     for (name, log) in FOLLOWERS {
@@ -109,11 +109,11 @@ fn append_accepted_only_after_matching_entry() {
         (&[], (0, 0), &[1], &[1], Some(1)),
         (&[], (0, 0), &[], &[], Some(0)),
         (&[1, 2], (2, 2), &[3], &[1, 2, 3], Some(3)),
-        // A part of the log, repeated: nothing is deleted.
+        // The append duplicates part of the log, so nothing is deleted.
         (&[1, 2, 2], (0, 0), &[1], &[1, 2, 2], Some(1)),
         (&[1, 2, 2], (1, 1), &[], &[1, 2, 2], Some(1)),
         (&[1, 2, 2], (1, 1), &[2], &[1, 2, 2], Some(2)),
-        // Conflicting entries are deleted, with all after them.
+        // A conflicting entry and all later entries are deleted.
         (&[1, 2, 2], (1, 1), &[3], &[1, 3], Some(2)),
         (&[1, 1, 1], (0, 0), &[2, 2], &[2, 2], Some(2)),
         (&[1, 2, 2], (1, 1), &[2, 3], &[1, 2, 3], Some(3)),
@@ -204,7 +204,7 @@ fn proposals_limited_by_size() {
         cluster.step(NodeId(1), Input::Propose(vec![wants(seq, 700)]));
     }
     assert_eq!(refused(&mut cluster), [(3, Refusal::Full), (4, Refusal::Full)]);
-    // After a commit, proposals are accepted again; one that is too large never is.
+    // After a commit, the leader accepts proposals again, but still rejects an oversized proposal.
     cluster.mail.clear();
     cluster.cut.clear();
     heartbeat(&mut cluster, NodeId(1));
@@ -285,7 +285,8 @@ fn lost_entry_fences_node_once_committed() {
     assert_eq!(cluster.halted, Some((NodeId(3), why)));
 }
 
-/// A later leader does not know of the acknowledgements: it brings the old disk up to date like any other.
+/// A later leader doesn't know about the earlier acknowledgments, so it treats the node as an ordinary
+/// lagging follower.
 #[test]
 fn old_disk_is_repaired_by_later_leader() {
     let mut cluster = with_an_older_disk();

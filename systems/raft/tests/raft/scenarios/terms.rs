@@ -8,7 +8,8 @@ use raft::{
 
 use super::{LATER, core, elect, heartbeat, receive};
 
-/// n2 in each role, in term 2, long after the last message of a leader.
+/// Returns n2 in each role, long after it last heard from a leader. The follower and pre-candidate are in
+/// term 2, and the candidate and leader are in term 3.
 fn in_every_role() -> Vec<(Role, Raft, raft::Now)> {
     let mut cluster = Cluster::new(3, |_| {});
     cluster.tolerant = true;
@@ -72,7 +73,7 @@ fn greater_term_makes_follower() {
         for message in messages_of_every_kind() {
             let mut raft = before.clone();
             let mut out = Output::default();
-            // Only the leader still counts a leader as live: itself.
+            // Only the leader ignores vote requests, because it counts itself as a live leader.
             let deaf = role == Role::Leader
                 && matches!(
                     message,
