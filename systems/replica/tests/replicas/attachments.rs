@@ -1,4 +1,4 @@
-//! Attachments: they are stored before a snapshot that depends on them, and fetched before one is installed.
+//! Tests that attachments are stored before their snapshot is taken, and fetched before it is installed.
 
 use std::time::Duration;
 
@@ -57,7 +57,7 @@ fn attachments_are_stored_alike_on_all_nodes() {
 
 #[test]
 fn attachments_are_fetched_before_the_snapshot() {
-    // The first run has no power failure, and counts the changes of the disk.
+    // The first run completes the fetch uninterrupted, to count the disk operations.
     let mut cut_after = usize::MAX;
     loop {
         let mut cluster = cluster();
@@ -127,7 +127,7 @@ fn damaged_attachment_is_fetched_from_another_member() {
         cluster.expire(N1, HEARTBEAT);
         cluster.expire(N3, Timer::Fetch);
         while let Some(envelope) = cluster.mail.pop_front() {
-            // The leader repeats its offer, each time just before the other member's answer arrives.
+            // Repeat the leader's offer just before each response from the other member arrives.
             match &envelope.message {
                 Message::Snapshot { .. } => offer = Some(envelope.clone()),
                 Message::AttachmentPiece { .. } if envelope.from == N2 => {

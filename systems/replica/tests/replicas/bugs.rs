@@ -1,9 +1,8 @@
-//! Checks that clients can notice bugs: those in what clients are told, those in the log below, and most of
-//! those in the core.
+//! Checks that switchable bugs in the replica, the write-ahead log and the Raft core are visible to clients.
 //!
-//! All bugs get the same random runs. The only criteria are what clients are told, and whether nodes start
-//! and serve; a failed assertion in the code under test does not count. `raft` searches for the bugs of the
-//! core with invariants, where runs are cheaper.
+//! Each bug is tested with the same seeds. A run checks only the responses to clients, and that nodes start
+//! and serve requests. A failed assertion in the code under test doesn't count. The `raft` crate uses
+//! invariants to search for bugs in the core, because its runs are cheaper.
 
 use std::cell::RefCell;
 use std::collections::BTreeSet;
@@ -17,7 +16,7 @@ use wal::MemoryDisk;
 use crate::clients::Clients;
 use crate::cluster::{self, ELECTION, numbers};
 
-/// Each with the first of [`RUNS`] runs that shows it.
+/// The bugs that these runs detect, each with the first seed below [`RUNS`] that exposes it.
 const DETECTED: [(Bug, u64); 23] = [
     (Bug::VoteTwice, 12),
     (Bug::AckBeforeSync, 2),
@@ -44,7 +43,8 @@ const DETECTED: [(Bug, u64); 23] = [
     (Bug::ExecuteTwice, 55),
 ];
 
-/// Detected less often: left to the simulator, and to the invariants and scripts of `raft`.
+/// The bugs that these runs rarely detect. The simulator and the `raft` crate's invariants and scripts cover
+/// them.
 const RARE: [Bug; 6] = [
     Bug::ForgetVote,
     Bug::ForgetTerm,
@@ -54,11 +54,11 @@ const RARE: [Bug; 6] = [
     Bug::CountOldAnswers,
 ];
 
-/// These cost time but break no guarantee, or need a disk that fails (tested in `wal`).
+/// The bugs that only slow the cluster down, or that need a failing disk (tested in `wal`).
 const HARMLESS: [Bug; 3] = [Bug::FixElectionTimer, Bug::SkipPreVote, Bug::IgnoreFailedSync];
 
-/// Bugs about members, leases and transfers, which do not occur in these runs, and about how the core handles
-/// snapshots: tested in `raft`.
+/// The bugs that are tested in `raft` instead. They affect the core's snapshot handling, or features that
+/// these runs don't use, such as membership changes, leases and transfers.
 const TESTED_IN_RAFT: [Bug; 12] = [
     Bug::TrustClocks,
     Bug::LeaseFromAnswer,
@@ -78,11 +78,12 @@ const RUNS: u64 = 1000;
 const STEPS: usize = 900;
 
 thread_local! {
-    /// The message of the last panic, while runs are executed on this thread.
+    /// The last panic message, or `None` if no run is in progress on this thread.
     static LAST_PANIC: RefCell<Option<String>> = const { RefCell::new(None) };
 }
 
-/// Records the messages of panics during a run instead of printing them. Only those of the checks count.
+/// Captures panics during a run instead of printing them. Keeps the message only if the panic came from a
+/// test's check.
 fn record_panics() {
     static ONCE: Once = Once::new();
     ONCE.call_once(|| {
@@ -103,13 +104,14 @@ fn config(bug: Option<Bug>, snapshot_every: u64) -> Config {
     Config { bugs: bug.map_or(Bugs::none(), |bug| Bugs::of([bug])), ..cluster::config(snapshot_every) }
 }
 
-/// One random run. Returns the message of the check that failed, if one did; an empty one for other panics.
+/// Executes a random run. Returns the failed check's message, an empty string for any other panic, or `None`
+/// on success.
 fn run(seed: u64, bug: Option<Bug>) -> Option<String> {
     record_panics();
     let mut next = numbers(seed);
     LAST_PANIC.set(Some(String::new()));
     let ended = panic::catch_unwind(AssertUnwindSafe(move || {
-        // Every other run has snapshots, so that nodes start with one.
+        // Enable snapshots in every other run, so that nodes also restart from snapshots.
         let every = if seed.is_multiple_of(2) { u64::MAX } else { 20 };
         let mut clients = Clients::new(config(bug, every));
         if bug.is_some() {

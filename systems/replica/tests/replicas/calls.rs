@@ -1,4 +1,4 @@
-//! What clients are told: done, failed or unknown.
+//! Tests the outcomes that clients receive: done, failed or unknown.
 
 use std::time::Duration;
 
@@ -19,26 +19,26 @@ fn writes_and_reads_work_on_every_node() {
 }
 
 #[test]
-fn only_voter_becomes_leader_at_once() {
+fn only_voter_becomes_leader_immediately() {
     let wait = |voters: &[NodeId], leads_alone, lease| {
         let membership = Membership::of(voters.iter().copied());
         let config = Config { membership, leads_alone, lease, ..config(u64::MAX) };
         let (mut replica, mut effects) = open(config, MemoryDisk::new());
         let first = effects.arm.remove(&ELECTION).unwrap();
-        // It does not vote again while its own vote is being written.
+        // The node must not start another election immediately while its own vote is being written.
         replica.step(Now::default(), Event::Timer(ELECTION), &mut effects);
         (first, effects.arm[&ELECTION])
     };
     let usual = Wait::Between(Duration::from_millis(300), Duration::from_millis(600));
     assert_eq!(wait(&[N1], true, None), (Wait::Exactly(Duration::ZERO), usual));
     assert_eq!(wait(&[N1, N2], true, None), (usual, usual));
-    // A leader that was removed from the cluster may still answer reads.
+    // With leases, the node must wait, because a removed leader may still be serving reads.
     assert_eq!(wait(&[N1], true, Some(raft::Lease { drift: 1 })), (usual, usual));
     assert_eq!(wait(&[N1], false, None), (usual, usual));
 }
 
 #[test]
-fn call_without_a_leader_fails_at_once() {
+fn call_without_a_leader_fails_immediately() {
     let mut cluster = Cluster::new();
     let write = cluster.write(N1, "x");
     let read = cluster.read(N1);
@@ -90,13 +90,13 @@ fn read_during_a_change_of_leader_fails() {
 }
 
 #[test]
-fn stale_read_is_answered_at_once_by_every_node() {
+fn stale_read_is_answered_immediately_by_every_node() {
     let mut cluster = Cluster::new();
     let read = cluster.call(N3, Call::Stale(()));
     assert_eq!(cluster.outcome(read), Some(&Outcome::Done(Vec::new())));
 }
 
-/// A node that skipped such a command would have other data than the others.
+/// A node that skipped an unknown command would diverge from the other nodes.
 #[test]
 fn command_of_a_later_version_stops_the_node_before_it_is_executed() {
     let mut cluster = Cluster::new().led_by(N1);
@@ -118,7 +118,7 @@ fn command_of_a_later_version_stops_the_node_before_it_is_executed() {
 }
 
 #[test]
-fn too_many_waiting_calls_are_refused() {
+fn too_many_waiting_calls_are_rejected() {
     let mut cluster = Cluster::new().led_by(N1);
     cluster.commit(N1, "first");
     cluster.isolate(N1);

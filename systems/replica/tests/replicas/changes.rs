@@ -1,4 +1,4 @@
-//! A requested membership change is made once, however often the network repeats its message.
+//! Tests that a membership change is applied only once, even if the network duplicates the request.
 
 use raft::{Change, Envelope, Message, NodeId};
 use replica::{Call, Event, Unknown};
@@ -52,7 +52,8 @@ fn repeated_change_is_known_when_its_entry_is_compacted() {
     repeat(&mut cluster, &forward, N1);
     assert_eq!(members(&cluster), ONE_LEARNER);
 
-    // The next leader also knows it, from its snapshot, and so does a restarted one.
+    // A node that restarts and becomes leader also detects the duplicate, using the session table in its
+    // snapshot.
     cluster.crash(N3);
     cluster.start(N3);
     cluster.elect(N3);
@@ -60,7 +61,7 @@ fn repeated_change_is_known_when_its_entry_is_compacted() {
     assert_eq!(members(&cluster), ONE_LEARNER);
 }
 
-/// The first copy is truncated with its leader's log, and had no effect. So the second one may.
+/// The original entry is truncated before it commits, so the duplicate may take effect.
 #[test]
 fn repeated_change_is_made_if_the_first_was_truncated() {
     let mut cluster = Cluster::new().led_by(N1);

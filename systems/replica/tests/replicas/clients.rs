@@ -1,4 +1,4 @@
-//! The clients of a random run, and the checks of what they are told.
+//! The clients of a random run, and the checks on their responses.
 //!
 //! Each write adds a line of its own to the journal. So the history is easy to check: all nodes have the same
 //! lines in the same order, no line occurs twice, acknowledged lines are never lost, failed ones never occur,
@@ -22,7 +22,7 @@ pub(crate) struct Clients {
     /// Calls without an outcome.
     open: BTreeMap<CallId, Asked>,
     done: BTreeSet<CallId>,
-    /// All lines in order, as the first node that executed them has them.
+    /// All lines in order, as reported by the first node to apply each line.
     expected: Vec<Bytes>,
     /// How many lines of each node have been compared with the expected ones.
     compared: BTreeMap<NodeId, usize>,
@@ -30,14 +30,14 @@ pub(crate) struct Clients {
     acknowledged: BTreeMap<Bytes, usize>,
     /// For each line, the number of requests that have not failed. At 0, the line must not be executed.
     pending: BTreeMap<Bytes, usize>,
-    /// How many lines clients know of.
+    /// The length of the longest journal that any client has seen.
     known: usize,
 }
 
-/// A client that repeats a request until it has an answer that settles it.
+/// A client with a session, which can retry a request under the same ID.
 #[derive(Default)]
 struct Session {
-    /// How many sessions it had before.
+    /// The number of sessions that this client had before.
     earlier: u64,
     seq: u64,
     line: String,
@@ -49,7 +49,7 @@ struct Asked {
     node: NodeId,
     /// The line to write; `None` for a read.
     line: Option<Bytes>,
-    /// The client, if the request has an id and may be a repeated one.
+    /// The client's index, if the request has a client-assigned ID and may be a retry.
     client: Option<usize>,
     known: usize,
 }
@@ -72,18 +72,18 @@ impl Clients {
         }
     }
 
-    /// Executes the random step that a number stands for.
+    /// Executes the step that a random number selects.
     pub(crate) fn step(&mut self, number: u64) {
         let [a, b, c, d, ..] = number.to_be_bytes();
         let (any, one, other) = (usize::from(u16::from_be_bytes([a, b])), usize::from(c), usize::from(d));
         let (node, peer) = (NODES[one % 3], NODES[other % 3]);
         let cluster = &mut self.cluster;
         match number % 134 {
-            // Mostly the oldest message, so that there is progress; sometimes any.
+            // Usually deliver the oldest message, so that the cluster makes progress.
             0..45 => _ = cluster.deliver(0),
             45..60 => _ = cluster.deliver(any % cluster.mail.len().max(1)),
             60..62 => _ = cluster.mail.remove(any % cluster.mail.len().max(1)),
-            // A message arrives again, any time after it was sent.
+            // Duplicate a message that was sent earlier.
             62..67 => cluster.mail.extend(cluster.sent.get(any % cluster.sent.len().max(1)).cloned()),
             67..97 => _ = cluster.run_disk(node),
             97..109 => cluster.expire_next(node),
@@ -103,7 +103,8 @@ impl Clients {
         self.check();
     }
 
-    /// Heals all faults, and lets time pass until every node serves again, which must take only seconds.
+    /// Heals all faults, and advances time until every node serves requests again. Panics after 16 simulated
+    /// seconds.
     pub(crate) fn run_until_served(&mut self) {
         self.cluster.cut.clear();
         for id in NODES {
@@ -117,7 +118,7 @@ impl Clients {
                 // All earlier calls must have timed out by now.
                 self.run(6);
                 assert!(self.open.is_empty(), "{} calls have no outcome", self.open.len());
-                // Of the messages that arrive again later, most should be recent.
+                // Forget old messages, so that later duplicates are mostly recent.
                 self.cluster.sent.clear();
                 return;
             }
@@ -127,7 +128,7 @@ impl Clients {
 
     pub(crate) fn run(&mut self, seconds: u64) {
         let end = self.cluster.now.mono.after(Duration::from_secs(seconds));
-        // Checked after each timer: a node could execute a wrong line, and then get its state from a snapshot.
+        // Check after each timer, because installing a snapshot could hide a wrongly applied line.
         while self.cluster.run_timer(end) {
             self.check();
         }
@@ -141,7 +142,7 @@ impl Clients {
         self.add_call(call, id, Some(line), None)
     }
 
-    /// A client with a session writes: a new request, or its last one again.
+    /// Sends a write from a client with a session. Retries the client's last request if it is still pending.
     fn write_in_session(&mut self, client: usize, id: NodeId) {
         let session = &mut self.sessions[client];
         if !session.is_waiting {
@@ -175,7 +176,7 @@ impl Clients {
         call
     }
 
-    /// A node stops, its disk is left in some state, and the node starts again.
+    /// Restarts a node. `stop` simulates the crash's effect on its disk.
     pub(crate) fn restart(&mut self, id: NodeId, stop: impl FnOnce(&MemoryDisk)) {
         stop(&self.cluster.disks[&id]);
         self.open.retain(|_, asked| asked.node != id);
@@ -278,7 +279,7 @@ impl Session {
     }
 }
 
-/// The power fails. The number decides which unsynced data the disk keeps; with 0, it keeps none.
+/// Simulates a power failure. `keep` seeds the choice of unsynced data that survives, and 0 keeps nothing.
 fn cut_power(disk: &MemoryDisk, keep: u64) {
     let mut random = numbers(keep);
     disk.cut_power(|| keep != 0 && !random().is_multiple_of(4));

@@ -38,7 +38,8 @@ pub(crate) fn identity(id: NodeId) -> Identity {
     Identity { cluster: "test".into(), name: id.to_string(), node: id, members: Vec::new() }
 }
 
-/// Small segments and pieces, so that short runs have several, and a snapshot after every so many entries.
+/// Returns a config that takes a snapshot every `snapshot_every` entries. Segments and pieces are small, so
+/// that even short runs have several.
 pub(crate) fn config(snapshot_every: u64) -> Config {
     let mut config = Config::new(identity(N1), Membership::of(NODES), SessionId(1 << 32));
     config.log.segment_size = 600;
@@ -64,7 +65,7 @@ pub(crate) struct Cluster {
     pub(crate) disks: BTreeMap<NodeId, MemoryDisk>,
     /// Disks that make no progress.
     pub(crate) stuck: BTreeSet<NodeId>,
-    /// Messages under way.
+    /// In-flight messages.
     pub(crate) mail: VecDeque<Envelope>,
     /// All messages that were ever sent, delivered or not.
     pub(crate) sent: Vec<Envelope>,
@@ -94,7 +95,7 @@ impl Cluster {
         Cluster::with_snapshots(u64::MAX)
     }
 
-    /// A cluster with a snapshot after every so many entries.
+    /// Creates a cluster that takes a snapshot every `every` entries.
     pub(crate) fn with_snapshots(every: u64) -> Cluster {
         Cluster::with(config(every))
     }
@@ -124,7 +125,7 @@ impl Cluster {
         cluster
     }
 
-    /// The same cluster, after an election.
+    /// Elects `id` and returns the cluster.
     pub(crate) fn led_by(mut self, id: NodeId) -> Cluster {
         self.elect(id);
         self
@@ -145,7 +146,7 @@ impl Cluster {
         self.execute(id, effects);
     }
 
-    /// The power fails: unsynced data is lost.
+    /// Simulates a power failure, which loses all unsynced data.
     pub(crate) fn crash(&mut self, id: NodeId) {
         self.nodes.remove(&id);
         self.disks[&id].cut_power(|| false);
@@ -170,12 +171,13 @@ impl Cluster {
         &self.replica(id).machine().lines
     }
 
-    /// The names of a node's files that contain this text.
+    /// Returns the node's file names that contain `kind`.
     pub(crate) fn files(&self, id: NodeId, kind: &str) -> Vec<String> {
         self.disks[&id].image().into_keys().filter(|name| name.contains(kind)).collect()
     }
 
-    /// Passes an event to a node, if it is running. The event is a turn of its own, unless one has begun.
+    /// Passes an event to a node, if it is running. Flushes the replica afterward, unless a turn is in
+    /// progress.
     pub(crate) fn step(&mut self, id: NodeId, event: Event<()>) {
         let Some(node) = self.nodes.get_mut(&id) else { return };
         let is_turn = node.turn.is_some();
@@ -199,7 +201,7 @@ impl Cluster {
         self.nodes.get_mut(&id).unwrap().replica.take_reclaimed()
     }
 
-    /// Begins a turn of several events.
+    /// Starts a turn, which batches events until `end_turn` flushes them.
     pub(crate) fn begin_turn(&mut self, id: NodeId) {
         self.nodes.get_mut(&id).unwrap().turn = Some(Effects::default());
     }
@@ -297,7 +299,7 @@ impl Cluster {
         self.step(id, Event::Timer(timer));
     }
 
-    /// Time passes until the next timer of this node is due.
+    /// Advances time to this node's next timer, and fires it.
     pub(crate) fn expire_next(&mut self, id: NodeId) {
         if let Some((at, timer)) = self.next_timer(id) {
             self.nodes.get_mut(&id).unwrap().timers.remove(&timer);
@@ -335,7 +337,7 @@ impl Cluster {
 
     // --- leaders ------------------------------------------------------------------------------
 
-    /// The election timeout of this node expires first, and it becomes the leader.
+    /// Makes `id` the leader by firing its election timer first.
     pub(crate) fn elect(&mut self, id: NodeId) {
         self.advance(Duration::from_millis(600));
         self.expire(id, ELECTION);
@@ -349,7 +351,7 @@ impl Cluster {
         self.settle();
     }
 
-    /// Reconnects all nodes, and lets followers get what they lack.
+    /// Reconnects all nodes, and lets the followers catch up.
     pub(crate) fn catch_up(&mut self, leader: NodeId) {
         self.cut.clear();
         for _ in 0..40 {
@@ -391,7 +393,7 @@ impl Cluster {
         self.reply(write)
     }
 
-    /// The same with the request id of a client.
+    /// Writes with a client's request ID, waits until the write is done, and returns the reply.
     pub(crate) fn commit_as(&mut self, id: NodeId, request: RequestId, line: &str) -> Vec<Bytes> {
         let write = self.write_as(id, request, line);
         self.reply(write)
@@ -413,7 +415,7 @@ impl Cluster {
         }
     }
 
-    /// Time passes until the node checks for calls that have timed out.
+    /// Advances time by 100 ms, and makes the node check for timed-out calls.
     pub(crate) fn check_calls(&mut self, id: NodeId) {
         self.advance(Duration::from_millis(100));
         self.expire(id, Timer::Calls);

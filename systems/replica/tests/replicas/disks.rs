@@ -1,5 +1,5 @@
-//! What must be on disk before others hear of it, and what a node remembers after a power failure, damage to
-//! its disk or a truncation of its log.
+//! Tests that state is durable before it is acknowledged, and survives power failures, disk corruption and
+//! log truncation.
 
 use std::time::Duration;
 
@@ -16,7 +16,7 @@ fn deliver(cluster: &mut Cluster, from: NodeId, term: u64, message: Message) {
     cluster.settle();
 }
 
-/// The answer of n3 to a candidate in term 9 with this last entry.
+/// Requests n3's vote in term 9, and returns whether n3 granted it.
 fn ask_for_vote(cluster: &mut Cluster, candidate: NodeId, last: EntryId) -> Option<bool> {
     cluster.sent.clear();
     deliver(cluster, candidate, 9, Message::RequestVote { last, called: true });
@@ -26,8 +26,8 @@ fn ask_for_vote(cluster: &mut Cluster, candidate: NodeId, last: EntryId) -> Opti
     })
 }
 
-/// n3 knows the term before it votes in it, so this write changes only the vote. Then one slot of the file is
-/// damaged, and another candidate of the same term asks.
+/// n3 learns the term before it votes, so the write changes only the vote. After either slot of the `hard`
+/// file is corrupted, n3 must still reject a second candidate in that term.
 #[test]
 fn vote_in_known_term_survives_damage_to_either_slot() {
     const SLOTS: [usize; 2] = [0, 4096];
@@ -114,7 +114,7 @@ fn acknowledged_write_survives_power_failure_of_all_nodes() {
     assert_eq!(cluster.reply(read), ["kept"]);
 }
 
-/// The test above can fail: with disks that confirm syncs without making them, the write is lost.
+/// Shows that the test above can fail. If the disks ignore syncs, the write is lost.
 #[test]
 fn acknowledged_write_is_lost_if_disks_do_not_sync() {
     let mut cluster = Cluster::new().led_by(N1);

@@ -1,9 +1,9 @@
-//! Tests with three replicas in one process. They compare what clients are told with what happened, above all
-//! where the two could differ: crashes, changes of leader, repeated messages.
+//! Tests with three replicas in one process. They check that the responses to clients match what happened,
+//! especially across crashes, leader changes and duplicated messages.
 //!
-//! [`cluster`] has the replicas with their disks and network, and [`journal`] their state machine. Most tests
-//! are scenarios, in the module of their topic. [`random`] and [`bugs`] make random runs, with the clients
-//! and checks of [`clients`].
+//! [`cluster`] provides the replicas, disks and network, and [`journal`] provides the state machine. Most
+//! tests are scenarios, grouped by topic. [`random`] and [`bugs`] execute random runs, using the clients and
+//! checks in [`clients`].
 #![expect(clippy::unwrap_used, reason = "a test may panic")]
 
 mod attachments;

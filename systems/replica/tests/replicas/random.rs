@@ -26,8 +26,8 @@ proptest! {
     }
 }
 
-/// The test above can fail: with disks that ignore syncs, an acknowledged line is lost. The checks of the
-/// clients' view detect it without the invariants.
+/// Shows that the test above can fail. Disks that ignore syncs lose an acknowledged line, and the client
+/// checks detect this without the Raft invariants.
 #[test]
 #[should_panic(expected = "position")]
 fn lost_acknowledged_write_is_detected() {
@@ -44,7 +44,7 @@ fn lost_acknowledged_write_is_detected() {
     clients.check_acknowledged();
 }
 
-/// It also detects a timer that is not armed again.
+/// The liveness check detects an election timer that never fires.
 #[test]
 #[should_panic(expected = "does not serve")]
 fn timer_that_is_not_armed_is_detected() {

@@ -1,4 +1,4 @@
-//! Exactly once: requests are repeated by clients and by the network, and a node cannot write before it has a
+//! Tests exactly-once execution under client retries and duplicated messages, and how a node opens its own
 //! session.
 
 use bytes::Bytes;
@@ -20,7 +20,7 @@ fn without_session() -> Cluster {
     cluster.led_by(N1)
 }
 
-/// Lets so much time pass that the calls of a node time out.
+/// Advances time until a node's pending calls time out.
 fn time_out(cluster: &mut Cluster, id: NodeId) {
     for _ in 0..50 {
         cluster.check_calls(id);
@@ -35,8 +35,7 @@ fn was_sent(cluster: &Cluster, line: &str) -> bool {
         || NODES.into_iter().any(|id| log(id).contains(&command))
 }
 
-/// Of the calls that time out, only those are reported as not sent that are in no message and in no log, then
-/// or later.
+/// A timed-out write is reported as not sent only if it never appears in any message or log.
 #[test]
 fn not_sent_is_reported_only_for_writes_never_sent() {
     const NOT_SENT: Outcome = Outcome::Failed(Failed::NotSent);
@@ -48,7 +47,7 @@ fn not_sent_is_reported_only_for_writes_never_sent() {
     time_out(&mut cluster, N2);
     assert_eq!(cluster.outcome(waited), Some(&NOT_SENT));
     assert!(!was_sent(&cluster, "waited"));
-    // With a client's request id, a write needs no session, and is sent at once.
+    // A write with a client's request ID doesn't need the node's session, so it is sent immediately.
     let forwarded = cluster.write_as(N2, request(77, 1), "forwarded");
     time_out(&mut cluster, N2);
     assert_eq!(cluster.outcome(forwarded), Some(&TIMEOUT));
@@ -59,8 +58,8 @@ fn not_sent_is_reported_only_for_writes_never_sent() {
     time_out(&mut cluster, N1);
     assert_eq!(cluster.outcome(own), Some(&TIMEOUT));
     assert!(was_sent(&cluster, "own"));
-    // When all links work again, the writes in doubt are executed. The first one still does not exist
-    // anywhere.
+    // After the links heal, the writes with an unknown outcome are applied, but the unsent write never
+    // appears.
     cluster.cut.clear();
     cluster.heartbeat(N1);
     let later = cluster.write(N2, "later");
@@ -92,10 +91,10 @@ fn repeated_request_id_gets_the_same_answer() {
     assert_eq!(cluster.outcome(unknown), Some(&Outcome::Unknown(Unknown::Forgotten)));
 }
 
-/// A client repeats a request, and the refusal of its first attempt arrives in the same turn. Whatever it is
-/// told, a failed request must not be executed.
+/// A client retries a request, and the rejection of its first attempt arrives before the next flush. If the
+/// retry is reported as failed, it must not be executed.
 #[test]
-fn write_refused_in_its_turn_is_not_proposed() {
+fn write_rejected_in_its_turn_is_not_proposed() {
     let mut cluster = Cluster::new().led_by(N1);
     let message = Message::Refused { ids: vec![request(77, 1)], why: raft::Refusal::NotLeader };
     let refusal = Envelope { from: N2, to: N1, term: cluster.replica(N1).status().term, message };
@@ -111,7 +110,7 @@ fn write_refused_in_its_turn_is_not_proposed() {
 /// The old leader has restarted as a follower, which n2 does not know yet. n2 must not request its session in
 /// an endless loop.
 #[test]
-fn refused_session_is_not_requested_in_a_loop() {
+fn rejected_session_is_not_requested_in_a_loop() {
     let mut cluster = without_session();
     cluster.crash(N1);
     cluster.start(N1);
@@ -124,10 +123,10 @@ fn refused_session_is_not_requested_in_a_loop() {
     assert_eq!(cluster.commit(N2, "later"), ["later"]);
 }
 
-/// A leader that transfers leadership accepts nothing, but only for a short time. What it refuses does not
-/// make its log longer.
+/// A leader briefly rejects all proposals during a transfer. Rejected requests don't grow its log, so retries
+/// need no growing backoff.
 #[test]
-fn refused_session_is_requested_at_the_same_rate() {
+fn rejected_session_is_requested_at_the_same_rate() {
     let mut cluster = without_session();
     cluster.cut.clear();
     cluster.stuck.insert(N3);
@@ -153,8 +152,8 @@ fn refused_session_is_requested_at_the_same_rate() {
     assert!(matches!(cluster.outcome(write), Some(Outcome::Done(_))), "{:?}", cluster.outcome(write));
 }
 
-/// Each request to open a session is an entry of the log. The leader has those of n2, but cannot commit
-/// anything, because only n2 has a working disk. Ten requests a second would only make the log longer.
+/// Each request to open a session adds a log entry. The leader appends n2's requests but can't commit them,
+/// because only n2's disk works. Retrying ten times a second would only grow the log.
 #[test]
 fn unanswered_session_request_backs_off() {
     let mut cluster = without_session();

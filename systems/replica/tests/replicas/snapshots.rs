@@ -66,8 +66,8 @@ fn lost_repeated_and_reordered_pieces_do_no_harm() {
         while let Some(envelope) = cluster.mail.pop_front() {
             if matches!(envelope.message, Message::Piece { .. }) {
                 pieces.push(envelope.clone());
-                // Every third piece is lost. With each of the others, earlier ones arrive again, the latest
-                // first.
+                // Drop every third piece. Before each remaining piece, deliver duplicates of earlier pieces
+                // in reverse order.
                 if pieces.len().is_multiple_of(3) {
                     continue;
                 }
@@ -111,8 +111,8 @@ fn full_disk_delays_a_snapshot_only() {
     let mut cluster = Cluster::with(config).led_by(N1);
     cluster.write_lines(N1, 0, 4);
     let used: usize = cluster.disks[&N2].image().values().map(Vec::len).sum();
-    // Space for the next writes of the log, whose segment has its full length, and for a few bytes of a
-    // snapshot.
+    // Leave space for only a few bytes of a snapshot. Log writes still succeed, because the segment is
+    // preallocated.
     cluster.disks[&N2].set_capacity(used as u64 + 40);
     let before = cluster.replica(N2).status().snapshot;
     cluster.write_lines(N1, 4, 9);
@@ -127,8 +127,8 @@ fn full_disk_delays_a_snapshot_only() {
     assert_eq!(cluster.journal(N2), lines(0, 30));
 }
 
-/// The disk damages the leader's snapshot while it runs. Its state in memory is correct, so the follower gets
-/// another snapshot.
+/// A running leader's snapshot is corrupted on disk. Its in-memory state is intact, so it takes a new
+/// snapshot for the follower.
 #[test]
 fn damaged_snapshot_of_running_leader_is_replaced() {
     let mut behind = BTreeSet::new();
