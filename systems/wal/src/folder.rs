@@ -420,7 +420,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn new_folder_is_synced_into_the_one_above() {
+    fn parent_of_new_directory_is_synced() {
         let top = tempfile::tempdir().unwrap();
         let (outer, inner) = (top.path().join("a"), top.path().join("a/b"));
         let mut synced = Vec::new();

@@ -178,7 +178,7 @@ fn fetched_attachment_is_compared_with_the_expected_one() {
 }
 
 #[test]
-fn full_disk_gives_up_only_the_attachment() {
+fn full_disk_abandons_only_the_attachment() {
     let disk = MemoryDisk::new();
     let (mut wal, _) = open(&disk).unwrap();
     extend(&mut wal, 1, &[100]);

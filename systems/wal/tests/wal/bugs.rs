@@ -23,8 +23,8 @@ fn log(groups: &[&[usize]], bug: Option<Bug>) -> (MemoryDisk, Wal<MemoryDisk>) {
     (disk, wal)
 }
 
-/// The entries that are found after a power failure that loses everything unsynced, or why the log does not
-/// open.
+/// Simulates a power failure that loses all unsynced data. Returns the recovered entries or the error
+/// message.
 fn after_power_cut(disk: &MemoryDisk, bug: Option<Bug>) -> String {
     disk.cut_power(|| false);
     open(disk, bug).map_or_else(|why| why.to_string(), |(_, recovered)| names(&recovered))

@@ -34,7 +34,7 @@ pub fn entry(index: u64, term: u64, size: usize) -> Entry {
     }
 }
 
-/// A term, and entries of that term after `after`, one for each size.
+/// Builds a group that sets the term, and appends one entry of each size after `after`.
 pub fn group(after: EntryId, term: u64, sizes: &[usize]) -> Group {
     let indexes = after.index.0 + 1..;
     let entries = indexes.zip(sizes).map(|(index, &size)| entry(index, term, size)).collect();

@@ -1,4 +1,4 @@
-//! The real disk.
+//! Tests `FolderDisk` on a real directory.
 
 use std::io::ErrorKind;
 use std::sync::mpsc::channel;
@@ -19,7 +19,7 @@ fn folder_in_use_is_refused() {
 }
 
 #[test]
-fn folder_that_cannot_be_created_is_named() {
+fn error_names_directory_that_cannot_be_created() {
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("file");
     std::fs::write(&file, b"not a folder").unwrap();

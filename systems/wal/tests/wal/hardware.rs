@@ -1,4 +1,4 @@
-//! Both disks with the faults of a testbed.
+//! Tests fault injection on `FolderDisk` and `LossyDisk`.
 #![expect(clippy::unwrap_used, reason = "a test may panic")]
 
 use std::io::{self, ErrorKind};
@@ -33,7 +33,7 @@ impl Machine {
         Control::open(&self.faults()).unwrap()
     }
 
-    /// The disk of the next process.
+    /// Opens the disk, as a newly started process would.
     fn disk(&self) -> (Box<dyn Disk>, Reports) {
         let data = self.folder.path().join("data");
         let hardware = Hardware::new(Duration::ZERO, Some(&self.faults())).unwrap();
@@ -126,7 +126,7 @@ fn stuck_disk_completes_nothing_until_the_heal() {
 }
 
 #[test]
-fn stuck_disk_does_not_keep_its_process() {
+fn stuck_disk_does_not_block_shutdown() {
     for machine in Machine::both() {
         let (mut disk, _reports) = machine.disk();
         machine.control().set(Troubles { is_stuck: true, ..Troubles::default() }).unwrap();
@@ -156,7 +156,7 @@ fn slow_disk_delays_each_sync() {
 }
 
 #[test]
-fn folder_for_faults_that_cannot_be_used_is_named() {
+fn error_names_unusable_faults_directory() {
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("file");
     std::fs::write(&file, b"not a folder").unwrap();

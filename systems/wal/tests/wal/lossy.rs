@@ -1,4 +1,4 @@
-//! The folder that loses unsynced changes. Dropping the disk has the same effect as a kill of the process.
+//! Tests `LossyDisk`. Dropping the disk has the same effect as killing the process.
 #![expect(clippy::unwrap_used, reason = "a test may panic")]
 
 use std::collections::BTreeMap;
@@ -90,7 +90,8 @@ fn real_disk_keeps_unsynced_changes() {
     assert_eq!(contents(&mut disk)["log"], b"unsynced");
 }
 
-/// Random changes, compared with the disk in memory, which loses all unsynced changes when its power is cut.
+/// Applies the same random changes to a `LossyDisk` and a `MemoryDisk`, and compares their contents after
+/// each step.
 fn random_run(seed: u64, skips_sync: bool) -> Result<(), String> {
     let mut rng = ChaCha8Rng::seed_from_u64(seed);
     let folder = tempfile::tempdir().unwrap();
@@ -185,7 +186,7 @@ fn log_keeps_every_durable_group() {
     }
 }
 
-/// The purpose of this disk: on a real one, a kill does not reveal a missing sync.
+/// Killing a process doesn't reveal a missing sync on an ordinary disk, which is why `LossyDisk` exists.
 #[cfg(feature = "bugs")]
 #[test]
 fn log_that_never_syncs_is_detected_on_a_lossy_disk_only() {

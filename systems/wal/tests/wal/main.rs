@@ -1,4 +1,4 @@
-//! Logs on disks that lose power, fail, fill up or change a bit.
+//! Tests the write-ahead log under power failures, I/O errors, full disks and bit flips.
 
 mod attachments;
 mod bugs;

@@ -1,4 +1,5 @@
-//! Power failures and changed bits: what was torn is cut off, and damage to acknowledged data is refused.
+//! Tests recovery from power failures and bit flips. A torn write is truncated, and corruption of
+//! acknowledged data is an error.
 #![expect(clippy::unwrap_used, reason = "a test may panic")]
 
 use crate::common::{entry, extend, group, identity, names, open, options, write};
@@ -71,7 +72,7 @@ fn tail_torn_at_any_byte_is_cut() {
 }
 
 #[test]
-fn changed_bit_before_a_later_group_is_refused() {
+fn changed_bit_before_a_later_group_is_rejected() {
     let (disk, _wal) = three_groups();
     for byte in 128..128 + 3 * RECORD {
         let disk = disk.copy();
@@ -104,7 +105,7 @@ fn damage_to_last_group_is_detected_by_the_mark() {
 /// The last group extends into the next segment, and the mark is before it. The header of the new segment was
 /// synced before anything was written after it.
 #[test]
-fn damaged_header_before_part_of_last_group_is_refused() {
+fn damaged_header_before_part_of_last_group_is_rejected() {
     let (disk, mut wal) = three_groups();
     extend(&mut wal, 1, &[20, 200]);
     assert!(disk.contents("00000002.seg").unwrap()[128..].iter().any(|&byte| byte != 0));
@@ -141,7 +142,7 @@ fn damage_after_a_clean_stop_is_detected() {
 }
 
 #[test]
-fn missing_page_before_a_later_group_is_refused() {
+fn missing_page_before_a_later_group_is_rejected() {
     let (disk, _wal) = three_groups();
     disk.blank("00000001.seg", 128 + RECORD..128 + 3 * RECORD);
     let corrupt = refused(&disk);
@@ -151,11 +152,11 @@ fn missing_page_before_a_later_group_is_refused() {
 #[test]
 fn truncated_records_stay_invalid() {
     let (disk, mut wal) = three_groups();
-    // Overwrites 2@t1 and half of 3@t1. The following records stay on the disk, and are valid.
+    // Replace 2@t1. The truncated records after it stay on disk.
     write(&mut wal, group(EntryId::new(1, 1), 2, &[20]));
     let (mut wal, recovered) = open(&disk).unwrap();
     assert_eq!(names(&recovered), "1@t1 2@t2");
-    // The next group is lost: the records below it are still invalid.
+    // Lose the next group's write. The stale records that it would have overwritten must stay invalid.
     let before = disk.image();
     extend(&mut wal, 2, &[20]);
     let torn = disk.copy();
@@ -163,8 +164,8 @@ fn truncated_records_stay_invalid() {
     assert_eq!(names(&open(&torn).unwrap().1), "1@t1 2@t2");
 }
 
-/// The truncated segment is complete at once, because the next entry does not fit. So the truncated records
-/// are never overwritten.
+/// The next entry doesn't fit in the truncated segment and starts a new segment, so no new record overwrites
+/// the truncated records.
 #[test]
 fn truncated_records_in_a_complete_segment_stay_invalid() {
     let (disk, mut wal) = three_groups();
@@ -278,7 +279,7 @@ fn missing_segment_is_named() {
 }
 
 #[test]
-fn swapped_segments_are_refused() {
+fn swapped_segments_are_rejected() {
     let disk = MemoryDisk::new();
     let (mut wal, _) = open(&disk).unwrap();
     for _ in 0..6 {
@@ -291,7 +292,7 @@ fn swapped_segments_are_refused() {
 }
 
 #[test]
-fn folder_of_another_node_is_refused() {
+fn directory_of_another_node_is_rejected() {
     let (disk, wal) = three_groups();
     drop(wal);
     let before = disk.image();
@@ -305,7 +306,7 @@ fn folder_of_another_node_is_refused() {
 }
 
 #[test]
-fn node_with_another_member_list_is_refused() {
+fn node_with_another_member_list_is_rejected() {
     let (disk, wal) = three_groups();
     drop(wal);
     let before = disk.image();
@@ -316,7 +317,7 @@ fn node_with_another_member_list_is_refused() {
 }
 
 #[test]
-fn log_without_identity_or_term_is_refused() {
+fn log_without_identity_or_term_is_rejected() {
     let (disk, wal) = three_groups();
     drop(wal);
     let without_identity = disk.copy();
@@ -331,7 +332,7 @@ fn log_without_identity_or_term_is_refused() {
 }
 
 #[test]
-fn term_older_than_the_log_is_refused() {
+fn term_older_than_the_log_is_rejected() {
     let disk = MemoryDisk::new();
     let (mut wal, _) = open(&disk).unwrap();
     extend(&mut wal, 1, &[10]);
@@ -343,8 +344,8 @@ fn term_older_than_the_log_is_refused() {
 
 #[test]
 fn crash_during_the_first_start_does_no_harm() {
-    // Opening waits for the disk, so the crash is simulated by a failure after so many operations of one
-    // kind.
+    // `open` blocks on the disk, so simulate the crash by failing an operation after `successes` successful
+    // calls.
     for operation in
         [Operation::Write, Operation::SetLen, Operation::Sync, Operation::Rename, Operation::SyncDir]
     {
@@ -357,7 +358,7 @@ fn crash_during_the_first_start_does_no_harm() {
                     first.is_ok() || matches!(first, Err(OpenError::Disk(_))),
                     "{operation:?} {successes}"
                 );
-                // Each unsynced write and name is kept or lost, in all combinations of five.
+                // Keep or lose each unsynced change according to a repeating five-bit pattern.
                 let mut asked = 0;
                 disk.cut_power(|| {
                     asked += 1;

@@ -9,10 +9,10 @@ use rand::{Rng, RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 use wal::{Completion, GroupNumber, MemoryDisk, Wal};
 
-/// The allowed states of the log: the acknowledged one, and those between it and the last one.
+/// A model of the states that the log may have after a crash.
 struct Expected {
     acknowledged: Vec<EntryId>,
-    /// The group that is under way, and the log after it.
+    /// The in-flight group, and the log that it will produce.
     next: Option<(GroupNumber, Vec<EntryId>)>,
     term: u64,
 }
@@ -24,8 +24,8 @@ impl Expected {
         }
     }
 
-    /// Allowed is the acknowledged log; or the part that it shares with the next one, followed by any
-    /// beginning of the new entries.
+    /// True if `found` is the acknowledged log, or a prefix of the next log that includes all entries common
+    /// to both.
     fn allows(&self, found: &[EntryId]) -> bool {
         if found == self.acknowledged {
             return true;
@@ -50,7 +50,7 @@ fn append(wal: &mut Wal<MemoryDisk>, expected: &mut Expected, rng: &mut ChaCha8R
     expected.next = Some((number, log));
 }
 
-/// One random run. Returns where it went wrong.
+/// Executes a random run. An error describes the step that failed.
 fn run(seed: u64, lies: bool) -> Result<(), String> {
     let mut rng = ChaCha8Rng::seed_from_u64(seed);
     let disk = MemoryDisk::new();
@@ -105,14 +105,14 @@ fn acknowledged_groups_survive_every_crash() {
     }
 }
 
-/// The test above can fail: it detects a disk that confirms syncs without making them.
+/// Shows that the test above can fail, using a disk that ignores syncs.
 #[test]
 fn disk_that_does_not_sync_is_detected() {
     let caught = (0..50).filter(|&seed| run(seed, true).is_err()).count();
     assert!(caught > 25, "only {caught} of 50 runs noticed");
 }
 
-/// An owner that takes a group for durable before it is reported loses it.
+/// A caller that acknowledges a group before it is reported as durable can lose that group.
 #[test]
 fn acknowledgement_before_the_sync_is_detected() {
     let disk = MemoryDisk::new();

@@ -1,5 +1,5 @@
-//! Snapshots on disk, and logs that begin after one. Whenever the power fails, everything that was reported
-//! as durable is there.
+//! Tests snapshots and log compaction. Everything reported as durable must survive a power failure at any
+//! point.
 #![expect(clippy::unwrap_used, reason = "a test may panic")]
 
 use crate::common::{extend, group, identity, names, open, options, write};
@@ -119,7 +119,7 @@ fn segments_covered_by_a_snapshot_are_removed() {
     let (mut wal, recovered) = open(&disk).unwrap();
     assert_eq!(names(&recovered), "11@t1 12@t1 13@t2");
     assert_eq!((wal.before(), wal.chain_at(Index(12))), (before, chain));
-    // A truncation to the snapshot's entry leaves no entries in the log, and the log continues.
+    // The log stays writable after it is truncated back to the snapshot's last entry.
     write(&mut wal, group(EntryId::new(10, 1), 3, &[20]));
     disk.cut_power(|| false);
     assert_eq!(names(&open(&disk).unwrap().1), "11@t3");
@@ -140,9 +140,9 @@ fn new_log_continues_after_the_snapshot() {
     assert_eq!(open(&disk).unwrap().1.entries.len(), 12);
 }
 
-/// A log with its whole life cycle: it grows, a snapshot is taken, older segments are removed, another
-/// snapshot is fetched, the log starts over and grows again. It stops after `left` operations of the disk,
-/// and records what was reported as durable.
+/// A scenario that covers a log's life cycle. It appends, takes snapshots, compacts, installs a fetched
+/// snapshot and appends again. It stops after `left` disk operations, and records what was reported as
+/// durable.
 struct Scenario {
     wal: Wal<MemoryDisk>,
     disk: MemoryDisk,
@@ -152,7 +152,7 @@ struct Scenario {
 }
 
 impl Scenario {
-    /// Runs until the disk is idle. `None` if the power fails before.
+    /// Runs until the disk is idle. Returns `None` if the operation budget runs out first.
     fn run(&mut self) -> Option<()> {
         loop {
             if self.left == 0 {
@@ -260,7 +260,7 @@ fn power_failure_at_any_call_loses_nothing_durable() {
 }
 
 #[test]
-fn damaged_snapshot_is_refused_despite_an_older_one() {
+fn damaged_snapshot_is_rejected_despite_an_older_one() {
     let (disk, mut wal) = twelve();
     take(&mut wal, &disk, &checkpoint(5, 1));
     take(&mut wal, &disk, &checkpoint(9, 1));
@@ -278,7 +278,7 @@ fn damaged_snapshot_is_refused_despite_an_older_one() {
 }
 
 #[test]
-fn log_without_its_snapshot_is_refused() {
+fn log_without_its_snapshot_is_rejected() {
     let (disk, mut wal) = twelve();
     take(&mut wal, &disk, &checkpoint(10, 1));
     wal.forget(Index(10));
@@ -289,7 +289,7 @@ fn log_without_its_snapshot_is_refused() {
 }
 
 #[test]
-fn snapshot_of_another_cluster_is_refused() {
+fn snapshot_of_another_cluster_is_rejected() {
     let (disk, mut wal) = twelve();
     take(&mut wal, &disk, &checkpoint(5, 1));
     let other_disk = MemoryDisk::new();
@@ -322,7 +322,7 @@ fn fetched_snapshot_is_checked() {
 }
 
 #[test]
-fn full_disk_gives_up_only_the_snapshot() {
+fn full_disk_abandons_only_the_snapshot() {
     let (disk, mut wal) = twelve();
     extend(&mut wal, 1, &[10]);
     let full: usize = disk.image().values().map(Vec::len).sum();
@@ -337,7 +337,7 @@ fn full_disk_gives_up_only_the_snapshot() {
 }
 
 #[test]
-fn snapshot_on_full_disk_is_given_up_while_its_owner_waits() {
+fn snapshot_on_full_disk_is_abandoned_while_its_owner_waits() {
     let (disk, mut wal) = twelve();
     disk.set_capacity(0);
     begin(&mut wal, &checkpoint(5, 1));
@@ -357,7 +357,7 @@ fn draft_is_synced_while_it_grows() {
 }
 
 #[test]
-fn draft_is_given_up_if_its_sync_fails() {
+fn draft_is_abandoned_if_its_sync_fails() {
     let (disk, mut wal) = twelve();
     disk.fail(Operation::Sync, 0, std::io::ErrorKind::Other);
     begin(&mut wal, &checkpoint(5, 1));
