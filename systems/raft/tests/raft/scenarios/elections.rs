@@ -212,7 +212,7 @@ fn partition_elects_the_node_with_a_quorum() {
     assert_eq!(core(&cluster, NodeId(3)).commit(), core(&cluster, NodeId(3)).log().last().index);
 }
 
-/// n1 and n3 cannot reach each other, and n2 reaches both. The leader stays, and no term is started.
+/// n1 and n3 cannot reach each other, and n2 reaches both. The leader and the term don't change.
 #[test]
 fn chain_partition_keeps_term() {
     let mut cluster = Cluster::new(3, |_| {});
@@ -227,7 +227,7 @@ fn chain_partition_keeps_term() {
     assert!((1..=3).all(|id| core(&cluster, NodeId(id)).term() == Term(1)));
 }
 
-/// An election timeout that is shorter than the heartbeat interval costs pre-votes, but starts no term
+/// An election timeout that is shorter than the heartbeat interval causes pre-votes, but no new term
 /// (dissertation §3.9).
 #[test]
 fn short_timeouts_keep_term() {
