@@ -38,7 +38,8 @@ pub use crate::case::NodeCase;
 pub use crate::challenges::{ChallengeArgs, challenge};
 pub use crate::course::{CourseArgs, course};
 
-/// Called by the name `maelstrom`, the harness takes Maelstrom's place: its arguments are those of that subcommand.
+/// Rewrites the arguments to `harness maelstrom …` if the program was invoked as `maelstrom`. This makes the
+/// harness a drop-in replacement.
 pub fn with_implied_command(mut arguments: Vec<OsString>) -> Vec<OsString> {
     if arguments.first().is_some_and(is_drop_in) {
         arguments.splice(..1, ["harness".into(), "maelstrom".into()]);

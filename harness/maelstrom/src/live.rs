@@ -12,7 +12,7 @@ use maelstrom_core::{MILLISECOND, Notice, Observer};
 use crate::report::seconds;
 use crate::test::Logging;
 
-/// The most bytes of one node's log. A node that logs in a loop must not fill the disk.
+/// The maximum size of a node's log, in bytes, so that a node that logs in a loop can't fill the disk.
 const MAX_LOG: usize = 256 << 20;
 /// How often the status line is updated, and the logs are flushed.
 const UPDATE_INTERVAL: u64 = 200 * MILLISECOND;
@@ -33,7 +33,7 @@ pub(crate) struct Live<'a> {
 }
 
 impl<'a> Live<'a> {
-    /// Creates the folder of the logs.
+    /// Creates the log directory, and a log file for each node.
     pub(crate) fn new(
         folder: &Path,
         nodes: &'a [NodeId],
@@ -47,7 +47,7 @@ impl<'a> Live<'a> {
         Ok(Live { board, nodes, logging, logs, error: None, interrupt, phase, ops, messages, next_update })
     }
 
-    /// Removes the status line, and completes the logs.
+    /// Removes the status line, and flushes the logs.
     pub(crate) fn finish(mut self) -> io::Result<()> {
         self.board.end();
         self.flush();

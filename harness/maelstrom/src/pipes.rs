@@ -1,7 +1,8 @@
-//! Nodes as processes in real time, each with a pipe for its input, its output and its log.
+//! Runs nodes as processes in real time, connected by pipes for stdin, stdout and stderr.
 //!
-//! All pipes are non-blocking, and one thread polls them. So a node that does not read, or writes without end, cannot
-//! hold up the others. Each message is one `write`, since some programs take what one `read` returns for one line.
+//! One thread polls all pipes, which are non-blocking. A node that stops reading or writes endlessly
+//! therefore can't stall the others. Each message gets its own `write` call, because some programs assume
+//! that one `read` returns one line.
 
 use std::collections::VecDeque;
 use std::fs::File;
@@ -21,13 +22,14 @@ use nix::sys::signal::Signal;
 
 use crate::program::Program;
 
-/// How often the nodes are checked for an exit, and so the longest wait. The run notices Ctrl-C in between.
+/// The interval for checking whether a node has exited. It also limits each wait, so that the run notices
+/// Ctrl-C promptly.
 const TICK: u64 = 50 * MILLISECOND;
-/// The most that is read from a pipe at a time: all that it holds by default.
+/// The size of the read buffer, which matches a pipe's default capacity.
 const READ_SIZE: usize = 64 << 10;
 
 pub(crate) struct Pipes {
-    /// Those that are running. They are killed when they are dropped.
+    /// The nodes, with `None` for a node that isn't running. Dropping a node kills it.
     nodes: Vec<Option<Node>>,
     supervisor: Supervisor,
     launch: Launch,
@@ -38,11 +40,12 @@ pub(crate) struct Pipes {
 
 struct Node {
     process: Process,
-    /// Each pipe, until it is closed.
+    /// Each of the three pipes becomes `None` when it is closed.
     input: Option<File>,
     stdout: Option<File>,
     stderr: Option<File>,
-    /// The lines that did not fit into the pipe, how much of the first did, and the size of the rest.
+    /// The lines that didn't fit into the pipe. `written` is the offset into the first line, and `backlog` is
+    /// the total number of unwritten bytes.
     queue: VecDeque<Vec<u8>>,
     written: usize,
     backlog: usize,
@@ -56,7 +59,7 @@ enum Pipe {
 }
 
 impl Pipes {
-    /// A place for so many nodes, which run in this folder.
+    /// Prepares to run `count` nodes in this working directory.
     pub(crate) fn open(program: &Program, folder: &Path, count: usize) -> io::Result<Pipes> {
         let launch = Launch {
             program: program.path.clone(),
@@ -129,7 +132,7 @@ impl Place for Pipes {
     }
 
     fn start(&mut self, node: usize) -> io::Result<()> {
-        // The supervisor opens the log by its path, and a pipe has one, too.
+        // The supervisor takes a path for stderr, so pass the pipe's path in `/proc`.
         let (stderr, writer) = io::pipe()?;
         let launch =
             Launch { stderr: format!("/proc/self/fd/{}", writer.as_raw_fd()).into(), ..self.launch.clone() };
@@ -162,7 +165,7 @@ impl Place for Pipes {
         let Some(node) = self.nodes[node].as_mut().filter(|node| node.input.is_some()) else { return Ok(()) };
         node.backlog += line.len();
         node.queue.push_back(line.to_vec());
-        // Behind other lines, it waits until the pipe is writable again.
+        // If other lines are queued, the pipe is full. Wait until it is writable again.
         if node.queue.len() == 1 { node.flush() } else { Ok(()) }
     }
 
@@ -222,7 +225,7 @@ impl Node {
     }
 }
 
-/// Reads what a pipe holds, and closes it at its end.
+/// Reads the available bytes from a pipe, and closes the pipe at EOF.
 fn read(pipe: &mut Option<File>, buffer: &mut [u8]) -> io::Result<Option<Vec<u8>>> {
     let Some(file) = pipe else { return Ok(None) };
     match file.read(buffer) {

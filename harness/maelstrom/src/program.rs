@@ -1,4 +1,4 @@
-//! The program that runs a node, and the reasons why it cannot be started.
+//! Locates the node program, and diagnoses common reasons why it can't be started.
 
 use std::fs::File;
 use std::io::{BufRead as _, BufReader, Read as _};
@@ -8,18 +8,19 @@ use frontend::exit::Refusal;
 use frontend::flags::quote;
 use nix::unistd::{AccessFlags, access};
 
-/// The interpreters of scripts, by the endings of their files.
+/// Script interpreters, by file extension.
 const INTERPRETERS: [(&str, &str); 3] = [("py", "python3"), ("rb", "ruby"), ("js", "node")];
 
 #[derive(Clone, Debug)]
 pub(crate) struct Program {
-    /// Absolute, since nodes run in another folder.
+    /// The path is absolute, because nodes run in a different working directory.
     pub(crate) path: PathBuf,
     pub(crate) arguments: Vec<String>,
 }
 
 impl Program {
-    /// Finds `--bin`: as in Maelstrom, from the current folder; a bare name also on the search path.
+    /// Resolves `--bin` relative to the current directory, as Maelstrom does. A bare name falls back to
+    /// `PATH`.
     pub(crate) fn find(bin: &Path, arguments: Vec<String>) -> Result<Program, Refusal> {
         let wrong = |why: &str| Refusal::wrong(format_args!("--bin {}: {why}", bin.display()));
         let is_bare = bin.components().count() == 1 && !bin.exists();
@@ -49,9 +50,10 @@ fn on_search_path(name: &Path) -> Option<PathBuf> {
     std::env::split_paths(&folders).map(|folder| folder.join(name)).find(|path| path.is_file())
 }
 
-/// The system reports these mistakes of a script as a missing file, or hands the script to a shell.
+/// Checks a script's shebang line. The OS would misreport a bad shebang as a missing file, or run a script
+/// without one in a shell.
 fn check_first_line(path: &Path) -> Result<(), String> {
-    // A program need not be readable.
+    // A program can be executable without being readable.
     let mut line = Vec::new();
     if File::open(path).and_then(|file| BufReader::new(file.take(256)).read_until(b'\n', &mut line)).is_err()
     {

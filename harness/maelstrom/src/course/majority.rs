@@ -1,20 +1,20 @@
-//! What a majority must get done while it is cut off from the other nodes.
+//! Checks that the majority side of a partition makes progress.
 //!
-//! A partition lasts seconds, and a correct Raft may need longer: its leader can step back through a long log, one entry
-//! for each refusal. So a majority that did nothing is only a suspect. The run is repeated with that partition
-//! extended, and the rule is broken only if the majority still does nothing in [`MAJORITY_TIME`].
+//! A partition lasts seconds, but a correct Raft may need longer: its leader may backtrack through a long
+//! log, one entry per rejection. A stalled majority is therefore only suspicious. The run is repeated with
+//! that partition extended, and fails only if the majority still makes no progress within [`MAJORITY_TIME`].
 
 use history::NodeId;
 use maelstrom_core::{Fault, Finding, MILLISECOND, PlannedFault, Record, SECOND, Sent};
 
 use super::rules::of_type;
 
-/// A majority that is on its own for this long must get on without the other nodes.
+/// The time within which a partitioned majority must make progress.
 pub(crate) const MAJORITY_TIME: u64 = 60 * SECOND;
-/// In a shorter time, even a fast cluster may not be done with its election.
+/// Shorter partitions are ignored, because even a fast cluster may not finish an election in less time.
 const SUSPECT_TIME: u64 = 2 * SECOND;
-/// What a node sends so soon after a partition has begun may still stem from the time before.
-const AFTERMATH: u64 = 500 * MILLISECOND;
+/// Messages sent this soon after a partition starts are ignored, because earlier events may have caused them.
+const GRACE_PERIOD: u64 = 500 * MILLISECOND;
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Duty {
@@ -34,17 +34,17 @@ impl Duty {
         Some(Finding::new(rule, format!("{nodes} were a majority from {from} to {until} ms, and {failure}")))
     }
 
-    /// The partitions whose majority is a suspect.
+    /// Returns the partitions during which the majority appears to have stalled.
     pub(crate) fn suspects(self, record: &Record) -> Vec<PlannedFault> {
         self.neglected(record, SUSPECT_TIME).cloned().collect()
     }
 
-    /// Whether the last fault is a partition whose majority has done its duty.
+    /// True if the last fault is a partition whose majority made the required progress.
     pub(crate) fn is_done_at_end(self, record: &Record) -> bool {
         record.script.faults.last().is_some_and(|last| self.is_done(record, last))
     }
 
-    /// The partitions of at least this length whose majority has not done its duty.
+    /// Returns the partitions of at least this length whose majority didn't make the required progress.
     fn neglected(self, record: &Record, length: u64) -> impl Iterator<Item = &PlannedFault> {
         let long = record.script.faults.iter().filter(move |planned| planned.until - planned.from >= length);
         long.filter(move |planned| {
@@ -66,10 +66,11 @@ impl Duty {
     }
 }
 
-/// Whether a message of this type was sent during the partition, with this end of it in the majority.
+/// True if a message of this type was sent during the partition, and the node that `end` selects (its sender
+/// or receiver) is in the majority.
 fn has_message(record: &Record, partition: &PlannedFault, kind: &str, end: fn(&Sent) -> &str) -> bool {
     let nodes = majority(partition).unwrap_or_default();
-    let times = record.began + partition.from + AFTERMATH..record.began + partition.until;
+    let times = record.began + partition.from + GRACE_PERIOD..record.began + partition.until;
     of_type(record, kind).any(|sent| times.contains(&sent.time) && nodes.iter().any(|node| node == end(sent)))
 }
 
@@ -116,7 +117,7 @@ fn has_write_during(record: &Record, planned: &PlannedFault) -> bool {
     })
 }
 
-/// These faults up to the end of the partition, and then that partition alone for some more time.
+/// Truncates the faults at the end of `partition`, and extends only that partition by `time`.
 pub(crate) fn extended(faults: &[PlannedFault], partition: &PlannedFault, time: u64) -> Vec<PlannedFault> {
     let end = partition.until;
     let earlier = faults.iter().filter(|planned| planned.from < end);

@@ -1,21 +1,22 @@
-//! What the steps require beyond their workloads. Clients cannot see these things, so the rules read the messages.
+//! Extra rules for the steps of the course. Clients can't observe these properties, so the rules inspect the
+//! messages.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use maelstrom_core::{Fate, Finding, MILLISECOND, Record, SECOND, Sent};
 use serde_json::Value;
 
-/// A copy that has served none of so many reads, in a time without faults, serves none.
+/// A replica that serves no reads is only reported if it received this many while no fault was active.
 const ENOUGH_READS: usize = 5;
 
-/// A rule. It returns how a run has broken it.
+/// A check that returns a finding if the run violates its rule.
 pub(crate) type Rule = fn(&Record) -> Option<Finding>;
 
 pub(super) fn of_type<'a>(record: &'a Record, kind: &'a str) -> impl Iterator<Item = &'a Sent> {
     record.journal.messages().filter(move |message| *message.kind == *kind)
 }
 
-/// The body of a message; null if the journal has only its start.
+/// Parses a message's body. Returns null if the journal truncated it.
 fn body(message: &Sent) -> Value {
     serde_json::from_str(&message.body).unwrap_or_default()
 }
@@ -39,7 +40,7 @@ fn reads(record: &Record) -> impl Iterator<Item = &Sent> {
 }
 
 pub(crate) fn every_copy_serves_reads(record: &Record) -> Option<Finding> {
-    // A read has a second to be answered.
+    // Count a read only if the node had a fault-free second in which to reply.
     let is_calm = |read: &&Sent| {
         let time = read.time - record.began;
         record.script.faults.iter().all(|fault| time + SECOND < fault.from || fault.until < time)
@@ -49,7 +50,7 @@ pub(crate) fn every_copy_serves_reads(record: &Record) -> Option<Finding> {
         *calm_reads.entry(&read.dest).or_default() += 1;
     }
 
-    // That a key does not exist is an answer, too.
+    // Error 20 (key does not exist) also counts as serving the read.
     let refusals = of_type(record, "error").filter(|error| body(error)["code"] == 20);
     let serving: BTreeSet<&str> =
         of_type(record, "read_ok").chain(refusals).map(|reply| &*reply.from).collect();
@@ -77,7 +78,7 @@ pub(crate) fn one_leader_per_term(record: &Record) -> Option<Finding> {
     })
 }
 
-/// However slow an election is, it begins with a message.
+/// Checks that the nodes exchanged at least one message, as they would in even the slowest election.
 pub(crate) fn nodes_talk(record: &Record) -> Option<Finding> {
     let nodes: BTreeSet<&str> = of_type(record, "init").map(|init| &*init.dest).collect();
     let is_between_nodes = |sent: &Sent| nodes.contains(&*sent.from) && nodes.contains(&*sent.dest);
@@ -86,7 +87,8 @@ pub(crate) fn nodes_talk(record: &Record) -> Option<Finding> {
     is_silent.then(|| Finding::new("no-leader", sentence.to_owned()))
 }
 
-/// A vote may have any type. So this only requires that a majority has spoken to the leader in its term.
+/// Checks that each leader heard from a majority in its term before it sent `append`. Any message counts as a
+/// vote, because votes may have any type.
 pub(crate) fn leader_was_elected(record: &Record) -> Option<Finding> {
     let nodes: BTreeSet<&str> = of_type(record, "init").map(|init| &*init.dest).collect();
     let mut terms = BTreeSet::new();
@@ -116,7 +118,8 @@ pub(crate) fn reads_bypass_the_log(record: &Record) -> Option<Finding> {
     ))
 }
 
-/// A confirmation may have any type. So this only requires that a majority has spoken since the read was invoked.
+/// Checks that a node heard from a majority between a read's invocation and its reply. Any message counts as
+/// a confirmation, because confirmations may have any type.
 pub(crate) fn reads_are_confirmed(record: &Record) -> Option<Finding> {
     let nodes: BTreeSet<&str> = of_type(record, "init").map(|init| &*init.dest).collect();
     let by_id: BTreeMap<_, _> =

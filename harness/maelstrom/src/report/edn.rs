@@ -1,6 +1,7 @@
 //! `results.edn`: the keys of Maelstrom's results that the challenges grade.
 //!
-//! Scripts search this file line by line, so it has Maelstrom's layout: one key per line, and the latencies in one.
+//! Scripts search this file line by line, so it follows Maelstrom's layout: one key per line, with all
+//! latencies on a single line.
 
 use history::Edn;
 use itertools::Itertools as _;
@@ -90,7 +91,7 @@ fn pair(key: &str, value: impl std::fmt::Display) -> Pair {
     (format!(":{key}"), value.to_string())
 }
 
-/// Each further line of a value is indented to where the value begins.
+/// Formats an EDN map, aligning each value's continuation lines with its first line.
 fn map(pairs: Vec<Pair>) -> String {
     let indented = |(key, value): Pair| {
         format!("{key} {}", value.replace('\n', &format!("\n  {}", " ".repeat(key.len()))))

@@ -1,4 +1,4 @@
-//! The report on a run, and its folder:
+//! Builds the report of a run, and writes these files to the run directory:
 //!
 //! * `results.json` and `report.html`: the verdict, its evidence and the figures;
 //! * `history.jsonl`: all ops and faults, for `harness check`;
@@ -29,7 +29,7 @@ use crate::challenges::Grade;
 use crate::coverage::coverage;
 use crate::test::Test;
 
-/// The name of the working folder of the nodes in the folder of a run.
+/// The name of the nodes' working directory inside the run directory.
 pub(crate) const NODE_FILES: &str = "node-files";
 
 /// The percentiles of the stable latencies that Maelstrom reports.
@@ -50,12 +50,12 @@ pub(crate) struct Report {
     /// The end of the log of a node that has crashed or is silent.
     node_output: Vec<String>,
     strict: bool,
-    /// What only the stricter rules have found, unless it is the reason.
+    /// The violations that only the stricter rules found, except for the verdict's own finding.
     stricter: Vec<BrokenRule>,
     remarks: Vec<String>,
     targets: Vec<Grade>,
 
-    /// The workload by Maelstrom's name, and by the one under which `harness check` reads its history.
+    /// Maelstrom's name for the workload. `workload` is the name that `harness check` uses.
     maelstrom_workload: String,
     workload: Option<&'static str>,
     ops: Counts,
@@ -64,12 +64,12 @@ pub(crate) struct Report {
     set: Option<SetFigures>,
     /// By percentile.
     stable_latencies_ms: BTreeMap<usize, u64>,
-    /// How many values of a set the final read of some node lacks.
+    /// The number of set elements missing from at least one node's final read.
     #[serde(skip)]
     missing_values: usize,
     #[serde(skip)]
     folder: PathBuf,
-    /// What the drop-in prints for scripts.
+    /// The EDN results to print for scripts, if the harness runs as a drop-in replacement for Maelstrom.
     #[serde(skip)]
     edn: Option<String>,
     /// The explanation of the rule that was broken.
@@ -93,13 +93,14 @@ impl From<&Finding> for BrokenRule {
 struct Messages {
     clients: Traffic,
     servers: Traffic,
-    /// Those between servers.
+    /// The average number of messages between servers per op.
     per_op: Option<f64>,
 }
 
-/// Applies the targets of a challenge and the rules of a step to the verdict. Returns the figures for the targets.
+/// Applies a challenge's targets and a course step's rules to the verdict. Returns a grade for each target.
 pub(crate) fn grade(test: &Test, record: &Record, results: &mut Results) -> Vec<Grade> {
-    // A broken rule of a step is nearer to the mistake than what clients see of it.
+    // Report violations of a step's rules first. They are closer to the root cause than the symptoms that
+    // clients see.
     if record.ending == Ending::Complete {
         let majority = test.majority.and_then(|duty| duty.check(record));
         let broken: Vec<Finding> =
@@ -269,7 +270,7 @@ pub(crate) fn seconds(time: u64) -> f64 {
     Duration::from_nanos(time).as_secs_f64()
 }
 
-/// Writes a large file of the folder piece by piece.
+/// Streams a large file into the run directory.
 fn write(
     folder: &Folder,
     name: &str,
@@ -280,7 +281,8 @@ fn write(
     written.map_err(|error| Refusal::broken(format_args!("{}: {error}", folder.file(name).display())))
 }
 
-/// Ignores the flush after each line of a history, which is for one that is written during its run.
+/// A writer that ignores flushes. The history writer flushes after every line, which is only useful while a
+/// run is in progress.
 struct Unflushed<'a>(&'a mut dyn Write);
 
 impl Write for Unflushed<'_> {

@@ -1,4 +1,5 @@
-//! The page of a run: that of every history, and a diagram of the messages around the violation.
+//! The HTML report of a run: the standard history report, plus a diagram of the messages around the
+//! violation.
 
 use std::collections::BTreeSet;
 
@@ -13,7 +14,7 @@ use crate::test::Test;
 
 /// How many entries of the journal are drawn.
 const MAX_DRAWN: usize = 2000;
-/// Around how many ops of a violation they are chosen.
+/// The maximum number of a violation's ops on which to center the diagram.
 const MAX_OPS: usize = 8;
 const DIAGRAM: &str = include_str!("messages.html");
 
@@ -60,7 +61,7 @@ pub(super) fn page(
     assessment.isolation_anomaly = shown.map(|(_, anomaly)| anomaly.clone());
     let page = html::report(&title, &history.untyped(), &assessment, &summary, None);
 
-    // A valid run may still have something to show.
+    // A valid run may still have a witness from the stricter rules.
     let witness = report
         .witness
         .as_deref()
@@ -74,12 +75,13 @@ pub(super) fn page(
         "isCutShort": record.ending != Ending::Complete,
         "entries": drawn.into_iter().map(|position| row(position, &entries[position])).collect::<Value>(),
     });
-    // Without `<`, the data cannot begin any markup.
+    // Escape `<`, so that the data can't close the script element or inject markup.
     let data = data.to_string().replace('<', r"\u003c");
     format!("{page}<script id=\"journal\" type=\"application/json\">{data}</script>\n{DIAGRAM}")
 }
 
-/// The positions in the journal that matter most: the replies to the ops of a violation, or an early end.
+/// Returns the journal indexes on which to center the diagram: the last message of each op in the violation.
+/// Without a violation, uses the start of the run, or its end if it ended early.
 fn centres(record: &Record, witness: Option<&Witness>) -> Vec<usize> {
     let entries = &record.journal.entries;
     let ops = witness.into_iter().flat_map(|witness| witness.ops.iter().rev().take(MAX_OPS));

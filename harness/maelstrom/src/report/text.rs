@@ -13,7 +13,7 @@ use super::{Report, seconds};
 use crate::challenges::Grade;
 use crate::test::Test;
 
-/// What is printed before the runs of these seeds.
+/// Returns the header that is printed before running these seeds.
 pub(crate) fn announcement(test: &Test, seeds: &str) -> String {
     let settings = &test.settings;
     let nodes = counted(settings.nodes.len() as u64, "node");
@@ -55,7 +55,7 @@ fn last_words(verdict: Verdict) -> &'static str {
 }
 
 impl Report {
-    /// Prints Maelstrom's own figures if the harness stands in for it, because scripts search its output for them.
+    /// Prints the EDN results in drop-in mode, because scripts search Maelstrom's output for them.
     pub(crate) fn print_edn(&self, test: &Test) -> Result<(), Refusal> {
         self.edn.iter().try_for_each(|edn| test.output.print(&format!("\n{edn}\n")))
     }
@@ -74,7 +74,7 @@ impl Report {
             out.field(if self.strict { "also" } else { "with --strict" }, &stricter.sentence);
         }
 
-        // Those who solve a challenge compare these figures.
+        // Show the statistics that people compare when they solve a challenge.
         let is_shown = |name: &str| match name {
             "target" => true,
             "messages" | "latency" => self.targets.is_empty() && self.record.verdict == Verdict::Valid,
@@ -134,7 +134,7 @@ impl Report {
         let per_op = self.messages.per_op.map(|per_op| format!(", {per_op:.1} per op")).unwrap_or_default();
         figures.push(("messages", format!("{} between servers{per_op}", self.messages.servers.sent)));
         if self.missing_values > 0 {
-            // The stable latency of such a value only tells how long the run went on.
+            // The stable latency of a missing value would only reflect the length of the run.
             let values = counted(self.missing_values as u64, "value");
             figures.push(("latency", format!("not measured, since {values} never reached every node")));
         } else if let (Some(median), Some(maximum)) =

@@ -2,7 +2,7 @@
 //!
 //! - `args`: the flags. `trials` is the engine: it runs a seed, and runs an invalid one again.
 //! - `progress` runs a case for longer, to tell a stuck cluster from a slow one.
-//! - `save` reduces an invalid run, and writes its folder.
+//! - `save` reduces an invalid run, and writes its directory.
 //! - `variations` runs similar cases, to measure a failure rate and to test a fix.
 
 mod args;
@@ -62,10 +62,10 @@ pub(crate) fn command(tests: &[Test], cases: &mut Vec<TestCase>) -> Result<Exit,
     Ok(exit)
 }
 
-/// Begins the series of a test, and says so.
+/// Opens the series for a test, and prints its header.
 fn open(trials: &Trials<'_>) -> Result<Series, Refusal> {
     let Trials { test, seeds, .. } = trials;
-    // A program need not be readable.
+    // A program can be executable without being readable.
     let files = fs::read(&test.program.path).map_or(0, |program| crc32c::crc32c(&program));
     let definition = Definition::new(test.origin.series_name(), files, seeds.range.clone(), seeds.rule);
     let mut series = Series::open(&test.out, definition, seeds.part)?;
@@ -74,7 +74,7 @@ fn open(trials: &Trials<'_>) -> Result<Series, Refusal> {
     Ok(series)
 }
 
-/// What the runs of a search have cost.
+/// The total cost of a search's runs.
 #[derive(Default)]
 struct Effort {
     real_time: Duration,
@@ -100,7 +100,8 @@ fn search(trials: &Trials<'_>, cases: &mut Vec<TestCase>) -> Result<(Exit, Value
             shown = Some(trial);
             return Ok(ControlFlow::Break(()));
         }
-        // A node that gets stuck mostly does so again, at seconds for each seed. But a later seed may still be invalid.
+        // A stuck node usually gets stuck again, which costs seconds per seed. Warn the user but continue,
+        // because a later seed may still be invalid.
         if trial.run.was_stuck && shown.is_none() {
             let why = trial.run.results.verdict.reason().unwrap_or_default();
             Board::new().line(&format!("seed {}: {why}; the search goes on, and Ctrl-C ends it", trial.seed));

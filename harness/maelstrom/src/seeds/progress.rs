@@ -1,6 +1,6 @@
-//! Tells a cluster that is stuck from one that is slow, or that had no chance under its faults.
+//! Distinguishes a stuck cluster from one that is slow or overwhelmed by faults.
 //!
-//! One short run cannot tell these apart. So its case is run again: for longer, or without faults.
+//! These look the same in one short run, so the case is run again, either for longer or without faults.
 
 use frontend::exit::Refusal;
 use maelstrom_core::{Ending, Finding, PlannedFault, Record, SECOND, Stall, Verdict, Workload};
@@ -9,15 +9,15 @@ use maelstrom_search::{Case, Run};
 use super::trials::Trials;
 use crate::course::{self, Duty, MAJORITY_TIME};
 
-/// The time that an idle majority gets first.
+/// The length of the first extension of a partition whose majority has stalled.
 const SHORT_EXTENSION: u64 = 5 * SECOND;
 
 impl Trials<'_> {
-    /// Whether some kind of op never succeeded, and does without the faults. Among many mixes of faults, a few leave even
-    /// a correct program no chance. That is not the program's failure.
+    /// True if some kind of op never succeeded under the faults, but succeeds without them. That isn't the
+    /// program's fault: a few fault mixes prevent even a correct program from making progress.
     pub(super) fn is_overwhelmed(&self, case: &Case, run: &Run) -> Result<bool, Refusal> {
         let lacks_success = |run: &Run| run.finding().is_some_and(|finding| finding.rule == "no-success");
-        // In real time, the few ops of a minimized case may all meet an election.
+        // In real time, the few ops of a reduced case may all coincide with an election.
         if lacks_success(run) && !self.is_virtual && case.script.ops.is_some() {
             return Ok(true);
         }
@@ -59,7 +59,8 @@ impl Trials<'_> {
         Ok((case, run))
     }
 
-    /// Gives each majority more time that has not got on by itself. Returns the first longer run that is not valid.
+    /// Reruns the case with more time for each stalled majority. Returns the first extended run that is not
+    /// valid.
     pub(super) fn await_majorities(&self, case: &Case, run: &Run) -> Result<Option<(Case, Run)>, Refusal> {
         let is_strict_register = case.settings.strict && case.settings.workload == Workload::LinKv;
         let is_implied = is_strict_register && self.test.is_mixed && self.test.rules.is_empty();
@@ -90,7 +91,7 @@ impl Trials<'_> {
             other.settings.awaits_recovery = false;
             other.settings.needs_successes = false;
             other.script.faults = faults;
-            // Ops from a list cannot go on.
+            // Generate the ops, because a fixed list would run out before the extension.
             other.script.ops = None;
             self.run_case(&other).map(|run| (other, run))
         };

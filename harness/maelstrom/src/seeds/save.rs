@@ -43,7 +43,7 @@ struct Reduced {
 }
 
 impl Saved {
-    /// Gives the example of this run its directory, and replaces it by the reduced case.
+    /// Sets the example's directory, and updates it to describe the reduced case if there is one.
     pub(super) fn describe_in(&self, example: &mut Example) {
         example.folder = Some(self.folder.clone());
         if let Some(Reduced { case, reason, sentence, .. }) = &self.reduced {
@@ -173,10 +173,10 @@ fn lost_by_reducing(original: &Run, reduced: &Run) -> Vec<String> {
     remarks
 }
 
-/// What else may explain a node that crashed or stayed silent.
+/// Returns a hint that virtual time may be the reason why a node crashed or didn't reply.
 fn doubt(Trial { seed, run, .. }: &Trial) -> Option<String> {
     let finding = run.finding()?;
-    // Then the program has said what went wrong.
+    // A stack trace already explains the failure.
     if run.results.stack_trace.is_some() || finding.has_stack_trace() {
         return None;
     }
@@ -205,7 +205,7 @@ fn describe_reduction(original: &Run, reduced: &Run, is_finished: bool) -> Strin
 }
 
 fn shrink(trials: &Trials<'_>, trial: &Trial, finding: &Finding) -> Result<Option<Shrunk>, Refusal> {
-    // A missed target is an average over all ops.
+    // A target is measured over all ops, so a missed target can't be reduced.
     let has_cause = finding.rule != "target";
     // Reducing in real time takes minutes, so it must be asked for.
     let is_wanted = trials.seeds.shrinks && (trials.is_virtual || trials.seeds.is_real_time);
@@ -217,7 +217,7 @@ fn shrink(trials: &Trials<'_>, trial: &Trial, finding: &Finding) -> Result<Optio
     let mut shown = None;
     let mut progress = |case: &Case| {
         let (ops, faults) = (case.ops().len() as u64, case.script.faults.len() as u64);
-        // A case may also get smaller by getting shorter.
+        // A reduction may only shorten the run. Don't print the same counts again.
         if shown == Some((ops, faults)) {
             return;
         }
@@ -237,7 +237,7 @@ fn shrink(trials: &Trials<'_>, trial: &Trial, finding: &Finding) -> Result<Optio
     shrunk
 }
 
-/// Such as `3 operations and 1 fault`, without the final reads.
+/// Describes a run's size without the final reads, for example `3 operations and 1 fault`.
 fn size(Record { script, .. }: &Record) -> String {
     let ops = script.ops.as_ref().map_or(0, Vec::len);
     format!("{} and {}", count(ops as u64, "operation"), count(script.faults.len() as u64, "fault"))

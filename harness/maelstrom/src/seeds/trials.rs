@@ -1,4 +1,4 @@
-//! Node programs as an engine.
+//! Implements [`Engine`] for node programs.
 
 use std::ops::Range;
 use std::path::Path;
@@ -21,17 +21,17 @@ use crate::pipes::Pipes;
 use crate::test::Test;
 use crate::{finding, report};
 
-/// The situation of a run that broke no rule, but proves little.
+/// The label for a run that violated no rule, but proves little.
 const OVERWHELMED: &str = "some kind of op never succeeded under the faults, but does without them";
-/// The situation of a run that was ended so that the search could go on.
+/// The label for a run that was stopped so that the search could continue.
 const TOO_COSTLY: &str = "a run was cut short by its budget";
 /// The note on a run that breaks only the stricter rules.
 const WRONG_PROGRAM: &str =
     "the program is wrong, although Maelstrom would pass it; add --strict to see the evidence";
-/// How many runs a case from another time gets to fail again, before it is reduced.
+/// The maximum number of attempts to reproduce a replayed failure before reducing it.
 const REPLAY_TRIES: u64 = 8;
 
-/// What the runs of one test share.
+/// The state shared by all runs of one test.
 pub(super) struct Trials<'a> {
     pub(super) test: &'a Test,
     pub(super) seeds: &'a Seeds,
@@ -49,7 +49,7 @@ pub(super) struct Trial {
     pub(super) run: Run,
     /// The checksum of the run that ends at the time limit.
     checksum: u32,
-    /// What a second run did, if the first was invalid.
+    /// The result of repeating the run, if it was invalid.
     pub(super) repetition: Option<Repetition>,
 }
 
@@ -96,7 +96,7 @@ impl<'a> Trials<'a> {
         report::announcement(&self.test.for_case(&self.seeds.case(self.test, start)), &title)
     }
 
-    /// Calls `work` with what the runs of this test have in common.
+    /// Builds the [`Subject`] for this test, and passes it to `work`.
     pub(super) fn with_subject<T>(
         &self,
         work: impl FnOnce(Subject<'_>) -> io::Result<T>,
@@ -129,7 +129,8 @@ impl<'a> Trials<'a> {
         self.with_subject(|subject| case.run(subject))
     }
 
-    /// Runs a case. One that has failed in real time need not fail at once again, so `--shrink` tries further seeds.
+    /// Runs a case. A failure recorded in real time may not recur on the first attempt, so a replay with
+    /// `--shrink` tries more seeds.
     fn first_run(&self, case: &mut Case) -> Result<Run, Refusal> {
         let mut run = self.run_case(case)?;
         let tries = if self.seeds.replay.is_some() && self.seeds.shrinks { REPLAY_TRIES } else { 1 };
@@ -143,7 +144,8 @@ impl<'a> Trials<'a> {
         Ok(run)
     }
 
-    /// Records a run when its result is taken: how far the threads are ahead when a search ends depends on the load.
+    /// Adds a run to the run log. Call this when consuming its result, because the number of runs that
+    /// threads finish ahead of that point depends on the load.
     pub(super) fn log(&self) -> Result<(), Refusal> {
         self.test.log(if self.is_virtual { RunKind::Virtual } else { RunKind::Real })
     }
@@ -156,7 +158,8 @@ impl Engine for Trials<'_> {
     /// Runs a seed, and once more if it is invalid.
     fn run(&self, seed: u64, _: &Path) -> Result<Option<Trial>, Refusal> {
         let mut case = self.seeds.case(self.test, seed);
-        // A run that goes on after its time limit has another checksum, so only a stall leads to one.
+        // Extending a run past its time limit changes its checksum, so in virtual time that is only done
+        // after a stall.
         case.settings.needs_progress &= !self.is_virtual;
         let mut run = self.first_run(&mut case)?;
         let checksum = checksum(&run.record);
