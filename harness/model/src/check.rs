@@ -14,12 +14,12 @@ use crate::search::{Figures, Limit, Limits, Outcome, search};
 
 /// A core that can be model-checked.
 pub trait Checked: Model<State: Clone + Hash + Send + Sync, Action: Clone> + Sync {
-    /// What can go wrong.
+    /// The type of a property violation.
     type Failure: Clone;
-    /// What should be reached.
+    /// The type of a coverage goal.
     type Milestone;
 
-    /// What went wrong in `state`, if anything did.
+    /// Returns the property violation in `state`, if any.
     fn failure(&self, state: &Self::State) -> Option<Arc<Self::Failure>>;
 
     /// The milestones that the profile must reach, and that no visited state has reached so far.
@@ -45,20 +45,20 @@ pub type VerdictOn<M> = Verdict<<M as Checked>::Failure, <M as Model>::Action, <
 /// The result of a search.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Verdict<E = Failure, A = Move, M = Milestone> {
-    /// Nothing goes wrong in any state within the bounds, and all milestones of the profile were reached.
+    /// No state within the bounds violates a property, and all of the profile's milestones were reached.
     Valid,
-    /// Something goes wrong.
+    /// A property is violated.
     Invalid {
-        /// What.
+        /// The violation.
         failure: E,
-        /// A shortest path to it.
+        /// A shortest path to the violation.
         path: Vec<A>,
     },
-    /// Nothing was found, but the search does not prove that there is nothing.
+    /// No violation was found, but the search is inconclusive.
     Unknown(Unknown<M>),
 }
 
-/// Why a search that found nothing proves nothing.
+/// The reason why a search is inconclusive.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Unknown<M = Milestone> {
     /// It was stopped before it had visited all states.
@@ -83,7 +83,7 @@ pub struct Report {
     pub model: RaftModel,
 }
 
-/// Visits all states of the clusters of `profile`, whose nodes have these bugs.
+/// Explores all states of the Raft model within `profile`, with these bugs enabled.
 pub fn check(
     profile: Profile,
     bugs: Bugs,
@@ -132,7 +132,7 @@ pub fn check_model<M: Checked>(
     (verdict, figures, started.elapsed())
 }
 
-/// What goes wrong at the end of `path`.
+/// Replays `path`, and returns the violation in its final state.
 fn failure_of<M: Checked>(model: &M, path: &[M::Action]) -> M::Failure {
     let first = model.init_states().into_iter().next().expect("a profile has an initial state");
     let step = |state, step: &M::Action| {

@@ -1,11 +1,11 @@
-//! Searches for switchable bugs, all in the same way: one profile after the other, until one shows the bug.
-//! The first round visits a few states of each profile, the second ten times as many, the last all of them:
-//! most bugs show early in some profile.
+//! Searches for switchable bugs by trying each profile in turn until one reveals the bug. Most bugs appear
+//! early in some profile, so the first round visits only a few states per profile. The second round visits
+//! ten times as many, and the last round visits all of them.
 //!
-//! No bug gets a hint where it shows. A bug counts as detected when it does harm: a broken property, a node
-//! that fenced itself, a history that no register can have, a cluster that cannot serve any more. A failed
-//! assertion of the core ends the search as well, but is no harm to a client, so callers that count
-//! detections have to tell the two apart ([`Failure::Asserted`]).
+//! Every bug gets the same search, with no hint about where to look. A bug counts as detected when it
+//! violates an invariant, fences a node, breaks linearizability or leaves the cluster stuck. A failed
+//! assertion in the core also ends the search, but doesn't show harm to a client. Callers that count
+//! detections must treat that case ([`Failure::Asserted`]) separately.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -32,7 +32,7 @@ pub fn shows(bug: Bug) -> bool {
 pub struct Row {
     /// The bug.
     pub bug: Bug,
-    /// What was found, if anything was.
+    /// The violation, if one was found.
     pub found: Option<Found>,
     /// How many states were visited in all profiles together; some of them more than once.
     pub states: u64,
@@ -40,14 +40,14 @@ pub struct Row {
     pub took: Duration,
 }
 
-/// The harm that a bug does.
+/// A violation caused by a bug.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Found {
     /// The name of the profile that shows it.
     pub profile: &'static str,
     /// The length of the path.
     pub steps: usize,
-    /// What goes wrong.
+    /// The failure at the end of the path.
     pub end: Failure,
 }
 
@@ -65,7 +65,7 @@ fn only(_bug: Bug) -> Bugs {
 /// How many states of each profile are visited, per round.
 const ROUNDS: [Option<u64>; 3] = [Some(20_000), Some(200_000), None];
 
-/// Searches these profiles for harm that `bug` does, in their order.
+/// Searches these profiles, in order, for a violation caused by `bug`.
 pub fn detect(bug: Bug, profiles: &[Profile], limits: Limits<'_>) -> Row {
     let mut row = Row { bug, found: None, states: 0, took: Duration::ZERO };
     for states in ROUNDS {

@@ -5,8 +5,8 @@
 //! That makes states small and cheap to compare. It also allows each transition to be computed once: what a
 //! node does with a message depends on these two alone, so the result is kept in a [`Memo`].
 //!
-//! A handle is a hash. Two values with the same handle would be taken for one, which could hide a bug, so a
-//! pool compares each value with the one it has, and panics if they differ. It has never happened.
+//! A handle is a hash. A collision would merge two values and could hide a bug, so a pool compares each value
+//! with the stored one, and panics if they differ. No collision has been observed.
 
 use std::collections::HashMap;
 use std::hash::{BuildHasher, BuildHasherDefault, Hash, Hasher};
@@ -83,7 +83,7 @@ impl Hasher for Mixer {
     }
 }
 
-/// For maps whose order is never visible.
+/// A hasher for maps whose iteration order is never observed.
 pub(crate) type BuildMixer = BuildHasherDefault<Mixer>;
 
 /// The number of locks in a map, so that threads seldom wait for the same one.
@@ -99,7 +99,7 @@ impl<K: Hash + Eq, V: Clone> ShardedMap<K, V> {
 
     fn shard(&self, key: &K) -> &RwLock<HashMap<K, V, BuildMixer>> {
         let number = BuildMixer::default().hash_one(key);
-        // The map itself uses the highest bits and the lowest.
+        // Use the middle bits, because `HashMap` itself uses the highest and lowest bits.
         &self.0[(number >> 24) as usize % SHARDS]
     }
 
@@ -130,7 +130,7 @@ impl<K: Hash + Eq, V: Clone> ShardedMap<K, V> {
     }
 }
 
-/// Values, each kept once, by handle.
+/// A set of interned values, indexed by handle.
 pub(crate) struct Pool<T>(ShardedMap<Handle, Arc<T>>);
 
 impl<T: Hash + Eq> Pool<T> {
@@ -165,7 +165,7 @@ impl<T: Hash + Eq> Pool<T> {
     }
 }
 
-/// Results of pure functions, by argument.
+/// A memoization cache for a pure function.
 pub(crate) struct Memo<K, V>(ShardedMap<K, V>);
 
 impl<K: Hash + Eq, V: Clone> Memo<K, V> {

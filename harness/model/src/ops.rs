@@ -1,26 +1,25 @@
-//! The ops of clients on one register, and whether their answers are linearizable.
+//! The client history of one register, and its linearizability check.
 //!
-//! Linearizability (Herlihy and Wing) needs two facts about each op: its answer, and which ops had been
-//! answered before it was invoked. The history is linearizable if there is an order of the ops in which no op
-//! comes before one that was answered before it was invoked, and in which each read returns the last write. A
-//! write without an answer may be anywhere in that order, or be missing. The ops are few, so all orders are
-//! tried.
+//! Linearizability (Herlihy and Wing) depends on two facts about each op: its result, and which ops completed
+//! before it was invoked. A history is linearizable if some total order respects that real-time order, and
+//! each read in it returns the latest write. A pending write may take effect at any point after its
+//! invocation, or never. There are few ops, so the check tries all orders.
 //!
-//! The history is a part of every state, so it holds nothing else: two histories that differ in timing only,
-//! and not in which op came before which, are the same state.
+//! The history is part of every state, so it stores nothing else. Two histories that differ only in timing,
+//! but have the same real-time order, are the same state.
 
 use std::fmt;
 
 use smallvec::SmallVec;
 
-/// The value that a write of this number writes; 0 is the initial value.
+/// A register value. Each write stores its own op number, and 0 is the initial value.
 pub(crate) type Value = u8;
 
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 enum Kind {
     /// Writes its own number, counted from 1, so all values differ.
     Write,
-    /// The same, but the value expires at some time.
+    /// A write whose value may expire at any later time.
     Expiring,
     Read,
 }
@@ -28,9 +27,9 @@ enum Kind {
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 struct Op {
     kind: Kind,
-    /// The ops that had been answered when this one was invoked, one bit each.
+    /// A bitmask of the ops that completed before this op was invoked.
     before: u8,
-    /// What a read returned, or a write wrote, once it is answered.
+    /// The value that was read or written, or `None` while the op is pending.
     answer: Option<Value>,
 }
 
@@ -38,7 +37,7 @@ struct Op {
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(crate) struct Ops(SmallVec<[Op; 4]>);
 
-/// The most ops, since `before` has one bit for each.
+/// The maximum number of ops, limited by the width of the `before` bitmask.
 pub(crate) const MAX_OPS: usize = 8;
 
 impl Ops {
@@ -74,7 +73,7 @@ impl Ops {
         self.len()
     }
 
-    /// Records the answer of op `number`, counted from 1. Returns whether the history is still linearizable.
+    /// Records the result of op `number`, counted from 1. Returns true if the history is still linearizable.
     pub(crate) fn answered(&mut self, number: u64, found: Value) -> bool {
         let place = usize::try_from(number - 1).expect("ops are few");
         let op = &mut self.0[place];
@@ -88,7 +87,8 @@ impl Ops {
         written.is_some_and(|op| op.kind == Kind::Expiring)
     }
 
-    /// Whether the ops that are not in `placed` can follow in some order, in a register that holds `value`.
+    /// True if the ops outside the bitmask `placed` can be linearized, starting from a register that holds
+    /// `value`.
     fn can_follow(&self, placed: u8, value: Value) -> bool {
         let done = |(place, op): (usize, &Op)| op.answer.is_none() || placed >> place & 1 == 1;
         if self.0.iter().enumerate().all(done) {

@@ -18,13 +18,14 @@ const ROUNDS: [u64; 2] = [20_000, 300_000];
 pub struct Row {
     /// The bug.
     pub bug: Bug,
-    /// The harm that it does, if that was found. The profile is named `walks` if a random path showed it.
+    /// The violation that the bug causes, if one was found. Its profile is named `walks` if a random walk
+    /// found it.
     pub found: Option<Finding>,
     /// How long it took.
     pub took: Duration,
 }
 
-/// Searches for harm that `bug` does, until some is found or the time is over.
+/// Searches for a violation caused by `bug`, until it finds one or reaches a limit.
 pub fn detect(bug: Bug, limits: Limits<'_>) -> Row {
     let started = Instant::now();
     let bugs = only(bug);

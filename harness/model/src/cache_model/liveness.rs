@@ -1,5 +1,5 @@
-//! Liveness: without further faults, and with the decisions of the cache's policy, all nodes must come to
-//! hold every shard, and to serve it.
+//! The liveness check. Once faults stop, the cache's policy must eventually replicate every shard to all
+//! nodes, and every shard must serve requests.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,7 +17,7 @@ const TICK: Duration = Duration::from_millis(25);
 const ROUNDS: usize = 1_200;
 
 impl CacheModel {
-    /// Continues without faults. If the cluster does not come to serve, `state.failure` says why.
+    /// Continues the execution without faults. Sets `state.failure` if the cluster doesn't recover.
     pub(super) fn calm_phase(&self, state: &mut State) {
         let nodes = [1, 2, 3].map(NodeId);
         let mut policies = nodes.map(|_| Policy::new(String::new(), 3));

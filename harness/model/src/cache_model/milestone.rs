@@ -1,21 +1,21 @@
-//! Situations that a search must reach to be worth something.
+//! Coverage goals: situations that a search must reach for its result to be meaningful.
 
 use std::sync::atomic::{AtomicU32, Ordering};
 
-/// A situation.
+/// A situation that a profile can require the search to reach.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum Milestone {
-    /// A client got an answer.
+    /// A client received a response.
     Answered,
     /// Another node became primary of a shard.
     Takeover,
-    /// A replaced primary holds an answer that will never leave.
+    /// A deposed primary holds a response that it can never send.
     Void,
     /// A node was added to a shard.
     Added,
     /// A shard was handed over as planned.
     HandedOver,
-    /// A process registered in place of one that had ended.
+    /// A restarted process registered to replace its predecessor.
     Restarted,
     /// A key had expired when it was read.
     Expired,

@@ -1,15 +1,18 @@
-//! The core of the cache as a model: [`cache::replication::Node`] and [`cache::map::Map`], as they ship.
+//! A model of the cache that runs the production [`cache::replication::Node`] and [`cache::map::Map`].
 //!
-//! A state is a whole cluster: three processes, the messages between them, every version of the shard map,
-//! the answers to clients, and what is left of the budget. Raft, which has a model of its own, is replaced by
-//! its guarantees: proposals are committed in any order, late, twice or never, and each node learns of them
-//! at any time, with or without the versions in between. Copies, removals and handovers may start at any
-//! time, so every decision that the cache's policy can take is covered.
+//! A state is a whole cluster: three processes, the messages in flight, every version of the shard map, the
+//! client history and the remaining budget. Raft has its own model, so this model only assumes its
+//! guarantees. Proposals may commit in any order, late, twice or never. A node may learn a new map at any
+//! time, and may skip versions. Copies, removals and handovers may start at any time, which covers every
+//! decision that the cache's policy could make.
 //!
-//! What is checked: the answers to clients are possible for a register whose value may expire; no process
-//! ends with a fault; no shard loses its last copy, unless the profile lets processes end at any time. At the
-//! end of a random path, a cluster without further faults must come to serve with all copies (`liveness.rs`);
-//! there the policy decides.
+//! The model checks these properties:
+//!
+//! - The client history is linearizable for a register whose value may expire.
+//! - No process halts with an error.
+//! - No shard loses its last copy, unless the profile lets processes crash at any time.
+//! - After a random walk, the cluster returns to full replication and serves requests (`liveness.rs`). This
+//!   phase has no faults, and uses the real policy.
 
 mod detect;
 mod liveness;
@@ -32,7 +35,7 @@ use raft::{Index, NodeId};
 use crate::check::Checked;
 use crate::ops::{Ops, Value};
 use crate::panics;
-/// The name of earlier releases.
+/// The name that earlier releases used.
 #[doc(hidden)]
 pub use detect::detect as hunt;
 pub use detect::{Row, detect};
@@ -44,10 +47,10 @@ use state::{Answer, Process, Shared};
 pub use step::{Ask, Step};
 pub use walk::{Finding, Walks, replay, walk};
 
-/// What went wrong.
+/// A property violation.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub enum Failure {
-    /// The answers of this shard to clients are not linearizable.
+    /// The client history of this shard is not linearizable.
     NotLinearizable(usize, String),
     /// A process reported a fault, and cannot go on.
     Fault(NodeId, Fault),
@@ -93,7 +96,7 @@ const EXPIRY: Millis = Millis(500);
 /// A key for each shard, for one shard and for two.
 const KEYS: [[&str; 2]; 2] = [["a", ""], ["b", "a"]];
 
-/// All clusters of a profile.
+/// The cache model for one profile.
 pub struct CacheModel {
     profile: Profile,
     bugs: Bugs,
@@ -114,7 +117,7 @@ impl Checked for CacheModel {
 }
 
 impl CacheModel {
-    /// The clusters of `profile`, with these bugs.
+    /// Creates a model of `profile` with these bugs enabled.
     pub fn new(profile: Profile, bugs: Bugs) -> CacheModel {
         CacheModel { profile, bugs, reached: Reached::default() }
     }
@@ -159,8 +162,8 @@ impl CacheModel {
         state
     }
 
-    /// Lets everything happen that is in flight, until nothing is; except that no message from the first node
-    /// of `cut` reaches the second.
+    /// Delivers messages, commits proposals and distributes maps until nothing is pending. Messages on the
+    /// directed link `cut` stay undelivered.
     fn settle(&self, state: &mut State, cut: Option<(NodeId, NodeId)>) {
         loop {
             let nodes = [1, 2, 3].map(NodeId);
@@ -182,7 +185,8 @@ impl CacheModel {
         }
     }
 
-    /// Changes a process, which then ends its pass: it sends its messages and releases answers.
+    /// Applies `what` to a process, and then finishes its event loop pass by sending its messages and any
+    /// responses that are ready.
     fn with(&self, state: &mut State, id: NodeId, what: impl FnOnce(&mut Process) -> Result<(), Fault>) {
         self.pass(state, id, false, what);
     }
@@ -220,7 +224,7 @@ impl CacheModel {
         state.nodes[place] = Shared::new(process);
     }
 
-    /// Sends the answers that need not wait any more.
+    /// Sends the held responses that are now ready.
     fn answer(&self, state: &mut State, process: &mut Process) {
         let answers = std::mem::take(&mut process.answers);
         for answer in answers {
@@ -235,7 +239,7 @@ impl CacheModel {
     fn answered(&self, state: &mut State, shard: usize, op: u8, found: Value) {
         self.reached.note(Milestone::Answered);
         let is_possible = state.ops[shard].answered(op.into(), found);
-        // Data that was lost with a reported loss may be missing.
+        // Data may be missing if the shard was reported as lost.
         let first = &state.maps[0].shards[shard];
         let is_lost = state.map().shards[shard].generation != first.generation;
         if !is_possible && !is_lost {

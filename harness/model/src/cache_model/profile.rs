@@ -1,13 +1,13 @@
-//! Profiles: the bounds of a search, that is how often each event may happen to a cluster of the cache.
+//! Search profiles for the cache. A profile limits how often each event may happen.
 
 use super::milestone::Milestone;
 
 /// How often each event may still happen.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
 pub struct Budget {
-    /// Passes in which a process serves clients.
+    /// Event loop passes in which a process serves clients.
     pub passes: u8,
-    /// Writes among the ops of clients.
+    /// Client writes.
     pub writes: u8,
     /// Membership changes that nodes other than the primary propose.
     pub changes: u8,
@@ -30,19 +30,19 @@ pub struct Budget {
 pub struct Profile {
     /// Its name on the command line.
     pub name: &'static str,
-    /// What it is for, in one sentence.
+    /// A one-sentence description of the scenario.
     pub description: &'static str,
     /// The number of shards: one or two.
     pub shards: usize,
     /// Whether written values expire.
     pub expires: bool,
-    /// Whether processes may end at any time; otherwise, only when every shard has another copy.
+    /// True if processes may crash at any time. Otherwise, they crash only when every shard has another copy.
     pub ends_any_time: bool,
     /// Whether members may take over by force, so that fewer than two are left.
     pub forces: bool,
-    /// The steps that run first, one a line; see [`Step`](super::Step).
+    /// The steps that run before the search, one per line. See [`Step`](super::Step).
     pub setup: &'static str,
-    /// What may happen after the setup.
+    /// The limits on events after the setup.
     pub budget: Budget,
     /// The situations that must occur, or the verdict is unknown.
     pub must_reach: &'static [Milestone],

@@ -71,15 +71,15 @@ pub struct State {
     pub(super) streams: Vec<Stream>,
     /// Proposals that may be committed.
     pub(super) proposals: Vec<Shared<Proposal>>,
-    /// The ops of clients and their answers, by shard.
+    /// The client history of each shard.
     pub(super) ops: [Ops; 2],
     pub(super) budget: Budget,
-    /// The number of the latest process.
+    /// The incarnation number of the newest process.
     pub(super) incarnations: u64,
     pub(super) failure: Option<Arc<Failure>>,
 }
 
-/// A process, and the answers that it holds back.
+/// A process and its held responses.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(super) struct Process {
     pub(super) node: Node,
@@ -89,7 +89,7 @@ pub(super) struct Process {
     pub(super) answers: Vec<Answer>,
 }
 
-/// An answer that is held back.
+/// A response that can't be sent yet.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(super) struct Answer {
     pub(super) shard: usize,
@@ -136,8 +136,8 @@ impl State {
         self.streams[place].messages.push_back(Shared::new(message));
     }
 
-    /// The stream whose next message can arrive: from one node to another, the stream of the oldest process
-    /// first.
+    /// Returns the index of a stream from `from` to `to` whose next message can be delivered. Streams from
+    /// older incarnations of the sender come first.
     pub(super) fn stream(&self, from: NodeId, to: NodeId) -> Option<usize> {
         let receiver = &self.process(to).node;
         self.streams.iter().position(|stream| {

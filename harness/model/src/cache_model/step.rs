@@ -1,5 +1,5 @@
-//! The steps of a cluster of the cache, and their notation: one line each, so that a path can be kept in a
-//! file and replayed.
+//! The steps of the cache model and their text format. Each step is one line, so that a path can be saved and
+//! replayed.
 
 use std::fmt;
 use std::str::FromStr;
@@ -37,18 +37,18 @@ pub enum Step {
     CommitTwice(usize),
     /// The proposal at this index is lost.
     Lose(usize),
-    /// A node other than the primary has changed the members of a shard to these (one bit each), with this
-    /// primary.
+    /// A membership change proposed by a non-primary commits. The fields are the shard, its new primary and a
+    /// bitmask of its new members.
     Change(usize, NodeId, u8),
-    /// A process ends, and a new one starts on its node.
+    /// A process crashes, and a new process starts on its node.
     Restart(NodeId),
     /// A process proposes to be registered.
     Register(NodeId),
-    /// On this node, it is later than the time at which keys expire.
+    /// This node's clock reaches the time at which keys expire.
     Expire(NodeId),
-    /// Everything happens that is in flight, until nothing is. For setups.
+    /// Runs the cluster until nothing is in flight. Used in setups.
     Rest,
-    /// The same, except that no message from the first node reaches the second.
+    /// Runs the cluster like `Rest`, but delivers no messages from the first node to the second.
     RestExcept(NodeId, NodeId),
 }
 
@@ -157,7 +157,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn step_is_read_as_it_is_written() {
+    fn steps_round_trip_through_strings() {
         let (one, two) = (NodeId(1), NodeId(2));
         for step in [
             Step::Learn(one),

@@ -207,7 +207,7 @@ impl CacheModel {
         }
     }
 
-    /// Carries out a step without charging it to the budget. An impossible step changes nothing.
+    /// Executes a step without charging it to the budget. An impossible step changes nothing.
     pub(super) fn apply(&self, state: &mut State, step: Step) {
         match step {
             Step::Learn(id) => self.learn(state, id, state.process(id).version + 1),
@@ -300,7 +300,7 @@ impl CacheModel {
         });
     }
 
-    /// Puts the changes that a process proposes in flight, unless they are already.
+    /// Submits the changes that a process proposes, unless they are already in flight.
     fn propose(&self, state: &mut State, id: NodeId) {
         let node = &state.process(id).node;
         let by = node.incarnation();
@@ -347,7 +347,7 @@ impl CacheModel {
         let members = nodes_of(members);
         let is_forced = self.profile.forces && members.len() < map.min_in_sync;
         let by = if is_forced {
-            // A process takes over for itself: if it has just ended, the shard would be lost.
+            // Only a live process can force a takeover. Doing so for a crashed process would lose the shard.
             let id = *members.first()?;
             map.incarnation(id).filter(|by| *by == state.process(id).node.incarnation())?
         } else {
@@ -362,8 +362,7 @@ impl CacheModel {
         state.incarnations += 1;
         let incarnation = Incarnation(state.incarnations);
         let old = state.process(id).node.incarnation();
-        // The new process does not receive what was sent to the old one. What the old one has sent still
-        // arrives.
+        // Drop the messages to the old process. Messages from the old process can still arrive.
         state.streams.retain(|stream| stream.to != (id, old));
         let node = Node::new(id, incarnation, self.profile.shards, self.bugs).with_pieces_of(1);
         let (time, first) = (state.process(id).time, state.maps[0].shared());

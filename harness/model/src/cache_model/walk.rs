@@ -1,9 +1,9 @@
-//! Random paths: much deeper than an exhaustive search, but without its certainty.
+//! Random walks, which go much deeper than an exhaustive search but prove nothing.
 //!
-//! A copy that is followed by a takeover takes more than twenty steps, and some bugs need both twice. Each
-//! path samples its own budget and its own frequencies: an event that is common in one path is rare in
-//! another, and some nodes receive messages late. A failing path is shortened by leaving out steps, as long
-//! as something still goes wrong.
+//! A copy followed by a takeover takes more than twenty steps, and some bugs need both twice. Each walk
+//! samples its own budget and step weights, so an event that is common in one walk is rare in another, and
+//! some nodes receive messages late. A failing path is reduced by removing steps for as long as it still
+//! fails.
 
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
@@ -26,22 +26,22 @@ pub struct Walks {
     pub steps: u64,
     /// How long it took.
     pub took: Duration,
-    /// What went wrong, if anything did.
+    /// The failure, if one was found.
     pub found: Option<Finding>,
 }
 
 /// A path that ends in a failure.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Finding {
-    /// What may happen.
+    /// The profile in which the path was found.
     pub profile: Profile,
-    /// What happened.
+    /// The steps that lead to the failure.
     pub path: Vec<Step>,
-    /// What went wrong.
+    /// The property violation.
     pub failure: Failure,
 }
 
-/// The beginning of all paths. Each path replaces the budget.
+/// The base profile for all walks. Each walk samples its own budget.
 const START: Profile = Profile {
     name: "walks",
     description: "random paths",
@@ -64,7 +64,8 @@ const START: Profile = Profile {
     must_reach: &[],
 };
 
-/// Takes random paths until one fails or a limit is reached. Another `seed` gives other paths.
+/// Runs random walks, generated from `seed`. Each thread continues until it finds a failure or reaches a
+/// limit.
 pub fn walk(bugs: Bugs, seed: u64, limits: Limits<'_>) -> Walks {
     let started = Instant::now();
     let threads = u64::try_from(limits.threads.max(1)).unwrap_or(1);
@@ -98,8 +99,8 @@ pub fn walk(bugs: Bugs, seed: u64, limits: Limits<'_>) -> Walks {
     }
 }
 
-/// Takes the steps of `path`, leaving out those that are not possible. Returns the steps taken, and what went
-/// wrong there or in the calm phase that follows.
+/// Replays `path`, skipping steps that aren't enabled. Returns the steps taken, and any failure from those
+/// steps or from the liveness check that follows.
 pub fn replay(profile: Profile, bugs: Bugs, path: &[Step]) -> (Vec<Step>, Option<Failure>) {
     let model = CacheModel::new(profile, bugs);
     let mut state = model.init_states().remove(0);

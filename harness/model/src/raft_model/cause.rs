@@ -1,4 +1,4 @@
-//! Encodes what happens to a node in a move as a number, and charges it to the budget.
+//! Encodes a move's input to a node as a number, and charges moves to the budget.
 
 use raft::script::Command;
 use raft::{Change, NodeId};
@@ -9,8 +9,8 @@ use super::state::{Move, State};
 use crate::intern::Handle;
 
 impl RaftModel {
-    /// The node that a move concerns, and the handle of what happens to it. ([`Move::Tick`] concerns all
-    /// nodes, and has none.)
+    /// Returns the node that a move affects, and the handle of its input. Panics for [`Move::Tick`], which
+    /// affects all nodes.
     pub(super) fn cause(&self, state: &State, step: Move) -> (NodeId, Handle) {
         let next = u64::from(state.ops.len()) + 1;
         match step {
@@ -36,8 +36,8 @@ impl RaftModel {
     }
 }
 
-/// Below this, a number is no handle of a message, but one of these codes in its lowest byte, and an argument
-/// above it.
+/// Numbers below this limit are not message handles. Their lowest byte is one of the codes below, and their
+/// second byte is its argument.
 pub(super) const FIRST_HANDLE: u64 = 1 << 16;
 pub(super) const ELECTION_TIMEOUT: u64 = 1;
 pub(super) const HEARTBEAT_TIMEOUT: u64 = 2;

@@ -1,9 +1,9 @@
 //! Describes a path, and exports it as a golden script.
 //!
-//! The player of scripts ([`raft::script`]) knows nothing of the model checker: it has a network, disks and a
-//! clock of its own. So if the script breaks a property as well, the finding is real. A step for which
-//! scripts have no command becomes a comment: a torn write, a repeated message with others in between. The
-//! calm phase in which a cluster fails to serve is not part of the script.
+//! The script runner ([`raft::script`]) is independent of the model checker, with its own network, disks and
+//! clock. If the script also violates a property, that confirms the finding. Steps that scripts can't express
+//! become comments: a torn write, or a duplicate that arrives after other messages. The script omits the
+//! fault-free phase of the liveness check.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -25,13 +25,13 @@ pub struct Step {
     pub effects: Vec<String>,
 }
 
-/// Repeats a path, and tracks effects a script needs: the position of each message on its link.
+/// Replays a path, and tracks each message's position on its link, which script commands need.
 struct Replay<'a> {
     model: &'a RaftModel,
     state: State,
     /// Messages in flight, the oldest first, including stale ones.
     in_flight: Vec<Handle>,
-    /// Messages that were delivered and will be once more.
+    /// Messages that were delivered and will be delivered again.
     copies: Vec<Handle>,
     /// The last message that arrived, by link.
     last_arrived: BTreeMap<u8, Handle>,
@@ -52,12 +52,12 @@ impl RaftModel {
         path.iter().map_while(|step| replay.step(*step)).collect()
     }
 
-    /// The whole execution as a script, one command a paragraph, without the output that the player adds.
+    /// Returns the whole execution as a script, with one command per paragraph and no expected output.
     pub fn script(&self, path: &[Move]) -> String {
         let text = self.script_with(path, "");
         let violation = |text: &str| raft::script::play(text).ok().and_then(|played| played.violation);
-        // In a script, time passes only on command, and a node that has just last_arrived from a leader votes for no
-        // other. If the violation needs such a vote, some time passes before each message.
+        // In a script, time passes only on command, and a node that has just heard from a leader won't vote
+        // for another node. If the violation needs such a vote, wait before each delivery.
         let waiting = self.script_with(path, "wait\n\n");
         if violation(&text).is_none() && violation(&waiting).is_some() { waiting } else { text }
     }
@@ -128,7 +128,8 @@ impl RaftModel {
         }
     }
 
-    /// A step of time: `wait` for the slowest clock, and `hurry` for the difference of the others.
+    /// Returns the commands for one tick: `wait` advances all clocks at the slowest rate, and `hurry` adds
+    /// the difference to each faster clock.
     fn tick_commands(&self) -> String {
         let Some(clocks) = self.profile.clocks else { return String::new() };
         let rate = |node: &u16| clocks.rate(NodeId(*node));

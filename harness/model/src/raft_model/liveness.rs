@@ -1,18 +1,17 @@
-//! Liveness: a cluster without further faults must come to serve.
+//! The liveness check: once faults stop, the cluster must eventually serve requests.
 //!
-//! A cluster that does nothing breaks no safety property. So when an execution is over (its budget is spent
-//! and nothing is in flight), a calm phase follows: no message is lost, writes finish at once, leaders send
-//! heartbeats, offered snapshots are fetched, unfinished transfers of leadership are abandoned, and while
-//! there is no leader, one node after the other starts an election. Within a few rounds, all members must
-//! follow one leader and execute a write that it is sent.
+//! A cluster that does nothing violates no safety property. So when an execution has spent its budget and
+//! nothing is in flight, a fault-free *calm phase* follows. Every message is delivered, disk writes finish
+//! immediately, leaders send heartbeats, offered snapshots are fetched, and pending leadership transfers are
+//! abandoned. While there is no leader, the nodes take turns starting elections. Within a few rounds, all
+//! members must follow one leader and apply a write sent to it.
 //!
 //! With [`Profile::with_deaf_leader`](super::profile::Profile::with_deaf_leader), the check is repeated for
-//! each leader that the others can do without: it receives no messages, but still sends. Nodes that hear from
-//! a leader start no election, so the leader itself has to notice, and step down.
+//! each leader that isn't needed for a quorum. That leader still sends messages, but receives none. Its
+//! followers won't start an election while they hear from it, so it must notice the problem and step down.
 //!
-//! This is one fair continuation, not all of them. It finds clusters that are stuck for ever, and says
-//! nothing about how long an election may take. The continuation does not depend on the past, so the result
-//! is kept for each set of nodes.
+//! This checks one fair schedule, not all of them. It finds clusters that are permanently stuck, but doesn't
+//! bound how long an election may take. The result depends only on the nodes' states, so it is memoized.
 
 use raft::{NodeId, Role};
 use smallvec::SmallVec;
@@ -48,7 +47,7 @@ impl RaftModel {
             }
     }
 
-    /// Whether something happens to this node without any budget.
+    /// True if this node can still take a step that costs no budget.
     fn has_pending(&self, nodes: &[Handle], node: NodeId) -> bool {
         let traits = Traits::of(nodes[place(node)]);
         let abandons = || {
@@ -57,7 +56,7 @@ impl RaftModel {
         traits.writes() || abandons() || (traits.wants_snapshot() && self.offered(nodes, node).is_some())
     }
 
-    /// A description of these nodes if they cannot come to serve.
+    /// Runs the liveness check from these node states. Returns the interned failure if the cluster is stuck.
     pub(super) fn stuck(&self, nodes: &SmallVec<[Handle; 3]>) -> Option<Handle> {
         self.liveness.get_or_compute(nodes.clone(), |nodes| {
             let spared = |node: &NodeId| self.profile.with_deaf_leader && self.can_spare(nodes, *node);
@@ -134,8 +133,8 @@ impl CalmPhase<'_> {
         self.settle();
     }
 
-    /// Lets more time pass than the election timeout, so that no node ignores candidates for the sake of a
-    /// leader that is gone.
+    /// Advances time past the election timeout, so that no node ignores candidates because it recently heard
+    /// from a former leader.
     fn tick(&mut self) {
         let Some(clocks) = self.cluster.clocks else { return };
         for _ in 0..=clocks.election_min / clocks.rates.0.min(clocks.rates.1).max(1) {

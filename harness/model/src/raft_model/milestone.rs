@@ -1,13 +1,13 @@
-//! Situations that a search must reach to be worth something.
+//! Coverage goals: situations that a search must reach for its result to be meaningful.
 //!
-//! A profile with bounds that are too narrow breaks no property. So each profile lists the situations that it
-//! exists for, and is not *valid* unless all of them occurred.
+//! A profile whose bounds are too tight would pass trivially. Each profile therefore lists the situations
+//! that it is meant to test, and is only *valid* if all of them occurred.
 
 use std::sync::atomic::{AtomicU32, Ordering};
 
 use strum::{Display, IntoStaticStr, VariantArray};
 
-/// A situation.
+/// A situation that a profile can require the search to reach.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Display, IntoStaticStr, VariantArray)]
 pub enum Milestone {
     /// A node becomes leader.
@@ -46,7 +46,7 @@ pub enum Milestone {
     /// A message was delivered twice, and the second delivery had an effect.
     #[strum(serialize = "a duplicated message")]
     Duplicated,
-    /// A message was lost on a link that keeps the order.
+    /// A message was lost on a FIFO link.
     #[strum(serialize = "a lost message")]
     Lost,
     /// A node was added to the members, and that is committed.
@@ -79,7 +79,7 @@ pub enum Milestone {
 }
 
 impl Milestone {
-    /// All of them.
+    /// All milestones.
     pub const ALL: [Milestone; 22] = *Milestone::VARIANTS.as_array().unwrap();
 
     /// A short description.
@@ -112,7 +112,7 @@ pub(crate) struct Reached(AtomicU32);
 
 impl Reached {
     pub(crate) fn add(&self, milestones: Milestones) {
-        // Nearly always nothing is new, and reading is cheaper than a write that all threads would wait for.
+        // Milestones are rarely new, so check first to avoid a contended write.
         if self.0.load(Ordering::Relaxed) | milestones.0 != self.0.load(Ordering::Relaxed) {
             self.0.fetch_or(milestones.0, Ordering::Relaxed);
         }

@@ -1,32 +1,34 @@
-//! The shipped Raft core as a model.
+//! A model that runs the production Raft core.
 //!
 //! A state is a whole cluster: the nodes with their disks, the messages in flight, the ops of clients, the
 //! state of the invariants, and what is left of the budget. A step is one event: a message arrives, a timer
 //! fires, a write finishes, a node crashes, a client sends an op. The core decides its effects; this adapter
 //! looks into no message and no log.
 //!
-//! **Time stands still**, and the shortest election timeout is zero. So any timer may fire at any moment, no
-//! node ignores candidates because it heard from a leader lately, and none stays passive after a start. Those
-//! rules only ever *forbid* steps, so the model does everything that a cluster with clocks does, and more.
-//! Leases rest on clocks for their safety, so a profile may have [`Clocks`]. Then time passes in steps, which
-//! the budget pays for, and no election timer fires early. Each clock runs at a constant rate, and is wrong
-//! by as much as is allowed: the leader's is slow, the others' are fast. Between two steps of time, any
-//! number of events may happen.
+//! **Time doesn't advance**, and the minimum election timeout is zero. Any timer may therefore fire at any
+//! moment. No node ignores candidates because it recently heard from a leader, and no node stays passive
+//! after starting. Those rules only *forbid* steps, so the model covers a superset of a real cluster's
+//! behavior.
+//!
+//! Leases depend on clocks for safety, so a profile may have [`Clocks`]. Time then advances in ticks that are
+//! charged to the budget, and election timers can't fire early. Each clock runs at a constant rate with the
+//! maximum allowed drift: the leader's is slow, and the others are fast. Any number of events may happen
+//! between two ticks.
 //!
 //! **What is checked** in every state:
 //! - [`Invariants`], which scripts and simulated runs use as well. Their state is a part of the model's
 //!   state, since a property may depend on the past. That costs little: two clusters with different pasts are
 //!   seldom in the same state otherwise.
-//! - The answers to clients are linearizable.
+//! - The client history is linearizable.
 //! - No node fences itself, since no disk is lost, and no assertion of the core fails.
 //! - When nothing more can happen, the cluster can still serve (`liveness.rs`).
 //!
 //! **What is not tried**, and why nothing is missed:
-//! - *Steps without effect.* If a message changes nothing and is not answered, the state after it is the one
-//!   before without the message, in which no more can happen.
-//! - *Permutations of nodes.* Nodes differ by their names only. So the nodes of any execution can be renamed
-//!   in the order in which they first do something, and only such executions are tried. That leaves 243,000
-//!   of the 1.17 million states of the profile `elections`. After a setup, no node is renamed.
+//! - *Steps without effect.* Delivering a message that changes nothing and gets no reply only removes that
+//!   message, which enables no new behavior.
+//! - *Permutations of nodes* (symmetry reduction). Nodes differ only by name, so the search only tries
+//!   executions in which the nodes first act in name order. That leaves 243,000 of the 1.17 million states of
+//!   the profile `elections`. Profiles with a setup don't use this reduction.
 //! - *Losing a message* where messages may overtake each other: a message that never arrives has the same
 //!   effect.
 //! - *A node that is down*, and *a crash that keeps some of the writes*: see `node.rs`.
@@ -62,7 +64,7 @@ use profile::Profile;
 pub use state::{MessageId, Move, State};
 use state::{Traits, place};
 
-/// What went wrong.
+/// A property violation.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub enum Failure {
     /// A property of the cluster does not hold.
@@ -71,9 +73,9 @@ pub enum Failure {
     Halted(NodeId, Diverged),
     /// An assertion of the core failed.
     Asserted(NodeId, String),
-    /// The answers to clients are not linearizable.
+    /// The client history is not linearizable.
     NotLinearizable(String),
-    /// The cluster cannot serve, although there are no faults any more; with a description of its nodes.
+    /// The cluster can't serve requests even after the faults stop. The string describes its nodes.
     Stuck(String),
 }
 
@@ -111,7 +113,7 @@ impl fmt::Display for Failure {
     }
 }
 
-/// The effects of something that happens to a node. They do not depend on the rest of the cluster.
+/// The effects of one input on a node. They don't depend on the rest of the cluster.
 struct Transition {
     node: Handle,
     sent: Box<[Handle]>,
@@ -124,7 +126,7 @@ struct Transition {
     stale: bool,
 }
 
-/// All clusters of a profile.
+/// The Raft model for one profile.
 pub struct RaftModel {
     profile: Profile,
     cluster: ClusterConfig,
@@ -141,7 +143,7 @@ pub struct RaftModel {
 }
 
 impl RaftModel {
-    /// The clusters of `profile`, whose nodes have these bugs.
+    /// Creates a model of `profile` with these bugs enabled.
     pub fn new(profile: Profile, bugs: Bugs) -> RaftModel {
         let budget = profile.budget;
         assert!(usize::from(budget.writes) + usize::from(budget.reads) <= MAX_OPS, "a profile has few ops");
@@ -173,7 +175,7 @@ impl RaftModel {
         &self.profile
     }
 
-    /// What went wrong in `state`, if anything did.
+    /// Returns the property violation in `state`, if any.
     pub fn failure(&self, state: &State) -> Option<Arc<Failure>> {
         state.failure.map(|failure| self.failures.get(failure))
     }
@@ -362,8 +364,8 @@ impl RaftModel {
         Some(Handle(FETCH | u64::from(value) << 8))
     }
 
-    /// Whether `node` may do something: nodes that have done nothing yet are alike, so they start in the
-    /// order of their names.
+    /// True if symmetry reduction allows `node` to act. Nodes that haven't acted yet are interchangeable, so
+    /// they must start in name order.
     fn may_act(state: &State, node: NodeId) -> bool {
         place(node) <= usize::from(state.active)
     }
@@ -479,7 +481,7 @@ impl RaftModel {
     }
 }
 
-/// `messages` without the first occurrence of `message`.
+/// Returns `in_flight` without the first occurrence of `message`.
 fn without(in_flight: &[Handle], message: Handle) -> Box<[Handle]> {
     let at =
         in_flight.iter().position(|handle| *handle == message).expect("a message that arrives was in flight");

@@ -1,19 +1,19 @@
 //! One node: its core, its disk, and the clients that wait for it.
 //!
-//! This does what the crate `replica` does around the core, reduced to the minimum: it persists what the core
-//! wants persisted, holds back messages until the disk is ready, executes committed entries, and answers
-//! clients. All decisions are those of the shipped [`Raft`].
+//! This is a minimal version of the `replica` crate. It persists the core's state, holds messages until their
+//! writes are durable, applies committed entries, and responds to clients. The production [`Raft`] makes all
+//! decisions.
 //!
-//! The disk is a queue: a write finishes when the model checker says so, and a crash loses the queue. A crash
-//! that keeps a part of the queue need not be tried: completing those writes first, and never delivering the
-//! messages that they release, leaves the same disk. That does not cover a torn write, of which only term and
-//! vote are on disk and the entries are not, so this case is tried.
+//! The disk is a queue of writes. The model checker decides when each write finishes, and a crash loses the
+//! queue. A crash that preserves a prefix of the queue needs no separate step: it is equivalent to completing
+//! those writes and never delivering the messages that they release. A torn write, which persists the term
+//! and vote but not the entries, has no such equivalent, so it is a separate step.
 //!
-//! Taking a snapshot is one step, and so is fetching one: the core knows nothing of the chunks in which it
-//! travels. The fetched data is what the offering node has on its disk at that moment.
+//! Taking or fetching a snapshot is a single step, because the core doesn't see the chunks. A fetch returns
+//! the snapshot that is on the offering node's disk at that moment.
 //!
-//! A node that is down does nothing, just like a node that has restarted and to which nothing happens yet. So
-//! a crash and the restart are one step.
+//! A node that is down is indistinguishable from a restarted node that hasn't received any input. A crash and
+//! its restart are therefore one step.
 
 use std::collections::VecDeque;
 use std::fmt::Write as _;
@@ -29,7 +29,7 @@ use super::milestone::{Milestone, Milestones};
 use super::profile::Clocks;
 use crate::ops::Value;
 
-/// What the nodes of a cluster have in common.
+/// The configuration shared by all nodes.
 #[derive(Clone, Debug)]
 pub(crate) struct ClusterConfig {
     /// The initial voters. All other nodes wait to be added.
@@ -42,7 +42,7 @@ pub(crate) struct ClusterConfig {
     pub(crate) clocks: Option<Clocks>,
     /// The membership changes of the profile.
     pub(crate) changes: Vec<Vec<Change>>,
-    /// Writes finish at once.
+    /// True if disk writes finish immediately.
     pub(crate) instant_writes: bool,
 }
 
@@ -65,7 +65,7 @@ impl ClusterConfig {
     }
 }
 
-/// What survives a crash.
+/// The durable state that survives a crash.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 struct Disk {
     hard: HardState,
@@ -124,12 +124,12 @@ impl Disk {
     }
 }
 
-/// An op of this node's clients that is not answered yet.
+/// A pending client op on this node.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 enum Waiting {
     /// Waits until the entry with this request is executed.
     Write(u64),
-    /// Waits for the index from the core at which it may be answered.
+    /// Waits for the core to provide a read index.
     Read(u64),
     /// Waits until this index is executed.
     ReadAt(u64, Index),
@@ -142,7 +142,7 @@ pub(crate) struct Node {
     disk: Disk,
     /// Writes in progress.
     writing: VecDeque<Persist>,
-    /// Messages that may leave when that write is on disk.
+    /// Held messages, each with the write that must be durable before it is sent.
     held: VecDeque<(PersistId, Envelope)>,
     /// A snapshot that it was offered, and should fetch.
     wanted: Option<Offer>,
@@ -156,7 +156,7 @@ pub(crate) struct Node {
     value: Value,
 }
 
-/// What can happen to a node.
+/// An input to a node.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Cause<'a> {
     /// A message arrives.
@@ -169,13 +169,13 @@ pub(crate) enum Cause<'a> {
     WriteDone,
     /// It crashes, and restarts from its disk.
     Crash,
-    /// The same, but term and vote of the oldest write in progress are on disk.
+    /// It crashes and restarts, after persisting only the term and vote of its oldest pending write.
     TornCrash,
-    /// A client sends the write of this number.
+    /// A client sends a write with this op number.
     Write(u64),
-    /// A client sends the read of this number.
+    /// A client sends a read with this op number.
     Read(u64),
-    /// It is asked for the membership change of this number.
+    /// It receives a request for the membership change at this index.
     Change(u64),
     /// It is asked to transfer leadership to that node.
     Transfer(NodeId),
@@ -189,7 +189,7 @@ pub(crate) enum Cause<'a> {
     Tick,
 }
 
-/// Input for the invariants, in this order.
+/// An event for the invariant checker. Events must be checked in the order in which they happened.
 #[derive(Clone, Debug)]
 pub(crate) enum Observation {
     ReadStarted(RequestId),
@@ -200,14 +200,14 @@ pub(crate) enum Observation {
     Answered(Answer),
 }
 
-/// The response to the client op of this number, with what a read returned.
+/// The response to a client op: the op's number and the register's value.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Response {
     pub(crate) number: u64,
     pub(crate) found: Value,
 }
 
-/// A node after something happened to it, and the effects.
+/// A node's new state and outputs after one input.
 #[derive(Clone, Debug)]
 pub(crate) struct Effects {
     pub(crate) node: Node,
@@ -224,7 +224,8 @@ fn moment(clock: u64) -> Now {
     Now { mono: Mono(0).after(Duration::from_millis(clock)), wall: Wall(0) }
 }
 
-/// All clients share one session: sessions are the business of `replica`.
+/// Returns the request ID for an op. All clients share one session, because `replica` handles sessions and
+/// isn't modeled.
 fn request(number: u64) -> RequestId {
     RequestId { session: CLIENTS, seq: number }
 }
@@ -270,7 +271,7 @@ impl Node {
         &self.core
     }
 
-    /// The term that it has after a crash.
+    /// The durable term, which the node would recover after a crash.
     pub(crate) fn term_on_disk(&self) -> Term {
         self.disk.hard.term
     }
@@ -487,8 +488,8 @@ impl Effects {
                     self.reached.add(Milestone::TransferFailed);
                 }
             }
-            // A copy of the op may be in flight, so the client gets no answer; but the node will not answer
-            // it either.
+            // A copy of the op may still be in flight, so its outcome is unknown. Stop waiting for it, but
+            // leave it pending in the history.
             Answer::Refused { id, .. } => {
                 self.node.waiting.retain(|op| ![Waiting::Write(id.seq), Waiting::Read(id.seq)].contains(op));
             }
@@ -543,7 +544,7 @@ impl Effects {
         self.step(Input::Propose(vec![Proposal { request, wanted }]));
     }
 
-    /// The snapshot is on disk at once, and the core is told.
+    /// Saves a snapshot in a single step, and notifies the core.
     fn take_snapshot(&mut self) {
         let node = &mut self.node;
         let Some(checkpoint) = node.core.log().checkpoint(node.executed) else { return };
@@ -554,7 +555,7 @@ impl Effects {
         self.step(Input::Snapshotted(self.node.executed));
     }
 
-    /// The fetched snapshot is on disk at once. If the core does not use it, it is discarded.
+    /// Saves the fetched snapshot in a single step. Discards it if the core doesn't install it.
     fn fetch(&mut self, value: Value) {
         let Some(Offer { checkpoint, .. }) = self.node.wanted.take() else { return };
         let before = self.node.disk.snapshot.replace(Saved { checkpoint: checkpoint.clone(), value });
@@ -565,7 +566,7 @@ impl Effects {
         }
     }
 
-    /// Replaces the state by that of the snapshot on disk.
+    /// Restores the register from the snapshot on disk.
     fn install(&mut self, upto: Index) {
         let node = &mut self.node;
         node.executed = upto;
@@ -573,7 +574,7 @@ impl Effects {
         self.finish_reads();
     }
 
-    /// Finishes the oldest write: messages that waited for it leave, and the core is told.
+    /// Completes the oldest write, sends the messages that were waiting for it, and notifies the core.
     fn complete(&mut self) {
         let Some(write) = self.node.writing.pop_front() else { return };
         self.node.disk.write(&write);

@@ -1,13 +1,13 @@
 //! Profiles: the bounds of a search.
 //!
-//! A cluster can do infinitely many things. A profile limits how often each event may happen: so many
-//! elections, crashes, ops. The remaining budget is a part of the state, so there are finitely many states,
-//! and *all* of them are visited. Events may happen at any moment and in any order; the length of an
-//! execution is limited by its budget only.
+//! A cluster has infinitely many executions. A profile limits the number of elections, crashes, ops and other
+//! events. The remaining budget is part of the state, so the state space is finite, and the search visits
+//! *all* of it. Events may happen at any moment and in any order. Only the budget limits the length of an
+//! execution.
 //!
-//! A profile may have a *setup*: commands that run first in every execution. Many problems of Raft need a
-//! leader with a history, and without a setup, most of a budget would go into electing one in every possible
-//! way. The setup assumes nothing: it is the beginning of a possible execution.
+//! A profile may have a *setup*: commands that run at the start of every execution. Many Raft bugs need an
+//! established leader, and without a setup most of the budget would be spent on electing one in every
+//! possible way. A setup adds no assumptions, because it is a prefix of a real execution.
 
 mod ci;
 mod deep;
@@ -34,8 +34,7 @@ pub struct Budget {
     pub crashes: u8,
     /// Messages that are delivered twice.
     pub duplicates: u8,
-    /// Messages that are lost. Only for links that keep the order: elsewhere, a message may just never
-    /// arrive.
+    /// Lost messages. Only FIFO links need this, because on other links a message may simply never arrive.
     pub losses: u8,
     /// Membership changes that leaders are asked for.
     pub changes: u8,
@@ -52,7 +51,7 @@ pub struct Budget {
 pub struct Clocks {
     /// The shortest election timeout, in milliseconds.
     pub election_min: u64,
-    /// How far clocks are trusted, in thousandths.
+    /// The maximum assumed clock drift, in thousandths.
     pub drift: u32,
     /// How many milliseconds a step adds to the clock of n1, and to the clocks of all others.
     pub rates: (u64, u64),
@@ -71,7 +70,7 @@ impl Clocks {
 pub struct Profile {
     /// Its name on the command line.
     pub name: &'static str,
-    /// What it is for, in one sentence.
+    /// A one-sentence description of the scenario.
     pub description: &'static str,
     /// The number of nodes.
     pub nodes: u16,
@@ -79,14 +78,15 @@ pub struct Profile {
     pub voters: u16,
     /// The membership changes that may be asked for, written as in scripts.
     pub changes: &'static [&'static str],
-    /// How many entries are kept behind a snapshot at least, and at most twice as many; `None` for the
-    /// default.
+    /// The number of log entries to retain before a snapshot. Up to twice as many may be kept. `None` uses
+    /// the default.
     pub tail: Option<u64>,
     /// How time passes; `None` if it stands still.
     pub clocks: Option<Clocks>,
-    /// Links keep the order of messages; otherwise, a message may overtake any other.
+    /// True if links are FIFO. Otherwise, messages may be reordered arbitrarily.
     pub in_order: bool,
-    /// Writes finish at once; otherwise, they take any time, and a crash loses them.
+    /// True if disk writes finish immediately. Otherwise, they can take any time, and a crash loses pending
+    /// writes.
     pub instant_writes: bool,
     /// Clients send ops to any node, which forwards them; otherwise, only to nodes that lead.
     pub ask_any_node: bool,
@@ -95,17 +95,17 @@ pub struct Profile {
     /// The invariants observe every message, and check acknowledgements and elections against them. The
     /// messages are then a part of the state, so there are more states.
     pub observe_messages: bool,
-    /// When an execution is over, the rest of the cluster must also be able to serve while a leader that it
-    /// can do without receives no messages, but still sends.
+    /// True if the liveness check also covers a leader that can send but not receive, provided that the other
+    /// nodes have a quorum without it.
     pub with_deaf_leader: bool,
     /// Pairs of nodes that exchange no messages after the setup, until the final check that the cluster can
     /// serve. Fewer links mean far fewer states, which profiles with four or five nodes need.
     pub disconnected: &'static [(u16, u16)],
     /// The nodes whose election timers may fire; empty for all.
     pub candidates: &'static [u16],
-    /// The commands that run first, one a line; see `setup.rs`.
+    /// The commands that run before the search, one per line. See `setup.rs`.
     pub setup: &'static str,
-    /// What may happen after the setup.
+    /// The limits on events after the setup.
     pub budget: Budget,
     /// The situations that must occur, or the verdict is unknown.
     pub must_reach: &'static [Milestone],
@@ -117,7 +117,7 @@ impl Profile {
         self.disconnected.contains(&(one.0, other.0)) || self.disconnected.contains(&(other.0, one.0))
     }
 
-    /// The changes that may be asked for, then those of the setup.
+    /// Returns the membership changes that the search may request, followed by the changes in the setup.
     pub(super) fn all_changes(&self) -> Vec<&'static str> {
         let setup = self.setup.lines().filter(|line| line.starts_with("change "));
         let setup = setup.filter_map(|line| line.splitn(3, ' ').nth(2));
@@ -167,7 +167,7 @@ const NONE: Budget = PLAIN.budget;
 pub struct Bounds {
     /// Its name on the command line.
     pub name: &'static str,
-    /// What it costs, in a few words.
+    /// A short description of the time and memory that the search needs.
     pub description: &'static str,
     /// The profiles, in the order in which they are searched.
     pub profiles: &'static [Profile],
@@ -184,7 +184,7 @@ impl Bounds {
         },
     ];
 
-    /// The set of this name.
+    /// Looks up a set by name.
     pub fn named(name: &str) -> Option<Bounds> {
         Bounds::ALL.into_iter().find(|bounds| bounds.name == name)
     }

@@ -13,8 +13,8 @@
 //! | `abandon N` | the time limit for that transfer is over |
 //! | `snapshot N`, `fetch N` | N takes a snapshot; N fetches the one that it was offered |
 //!
-//! These are commands of the golden scripts. During the setup, writes finish at once and messages keep their
-//! order.
+//! The syntax follows the golden scripts. During the setup, disk writes finish immediately and messages
+//! arrive in order.
 
 use std::fmt::Write as _;
 

@@ -1,9 +1,9 @@
 //! Removes messages that no node will ever react to. This reduction is checked after each search. It leaves
 //! 243,000 of the 579,000 states of the profile `elections`.
 //!
-//! Where messages may overtake each other, one may be in flight for ever, and two states that differ only in
-//! such a message are two states. Most of these messages are replies to requests of an older term, which a
-//! node ignores now and later.
+//! If messages can be reordered, a message can stay in flight forever. States that differ only in such
+//! messages are distinct, which inflates the state space. Most of these messages are replies from an older
+//! term, which a node ignores both now and later.
 //!
 //! *Now* can be tested: handling the message changes nothing. *Later* rests on two rules of the core: replies
 //! to requests of another term are ignored, and a term that was persisted never decreases. So a message is
@@ -14,9 +14,9 @@
 //! disk ([`RaftModel::stale_removal_is_sound`]). These are a few thousand steps. If one of them has an
 //! effect, or if a term on disk ever decreased, the search is repeated without this reduction.
 //!
-//! Why this is enough: suppose an execution in which a message has an effect after its removal, and take the
-//! first such delivery. Up to there, the execution is the same without the removed messages, so the search
-//! has visited the receiver's state, and this delivery was tried.
+//! To see why this is sound, assume that a removed message has an effect in some execution, and consider the
+//! first such delivery. Removing messages doesn't change the execution before that point. The search has
+//! therefore visited the receiver's state, and the check has tried this delivery.
 
 use raft::NodeId;
 
@@ -26,7 +26,7 @@ use super::state::{MessageId, State, place};
 use crate::intern::Handle;
 
 impl RaftModel {
-    /// The same model, but no message is ever removed.
+    /// Disables the removal of stale messages.
     #[must_use]
     pub fn keeping_stale_messages(mut self) -> RaftModel {
         self.removes_stale = false;
@@ -43,7 +43,7 @@ impl RaftModel {
         self.messages.get(message).term < self.nodes.get(node).term_on_disk()
     }
 
-    /// Removes stale messages: among those to the node that has changed, and among the new ones.
+    /// Removes stale messages. Only new messages and messages to the changed node need to be checked.
     pub(super) fn remove_stale(&self, state: &mut State, changed: NodeId, sent: &[Handle]) {
         let nodes = &state.nodes;
         let stale = |handle: &Handle| {

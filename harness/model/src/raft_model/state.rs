@@ -17,15 +17,15 @@ pub struct State {
     pub(super) nodes: SmallVec<[Handle; 3]>,
     /// Messages in flight; sorted by handle, or by link if links keep the order.
     pub(super) in_flight: Box<[Handle]>,
-    /// What the invariants remember.
+    /// The state of the invariant checker.
     pub(super) invariants: Handle,
-    /// The ops of clients and their answers.
+    /// The client history.
     pub(super) ops: Ops,
-    /// What may still happen.
+    /// The remaining budget.
     pub(super) budget: Budget,
-    /// How many nodes have done anything: they start in the order of their names.
+    /// The number of nodes that have acted. For symmetry reduction, nodes start in name order.
     pub(super) active: u8,
-    /// What went wrong. Nothing follows then.
+    /// The property violation, if any. A failed state has no successors.
     pub(super) failure: Option<Handle>,
 }
 
@@ -52,7 +52,7 @@ pub enum Move {
     Write(NodeId),
     /// A client sends a read to a node.
     Read(NodeId),
-    /// A node is asked for a membership change; the number is its place in the profile's list.
+    /// A node receives a request for the membership change at this index in the profile's list.
     Change(NodeId, u8),
     /// The first node is asked to transfer leadership to the second.
     Transfer(NodeId, NodeId),
@@ -86,7 +86,7 @@ impl MessageId {
     }
 }
 
-/// Properties of a node that the tag of its handle holds.
+/// Flags that describe a node, stored in the tag of its handle.
 #[derive(Clone, Copy)]
 pub(super) struct Traits(u8);
 
@@ -140,7 +140,7 @@ impl Traits {
     }
 }
 
-/// The place of a node in [`State::nodes`].
+/// The index of a node in [`State::nodes`].
 pub(super) fn place(node: NodeId) -> usize {
     usize::from(node.0) - 1
 }

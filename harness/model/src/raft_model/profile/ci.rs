@@ -1,4 +1,4 @@
-//! The bounds `ci`: for every build.
+//! The `ci` profiles, which are small enough for every build.
 
 use super::super::milestone::Milestone;
 use super::setups::{
@@ -6,7 +6,7 @@ use super::setups::{
 };
 use super::{Budget, NONE, PLAIN, Profile};
 
-/// About a minute on two cores, together.
+/// The profiles of `--bounds ci`. Together, they take about a minute on two cores.
 pub const CI: &[Profile] = &[
     Profile {
         name: "elections",

@@ -1,10 +1,10 @@
-//! The bounds `deep`: for a search now and then.
+//! The `deep` profiles, for occasional longer searches.
 
 use super::super::milestone::Milestone;
 use super::setups::{CLOCKS, ESTABLISHED, FORSAKEN, OFFERED, SWAP};
 use super::{Budget, NONE, PLAIN, Profile};
 
-/// The same situations with larger budgets: about a quarter of an hour, and 5 GB of memory.
+/// Scenarios like those of `ci`, with larger budgets. They need about 15 minutes and 5 GB of memory.
 pub const DEEP: &[Profile] = &[
     Profile {
         name: "three-candidates",

@@ -31,13 +31,13 @@ pub(super) const RIVAL_CHANGES: &str = "timeout 1\ndeliver\nchange 1 +voter\ndel
 /// n1 leads, and was asked to replace the voter n3 by n4.
 pub(super) const SWAP: &str = "timeout 1\ndeliver\nchange 1 +voter -3";
 
-/// The same, but n4 replaces n1 itself.
+/// n1 leads, and was asked to replace itself with n4.
 pub(super) const SWAP_ITSELF: &str = "timeout 1\ndeliver\nchange 1 +voter -1";
 
 /// n1 leads, and n3 missed a write.
 pub(super) const AWAY: &str = "timeout 1\ndeliver\npropose 1\ndeliver 1→2\ndeliver 2→1\ndeliver 1→2\ndeliver 2→1\ndrop 3\n\
     heartbeat 1\ndeliver";
 
-/// The same, but n1 has the write in a snapshot, which it has offered to n3.
+/// n1 leads, and has offered n3 a snapshot that contains a write that n3 missed.
 pub(super) const OFFERED: &str = "timeout 1\ndeliver\npropose 1\ndeliver 1→2\ndeliver 2→1\ndeliver 1→2\ndeliver 2→1\ndrop 3\n\
     snapshot 1\nheartbeat 1\ndeliver\nheartbeat 1\ndeliver";
