@@ -27,7 +27,7 @@ pub fn may_replace(file: &Path) -> io::Result<bool> {
     File::open(file)?.take(START).read_to_end(&mut start)?;
     let start = String::from_utf8_lossy(&start).into_owned();
     if start.starts_with("<!doctype html>") {
-        return Ok(start.contains(STYLE_MARK) || ends_as_page(file, size)?);
+        return Ok(start.contains(STYLE_MARK) || ends_with_report_marker(file, size)?);
     }
     Ok(size == 0 || formats::is_ours(&start))
 }
@@ -35,7 +35,7 @@ pub fn may_replace(file: &Path) -> io::Result<bool> {
 /// The number of bytes at the start of a file to search for our markers.
 const START: u64 = 4096;
 
-fn ends_as_page(file: &Path, size: u64) -> io::Result<bool> {
+fn ends_with_report_marker(file: &Path, size: u64) -> io::Result<bool> {
     use std::io::{Seek as _, SeekFrom};
     let mut file = File::open(file)?;
     let mut end = Vec::new();

@@ -19,7 +19,7 @@ pub(super) struct PartFolder {
 
 impl PartFolder {
     pub(super) fn open(out: &Path, part: Part) -> Result<PartFolder, Refusal> {
-        refuse_other_division(out, part)?;
+        check_part_count(out, part)?;
         let path = out.join(format!("part-{}-of-{}", part.number, part.count));
         let failed = |error: io::Error| Refusal::wrong(format_args!("--out: {}: {error}", path.display()));
         engine::Folder::create_output(out).map_err(|error| failed(error.source))?;
@@ -63,7 +63,7 @@ impl PartFolder {
 
 /// Fails if `out` contains parts with a different part count. A job array that retries only some tasks is
 /// smaller than the original array, and would split the seeds differently.
-fn refuse_other_division(out: &Path, part: Part) -> Result<(), Refusal> {
+fn check_part_count(out: &Path, part: Part) -> Result<(), Refusal> {
     let count = |entry: io::Result<fs::DirEntry>| {
         entry.ok()?.file_name().to_str()?.strip_prefix("part-")?.split_once("-of-")?.1.parse::<u32>().ok()
     };
