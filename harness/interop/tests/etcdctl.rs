@@ -243,7 +243,7 @@ fn etcdctl_sees_no_difference_when_members_change() {
 
 /// Both servers reject oversized requests with the same error, and leave the data unchanged.
 #[test]
-fn too_large_requests_are_refused_alike() {
+fn oversized_requests_are_rejected_like_etcd() {
     let Some([etcd, ours]) = both(1) else { return };
     let puts: Vec<String> = (0..1000).map(|number| format!("put k{number} x\n")).collect();
     let steps = [
