@@ -185,7 +185,7 @@ fn recorded_script_repeats_the_run() {
 }
 
 #[test]
-fn drawn_case_ends_soon_after_its_first_violation() {
+fn generated_case_ends_soon_after_its_first_violation() {
     // From the third second on, all ids are equal.
     let mut settings = settings(0, &[]);
     settings.workload = Workload::UniqueIds;
@@ -206,7 +206,7 @@ fn only_the_last_read_counts_unless_the_rules_are_strict() {
 }
 
 #[test]
-fn figures_are_those_of_the_protocol() {
+fn statistics_match_the_protocol() {
     let mut settings = settings(1, &[]);
     (settings.latency, settings.rate) = (100 * MILLISECOND, 100.0);
     let (record, results) = play(&settings, &Script::default(), false);
@@ -271,7 +271,7 @@ fn gossip_of_a_silent_node_is_not_blamed_on_a_buffer() {
 }
 
 #[test]
-fn ops_go_on_until_slow_can_be_told_from_stuck() {
+fn run_is_extended_to_distinguish_slow_from_stuck() {
     let mut settings = settings(1, &[]);
     settings.needs_progress = true;
     for (recovery, last_op, verdict) in

@@ -28,7 +28,7 @@ const MAX_LINE: usize = 16 << 20;
 /// Longer lines of a log are split.
 const MAX_LOG_LINE: usize = 1 << 20;
 /// The number of log lines to attach to a finding about a node, and the maximum bytes per line.
-const LAST_WORDS: (usize, usize) = (12, 300);
+const LOG_TAIL: (usize, usize) = (12, 300);
 
 pub(super) struct Node {
     /// The client connection that sends `init` and `topology`.
@@ -242,10 +242,10 @@ impl Run<'_> {
         self.journal.add(&line, |text| Entry::Log(LogLine { time, node: name, text }));
 
         let last_words = &mut self.nodes[node].last_words;
-        if last_words.len() == LAST_WORDS.0 {
+        if last_words.len() == LOG_TAIL.0 {
             last_words.pop_front();
         }
-        last_words.push_back(json::start_of(&line, LAST_WORDS.1).replace('\t', "    "));
+        last_words.push_back(json::start_of(&line, LOG_TAIL.1).replace('\t', "    "));
     }
 
     /// Ends the run with a finding about a node, and the end of its log.

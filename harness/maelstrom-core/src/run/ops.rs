@@ -31,7 +31,7 @@ const FINAL_POLL_INTERVAL: u64 = 200 * MILLISECOND;
 /// An op can be this late without delaying later ops. This keeps wakeup latency from lowering the rate.
 const CATCH_UP: u64 = 5 * MILLISECOND;
 /// The maximum total size of all replies, in bytes. The in-memory history takes many times as much.
-const MAX_ANSWERS: usize = 100 << 20;
+const MAX_REPLY_BYTES: usize = 100 << 20;
 
 /// The source of the ops before the final reads. Times are relative to the end of the setup.
 pub(super) enum Source<'a> {
@@ -334,8 +334,8 @@ impl Run<'_> {
 
     fn on_reply(&mut self, client: usize, request: &Request, message: &Message) -> Result<(), Stop> {
         self.answer_bytes += message.body.len();
-        if self.answer_bytes > MAX_ANSWERS {
-            let limit = MAX_ANSWERS >> 20;
+        if self.answer_bytes > MAX_REPLY_BYTES {
+            let limit = MAX_REPLY_BYTES >> 20;
             return Err(Stop::Limit(format!(
                 "the replies to clients exceed {limit} MiB: lower --rate or --time-limit"
             )));
