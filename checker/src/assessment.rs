@@ -31,14 +31,16 @@ pub struct Assessment {
     pub verified: Vec<Property>,
     /// The names of the clients and nodes. Checkers leave the default, and a run fills them in.
     pub names: Names,
-    /// The name and the witness of each violated rule, the most harmful first. Empty if the checker names no rules.
+    /// The name and the witness of each violated rule, the most harmful first. Empty if the checker names no
+    /// rules.
     pub(crate) violations: Vec<(String, Witness)>,
     /// The result of a read before the first write, if the checker knows it. Null stands for an empty key.
     pub initial: Value,
-    /// True if the keys are linearizable registers, sets, logs or counters. The diagnosis then knows what the ops mean,
-    /// so it can prove anomalies that no witness shows.
+    /// True if the keys are linearizable registers, sets, logs or counters. The diagnosis then knows what the
+    /// ops mean, so it can prove anomalies that no witness shows.
     pub(crate) has_standard_model: bool,
-    /// The last line that was checked. A run doesn't check the part of a history in which the system may lose data.
+    /// The last line that was checked. A run doesn't check the part of a history in which the system may lose
+    /// data.
     pub(crate) checked_until: u64,
     /// The contradictions besides the witness of the verdict, if the checker names no rules.
     pub(crate) other_witnesses: Vec<(Witness, Option<IsolationAnomaly>)>,
@@ -77,8 +79,8 @@ impl Assessment {
         ));
     }
 
-    /// Adds a violated rule, which is reported as a finding of its own. Add the most harmful rule first, because its
-    /// witness becomes the verdict. A second witness for the same rule is ignored.
+    /// Adds a violated rule, which is reported as a finding of its own. Add the most harmful rule first,
+    /// because its witness becomes the verdict. A second witness for the same rule is ignored.
     #[must_use]
     pub fn with_violation(mut self, rule: &str, witness: Witness) -> Assessment {
         if self.violations.is_empty() {

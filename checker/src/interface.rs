@@ -21,7 +21,8 @@ pub type RetOf<M> = <<M as Model>::Op as Operation>::Ret;
 /// effect between its invocation and its completion. The model defines the legal sequential executions, and
 /// the checker searches for one that matches.
 ///
-/// In a test, [`testkit::Model`](crate::testkit::Model) is simpler: it needs only an initial state and a step function.
+/// In a test, [`testkit::Model`](crate::testkit::Model) is simpler: it needs only an initial state and a step
+/// function.
 pub trait Model: Sized + Send + Sync {
     /// The operation type, which also determines the result type.
     type Op: Operation<Ret: Eq + Hash + Sync> + Eq + Hash + Sync;
@@ -198,11 +199,12 @@ pub trait Checker<Op, Ret>: Send + Sync {
         Assessment::new(verdict, remarks)
     }
 
-    /// Checks a history that was merged by timestamp from the files of several clients. Lines with equal timestamps are
-    /// in their true order only if they belong to the same client.
+    /// Checks a history that was merged by timestamp from the files of several clients. Lines with equal
+    /// timestamps are in their true order only if they belong to the same client.
     ///
-    /// Returns `None` if the checker has no special support for this. Unless the verdict is *valid*, the caller also lets
-    /// ops with equal timestamps overlap, even ops of the same client, and calls [`assess`](Checker::assess).
+    /// Returns `None` if the checker has no special support for this. Unless the verdict is *valid*, the
+    /// caller also lets ops with equal timestamps overlap, even ops of the same client, and calls
+    /// [`assess`](Checker::assess).
     fn check_by_time(&self, _history: &History<Op, Ret>, _budget: &Budget) -> Option<Verdict> {
         None
     }

@@ -2,23 +2,25 @@
 //!
 //! **To check your own code from a test, start with [`testkit`].**
 //!
-//! A checker sees only the clients' requests and responses. It knows nothing about the system's code or internal
-//! state. Every verdict comes with evidence. [`Verdict::Valid`] gives a sequential order of the ops in which every
-//! response is correct, [`Verdict::Invalid`] lists the ops that contradict each other, and [`Verdict::Unknown`] says
-//! which budget ran out.
+//! A checker sees only the clients' requests and responses. It knows nothing about the system's code or
+//! internal state. Every verdict comes with evidence. [`Verdict::Valid`] gives a sequential order of the ops
+//! in which every response is correct, [`Verdict::Invalid`] lists the ops that contradict each other, and
+//! [`Verdict::Unknown`] says which budget ran out.
 //!
 //! The main modules are:
-//! - [`interface`](Model) defines the traits for checkers and models. A *model* specifies how a data type behaves.
-//! - `models` contains the data types [`register`], [`mutex`], [`kv`], [`log`], [`set`], [`counter`], [`bank`] and
-//!   [`unique_ids`]. The modules [`async_set`], [`cached`], [`events`], [`projection`] and [`watch`] have dedicated
-//!   checkers instead of models.
-//! - `span` represents ops as time intervals, and defines how checkers treat each outcome (`ok`, `fail`, `info`).
+//! - [`interface`](Model) defines the traits for checkers and models. A *model* specifies how a data type
+//!   behaves.
+//! - `models` contains the data types [`register`], [`mutex`], [`kv`], [`log`], [`set`], [`counter`],
+//!   [`bank`] and [`unique_ids`]. The modules [`async_set`], [`cached`], [`events`], [`projection`] and
+//!   [`watch`] have dedicated checkers instead of models.
+//! - `span` represents ops as time intervals, and defines how checkers treat each outcome (`ok`, `fail`,
+//!   `info`).
 //! - `linearizable` checks histories of any data type that has a model.
-//! - `engine` contains the algorithms that look for a valid order. Prechecks catch simple contradictions, and `rules`
-//!   checks some data types without a search. `frontier` is the general search, and tests check it against the
-//!   simpler `wgl` search.
-//! - `evidence` verifies the order that was found, reduces a contradiction to a few ops, and describes and renders
-//!   the result.
+//! - `engine` contains the algorithms that look for a valid order. Prechecks catch simple contradictions, and
+//!   `rules` checks some data types without a search. `frontier` is the general search, and tests check it
+//!   against the simpler `wgl` search.
+//! - `evidence` verifies the order that was found, reduces a contradiction to a few ops, and describes and
+//!   renders the result.
 //! - `testing` provides history generators, a brute-force checker, and deliberate checker bugs.
 //!
 //! The `history` crate reads history files, and the `workload` crate generates load.

@@ -24,8 +24,8 @@ impl Diagnosis {
     }
 }
 
-/// Recovers the label of an anomaly of transactions for callers that have only a witness. The sentence starts with the
-/// label, so no key or value can affect the result.
+/// Recovers the label of an anomaly of transactions for callers that have only a witness. The sentence starts
+/// with the label, so no key or value can affect the result.
 pub(crate) fn isolation_anomaly(witness: &Witness) -> Option<IsolationAnomaly> {
     if witness.by.engine != By::TRANSACTIONS {
         return None;

@@ -1,8 +1,9 @@
 //! A stable sort that is compiled only once.
 //!
-//! The standard library compiles several kilobytes of sorting code for each comparison closure, and this crate is
-//! optimized in every build. These methods sort positions through a function pointer instead, and then move the items.
-//! That is slower, so keep the standard sort in a search's inner loop, and for plain integers, which share their code anyway.
+//! The standard library compiles several kilobytes of sorting code for each comparison closure, and this
+//! crate is optimized in every build. These methods sort positions through a function pointer instead, and
+//! then move the items. That is slower, so keep the standard sort in a search's inner loop, and for plain
+//! integers, which share their code anyway.
 
 use std::cmp::Ordering;
 

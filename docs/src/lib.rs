@@ -1,7 +1,7 @@
 //! Support for the tests of the manual, which consists of the Markdown files in this directory.
 //!
-//! The tests here check the layers of crates, links, quoted code and wording. The CLI's tests run the commands that the
-//! pages show, and check the wording of `--help`.
+//! The tests here check the layers of crates, links, quoted code and wording. The CLI's tests run the
+//! commands that the pages show, and check the wording of `--help`.
 
 mod wording;
 

@@ -29,8 +29,8 @@ const TERMS: &[(&str, &str)] = &[
 /// The name of a network error, which has no other name.
 const ALLOWED: &str = "connection refused";
 
-/// Returns one message for each discouraged term in Markdown or help text. Code, flags and link targets are exempt,
-/// because released names can't change.
+/// Returns one message for each discouraged term in Markdown or help text. Code, flags and link targets are
+/// exempt, because released names can't change.
 pub fn discouraged_terms(text: &str) -> Vec<String> {
     // Line breaks become spaces, so that a phrase is also found where the text is wrapped.
     let prose = prose(text).to_lowercase();

@@ -1,8 +1,8 @@
 //! Reads and writes histories. A history records the clients' requests and responses, and the faults injected
 //! during a run.
 //!
-//! Every verdict is based on a history, so histories must be readable without special tools. The format has one JSON
-//! object per line:
+//! Every verdict is based on a history, so histories must be readable without special tools. The format has
+//! one JSON object per line:
 //!
 //! ```text
 //! {"index":0,"time":1023045,"process":2,"type":"invoke","f":"write","key":"x","value":3,"node":"n2"}
@@ -12,20 +12,21 @@
 //! {"index":4,"time":6023049,"process":2,"type":"info","f":"write","key":"x","value":3,"error":"no answer within 5s","node":"n2"}
 //! ```
 //!
-//! The terminology comes from Jepsen. An op ends with `ok` (it happened), `fail` (it definitely didn't happen) or
-//! `info` (the outcome is unknown, so the op stays open until the end of the history). [`Writer`] and [`Reader`]
-//! enforce the same well-formedness rules (see [`Breach`]). [`History`] pairs each invocation with its completion,
-//! and is the input to the checkers.
+//! The terminology comes from Jepsen. An op ends with `ok` (it happened), `fail` (it definitely didn't
+//! happen) or `info` (the outcome is unknown, so the op stays open until the end of the history). [`Writer`]
+//! and [`Reader`] enforce the same well-formedness rules (see [`Breach`]). [`History`] pairs each invocation
+//! with its completion, and is the input to the checkers.
 //!
-//! Workloads define their ops by implementing [`Operation`]. This crate provides three implementations: [`MutexOp`]
-//! for locks, [`Txn`] for transactions, and [`Plain`] for arbitrary ops.
+//! Workloads define their ops by implementing [`Operation`]. This crate provides three implementations:
+//! [`MutexOp`] for locks, [`Txn`] for transactions, and [`Plain`] for arbitrary ops.
 //!
-//! This crate also reads histories from other tools. [`Format`] selects the file format, and [`Reading`] controls
-//! how ambiguous lines are interpreted. See [`Untimed`] for transaction histories without timestamps.
-//! [`Writer::edn`] and [`write_porcupine`] export histories.
+//! This crate also reads histories from other tools. [`Format`] selects the file format, and [`Reading`]
+//! controls how ambiguous lines are interpreted. See [`Untimed`] for transaction histories without
+//! timestamps. [`Writer::edn`] and [`write_porcupine`] export histories.
 //!
-//! Jepsen's binary `test.jepsen` files can't be read. Use the `history.edn` from the same test, which has the same
-//! ops. The JSON export for Porcupine can't be read back either, because it omits errors and nemesis events.
+//! Jepsen's binary `test.jepsen` files can't be read. Use the `history.edn` from the same test, which has the
+//! same ops. The JSON export for Porcupine can't be read back either, because it omits errors and nemesis
+//! events.
 #![forbid(unsafe_code)]
 
 mod ahead;

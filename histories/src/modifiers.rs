@@ -1,7 +1,8 @@
 //! Modifiers: fields whose name ends with `?`, such as Jepsen's `:final? true`. They change what was asked.
 //!
-//! An op [reads](crate::Operation::modified) those that it knows, from either of its lines. Any other one on an invocation
-//! is [reported](crate::Reader::unread_modifiers), since a contradiction may exist only without it.
+//! An op [reads](crate::Operation::modified) those that it knows, from either of its lines. Any other one on
+//! an invocation is [reported](crate::Reader::unread_modifiers), since a contradiction may exist only without
+//! it.
 
 /// The field that marks a read after the system has had time to converge.
 pub const FINAL_READ: &str = "final?";
@@ -27,7 +28,8 @@ pub(crate) const TIME_DECREASES: &str = "time-decreases?";
 /// The fields by which a converted line says what was known of its time.
 pub(crate) const ABOUT_TIME: [&str; 4] = [GUESSED_SECONDS, UNTIMED, AFTER_UNTIMED, TIME_DECREASES];
 
-/// The name of the modifier that this field is. Recorders in other languages often leave out the question mark.
+/// The name of the modifier that this field is. Recorders in other languages often leave out the question
+/// mark.
 pub(crate) fn named(field: &str) -> Option<&str> {
     let spelling = field.trim_end_matches('?').replace('_', "-");
     let known = KNOWN.into_iter().find(|known| known.trim_end_matches('?') == spelling);

@@ -285,8 +285,8 @@ impl<R: BufRead, O: Operation> Reader<R, O> {
         remarks
     }
 
-    /// Returns a string that `acquire` and `release` ignored as their value, if it looks like the name of one of several
-    /// locks.
+    /// Returns a string that `acquire` and `release` ignored as their value, if it looks like the name of one
+    /// of several locks.
     pub fn possible_lock_name(&self) -> Option<&str> {
         self.lock_labels.possible_name()
     }

@@ -1,4 +1,5 @@
-//! Clusters with several kinds of nodes, such as databases, the store in which they elect a leader, and a proxy.
+//! Clusters with several kinds of nodes, such as databases, the store in which they elect a leader, and a
+//! proxy.
 //!
 //! An [`Aim`] selects nodes such as "the leader" or "a majority", and a *role* is the group that they are
 //! selected from. Faults that name no role target the default role.

@@ -2,8 +2,8 @@
 //! from a run.
 //!
 //! A [`Step`] has a start (a time, a number of ops, or an event), optionally a repetition, an end, and an
-//! [`Aim`]. A run records what it did as [`AppliedFault`]s, in which everything is resolved, so a schedule of them
-//! repeats the run.
+//! [`Aim`]. A run records what it did as [`AppliedFault`]s, in which everything is resolved, so a schedule of
+//! them repeats the run.
 //!
 //! There are two ways to generate a random schedule:
 //! - [`Schedule::draw`] is for real processes, where time is expensive. Single faults alternate with calm

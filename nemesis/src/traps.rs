@@ -1,12 +1,13 @@
 //! Decides which requests between roles get a fault.
 //!
-//! A response reaches its process within microseconds, so the decision can't wait for the runner. The switch asks
-//! [`RequestTraps`] about every request and response, and holds the connection if the result is a [`RequestHit`].
-//! The runner collects the hit, records the fault, and tells the switch to reset or resume the connection. A hit that
-//! can't become a fault is resumed immediately, and doesn't count.
+//! A response reaches its process within microseconds, so the decision can't wait for the runner. The switch
+//! asks [`RequestTraps`] about every request and response, and holds the connection if the result is a
+//! [`RequestHit`]. The runner collects the hit, records the fault, and tells the switch to reset or resume
+//! the connection. A hit that can't become a fault is resumed immediately, and doesn't count.
 //!
-//! Hits come from the due steps of a schedule, or from the [`planner`] of `--nemesis requests`. The [`catalog`] lists
-//! the requests that were seen. Time only advances when the runner calls [`RequestTraps::arm`].
+//! Hits come from the due steps of a schedule, or from the [`planner`] of `--nemesis requests`. The
+//! [`catalog`] lists the requests that were seen. Time only advances when the runner calls
+//! [`RequestTraps::arm`].
 
 mod catalog;
 mod planner;
@@ -25,7 +26,8 @@ use crate::{
 
 /// The time for learning which requests are common, and which of them are polls.
 const WARM_UP: Time = Time(Span::seconds(3).0);
-/// A process is still starting for this long after its first request. A worker has no port that would show it.
+/// A process is still starting for this long after its first request. A worker has no port that would show
+/// it.
 const STARTUP: Duration = Duration::from_secs(1);
 
 /// A request or response that the switch is holding.
@@ -84,7 +86,8 @@ struct StepTrap {
 }
 
 impl RequestTraps {
-    /// Prepares for a run that ends at `limit`. The faults that `earlier` runs have injected most often come last.
+    /// Prepares for a run that ends at `limit`. The faults that `earlier` runs have injected most often come
+    /// last.
     pub fn new(
         faults: &Faults,
         roles: Roles,
@@ -111,7 +114,8 @@ impl RequestTraps {
         self.role_names(link).is_some_and(|(from, to)| from != to)
     }
 
-    /// Advances the time, and sets a trap for each due step. The nodes in `down` are dead, paused or restarting.
+    /// Advances the time, and sets a trap for each due step. The nodes in `down` are dead, paused or
+    /// restarting.
     pub fn arm(&mut self, now: Time, nemesis: &Nemesis, down: Nodes) {
         let mut earlier = mem::take(&mut self.steps);
         for (index, step) in nemesis.due_request_steps() {
@@ -135,7 +139,8 @@ impl RequestTraps {
         self.observe(link, name, Activity::Request, false)
     }
 
-    /// Observes the start of the response to a request that was sent on `link`. Returns the ID of a hit, if any.
+    /// Observes the start of the response to a request that was sent on `link`. Returns the ID of a hit, if
+    /// any.
     pub fn on_response(&mut self, link: Link, name: &str, is_empty: bool) -> Option<u64> {
         self.observe(link, name, Activity::Response, is_empty)
     }
@@ -180,7 +185,8 @@ impl RequestTraps {
             return None;
         }
 
-        // A request that only occurs during startup, such as a migration, gets no row unless a step waits for it.
+        // A request that only occurs during startup, such as a migration, gets no row unless a step waits for
+        // it.
         let (from, to) = self.role_names(link)?;
         let mut key = self.catalog.key(from, to, &literal_pattern(name));
         let is_awaited = self.steps.values().any(|trap| trap.moment.matches(name));
@@ -223,7 +229,8 @@ impl RequestTraps {
         Some(id)
     }
 
-    /// Counts a request or response for each step that waits for it. Returns the first step whose turn has come.
+    /// Counts a request or response for each step that waits for it. Returns the first step whose turn has
+    /// come.
     fn match_steps(&mut self, sender: NodeId, peer: &str, name: &str, activity: Activity) -> Option<usize> {
         let mut fired = None;
         for (index, trap) in &mut self.steps {

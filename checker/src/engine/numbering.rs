@@ -1,12 +1,12 @@
 //! Interns a data type's ops and states as integer IDs.
 //!
-//! A linearizability search only needs to compare ops and states, and to ask the model how an op changes a state. The
-//! search can therefore work on IDs alone. This makes comparisons cheap, and lets the search be compiled once instead
-//! of once per data type.
+//! A linearizability search only needs to compare ops and states, and to ask the model how an op changes a
+//! state. The search can therefore work on IDs alone. This makes comparisons cheap, and lets the search be
+//! compiled once instead of once per data type.
 //!
-//! Histories tend to repeat the same ops. Ops with equal arguments and equal results form a *class* and share an
-//! ID. For example, all reads of a register that returned 3 are in one class. In a model that depends on time,
-//! equal ops can behave differently at different times, so each op gets its own class.
+//! Histories tend to repeat the same ops. Ops with equal arguments and equal results form a *class* and share
+//! an ID. For example, all reads of a register that returned 3 are in one class. In a model that depends on
+//! time, equal ops can behave differently at different times, so each op gets its own class.
 
 use std::cell::RefCell;
 use std::hash::{BuildHasher, Hash};
@@ -38,8 +38,8 @@ pub(crate) struct Op {
 
 /// The table of model states that one search has reached. The initial states have the lowest IDs.
 pub(crate) trait States {
-    /// Returns the states that an op of this class can lead to from `state`. The list is empty if the op couldn't
-    /// have returned its result in that state.
+    /// Returns the states that an op of this class can lead to from `state`. The list is empty if the op
+    /// couldn't have returned its result in that state.
     fn after(&mut self, state: StateId, class: ClassId) -> Result<Next, Stop>;
 
     /// Returns the number of interned states and the number of classes.
@@ -49,12 +49,13 @@ pub(crate) trait States {
     /// renumbered to its position in the list.
     fn retain(&mut self, states: &[StateId], classes: &[ClassId]);
 
-    /// Saves these states, so that they can be shown as evidence after the search ends. Replaces any states that were
-    /// saved earlier.
+    /// Saves these states, so that they can be shown as evidence after the search ends. Replaces any states
+    /// that were saved earlier.
     fn report(&self, states: &[StateId]);
 }
 
-/// A type-erased interface to a data type. It lets the search use any model without knowing its concrete types.
+/// A type-erased interface to a data type. It lets the search use any model without knowing its concrete
+/// types.
 pub(crate) trait DataType {
     /// Creates the state table for a new search.
     fn begin<'m>(&'m self, meter: &'m Meter) -> Result<Box<dyn States + 'm>, Stop>;
@@ -87,8 +88,8 @@ impl<'a, M: Model> Numbering<'a, M> {
         let (op, ret) = (&span.attempt.op, span.ret());
         let mut classes = self.classes.borrow_mut();
         let same = |class: &Class<M>| !M::TIMED && class.op == *op && class.ret.as_ref() == ret;
-        // In a timed model, equal ops belong to different classes. Hashing the op would put all of those classes in
-        // one hash bucket, so hash the new class's ID instead.
+        // In a timed model, equal ops belong to different classes. Hashing the op would put all of those
+        // classes in one hash bucket, so hash the new class's ID instead.
         let hash = if M::TIMED { hash_of(&classes.all.len()) } else { hash_of(&(op, ret)) };
         let class = if let Some(known) = classes.find(hash, same) {
             known
@@ -182,8 +183,8 @@ pub(crate) struct Numbers<'m, T> {
 }
 
 impl<'m, T> Numbers<'m, T> {
-    /// The estimated size of an item in bytes, excluding its heap allocations. This allows for spare capacity in
-    /// the vector and for the item's slot in the hash table.
+    /// The estimated size of an item in bytes, excluding its heap allocations. This allows for spare capacity
+    /// in the vector and for the item's slot in the hash table.
     const BYTES: usize = 2 * size_of::<(u64, T)>() + 8;
 
     pub(crate) fn new(meter: &'m Meter) -> Numbers<'m, T> {
@@ -254,8 +255,8 @@ impl Index {
     }
 }
 
-/// The exclusive upper bound on IDs. This value and all higher values are reserved for the search's transition
-/// tables.
+/// The exclusive upper bound on IDs. This value and all higher values are reserved for the search's
+/// transition tables.
 const ID_LIMIT: u32 = 1 << 31;
 
 fn hash_of(item: &impl Hash) -> u64 {

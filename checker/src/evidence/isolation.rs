@@ -1,7 +1,8 @@
 //! An anomaly of transactions as data: its label, and the dependencies that form its cycle.
 //!
-//! The crate `transactions` finds the anomaly and describes it in the sentence of a [`Witness`]. It also returns an
-//! [`IsolationAnomaly`], from which the diagnosis takes its name and the HTML report draws its graph.
+//! The crate `transactions` finds the anomaly and describes it in the sentence of a [`Witness`]. It also
+//! returns an [`IsolationAnomaly`], from which the diagnosis takes its name and the HTML report draws its
+//! graph.
 
 use std::sync::LazyLock;
 
@@ -21,7 +22,8 @@ pub struct IsolationAnomaly {
     pub cycles: Vec<Vec<Dependency>>,
     /// The fact that a proof by cases starts from. The first dependency of each cycle is then an assumption.
     pub premise: Option<String>,
-    /// True if a lost write or a stale read can cause this kind of anomaly. It can't cause a garbage read, for example.
+    /// True if a lost write or a stale read can cause this kind of anomaly. It can't cause a garbage read,
+    /// for example.
     pub can_follow_from_missed_write: bool,
     /// True if the checked level requires a read to see every commit that was acknowledged before it began.
     pub forbids_stale_reads: bool,
@@ -71,8 +73,8 @@ pub enum DependencyKind {
 }
 
 impl Witness {
-    /// The name that the sentence gives to a transaction. They are `T1`, `T2` and so on, in the order of their
-    /// invocations. `None` if this witness is not an anomaly of transactions.
+    /// The name that the sentence gives to a transaction. They are `T1`, `T2` and so on, in the order of
+    /// their invocations. `None` if this witness is not an anomaly of transactions.
     pub fn name_of(&self, op: &WitnessOp) -> Option<&str> {
         if self.by.engine != By::TRANSACTIONS {
             return None;

@@ -1,7 +1,8 @@
 //! The names that evidence gives to clients and nodes.
 //!
-//! A history only has process numbers and node IDs. A client gets a new process number after each timeout, so a run with
-//! six clients can have a process 21. The run knows that this is client 3, and that `n2` is the database.
+//! A history only has process numbers and node IDs. A client gets a new process number after each timeout, so
+//! a run with six clients can have a process 21. The run knows that this is client 3, and that `n2` is the
+//! database.
 
 use std::collections::BTreeMap;
 use std::fmt::Display;
@@ -20,8 +21,8 @@ pub struct Names {
 }
 
 impl Names {
-    /// Creates the names of a run with this many clients. `roles` has pairs of a node's ID and its role, and should be
-    /// empty if all nodes have the same role.
+    /// Creates the names of a run with this many clients. `roles` has pairs of a node's ID and its role, and
+    /// should be empty if all nodes have the same role.
     pub fn new(clients: u64, roles: impl IntoIterator<Item = (String, String)>) -> Names {
         Names { clients: (clients > 0).then_some(clients), roles: roles.into_iter().collect() }
     }
@@ -34,7 +35,8 @@ impl Names {
         }
     }
 
-    /// Names the clients in a sentence about this witness. Checkers only know process numbers, and write `process 21`.
+    /// Names the clients in a sentence about this witness. Checkers only know process numbers, and write
+    /// `process 21`.
     pub(crate) fn with_clients(&self, sentence: &str, witness: &Witness) -> String {
         let mut parts = sentence.split("process ");
         let mut renamed = parts.next().unwrap_or_default().to_owned();

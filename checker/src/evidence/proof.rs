@@ -142,7 +142,8 @@ impl Tally {
     }
 }
 
-/// The facts about an op that the rule for faults needs. They have no type parameters, so the rule is compiled only once.
+/// The facts about an op that the rule for faults needs. They have no type parameters, so the rule is
+/// compiled only once.
 struct Timing {
     node: Option<history::NodeId>,
     invoked: u64,
@@ -243,7 +244,8 @@ fn idle_under_faults<O: Operation>(history: &History<O, O::Ret>) -> Option<Strin
 fn idle_in_windows(ops: &[Timing], nemesis: &[NemesisOp], mut windows: Vec<Window>) -> Option<String> {
     let roles = roles(nemesis).unwrap_or_else(|| vec![nodes(ops, nemesis)]);
     let graph = CallGraph::new(roles, &nodes(ops, &[]), &calls(nemesis).unwrap_or_default());
-    // Maintenance breaks nothing, so an op that succeeds during it doesn't show that the system tolerates faults.
+    // Maintenance breaks nothing, so an op that succeeds during it doesn't show that the system tolerates
+    // faults.
     for line in nemesis.iter().filter(|line| line.f == "maintenance" && line.value.get("command").is_some()) {
         windows.retain(|window| window.from != line.index);
     }
@@ -287,13 +289,15 @@ fn idle_in_windows(ops: &[Timing], nemesis: &[NemesisOp], mut windows: Vec<Windo
 /// The name of the nemesis line that lists the nodes of each role, in a cluster that has several.
 pub const ROLES: &str = "roles";
 
-/// The name of the nemesis line that lists which nodes have called each other, in a cluster with several roles.
+/// The name of the nemesis line that lists which nodes have called each other, in a cluster with several
+/// roles.
 pub const CALLS: &str = "observed-calls";
 
 /// The name of the nemesis lines with the results of a user's invariants.
 pub const INVARIANTS: &str = "invariants";
 
-/// The name of the nemesis line with which a run records that it was interrupted before the end of its final reads.
+/// The name of the nemesis line with which a run records that it was interrupted before the end of its final
+/// reads.
 pub const INTERRUPTED: &str = "run-interrupted";
 
 fn roles(nemesis: &[NemesisOp]) -> Option<Vec<Nodes>> {

@@ -22,7 +22,8 @@
 //!
 //! 1. the ops that the explanation names, in the whole prefix;
 //! 2. the same ops, ignoring what came before one of them began;
-//! 3. the contradiction that a rule or a precheck has found, which needs no test; if it is long, 4 comes first;
+//! 3. the contradiction that a rule or a precheck has found, which needs no test; if it is long, 4 comes
+//!    first;
 //! 4. the shortest contradictory suffix, which is found by searching backwards, so that the cost depends on
 //!    its length and not on the length of the history;
 //! 5. all ops of the prefix.

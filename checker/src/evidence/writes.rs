@@ -61,8 +61,9 @@ impl Writes {
         }
     }
 
-    /// The keys that a run should read again before it counts a write as lost, because its final reads miss a write,
-    /// disagree, or got no result. Each key comes with the time at which its newest doubtful write was acknowledged.
+    /// The keys that a run should read again before it counts a write as lost, because its final reads miss a
+    /// write, disagree, or got no result. Each key comes with the time at which its newest doubtful write was
+    /// acknowledged.
     pub fn unsettled_keys<O: Operation>(history: &History<O, O::Ret>) -> Vec<(Key, Duration)> {
         unsettled_keys(history).into_iter().map(|(key, time)| (key, Duration::from_nanos(time))).collect()
     }

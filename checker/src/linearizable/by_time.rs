@@ -1,12 +1,12 @@
 //! A search for histories that were merged from the files of several clients.
 //!
-//! In such a history, an op precedes another if it ended at an earlier timestamp, or if the same client ran it first.
-//! The other engines can't use this order, because no sequence of lines expresses it. Suppose that two clients each run
-//! two ops within one millisecond. However we arrange their lines, one client's first op ends before the other client's
-//! second op begins.
+//! In such a history, an op precedes another if it ended at an earlier timestamp, or if the same client ran
+//! it first. The other engines can't use this order, because no sequence of lines expresses it. Suppose that
+//! two clients each run two ops within one millisecond. However we arrange their lines, one client's first op
+//! ends before the other client's second op begins.
 //!
-//! This is a plain depth-first search that remembers where it has been. Each client has at most one op that can take
-//! effect next, so the search stays narrow even if hundreds of ops share a timestamp.
+//! This is a plain depth-first search that remembers where it has been. Each client has at most one op that
+//! can take effect next, so the search stays narrow even if hundreds of ops share a timestamp.
 
 use history::Process;
 use rustc_hash::{FxHashMap, FxHashSet};
@@ -42,7 +42,8 @@ pub(super) fn check<M: Model>(
     }
 }
 
-/// Returns `None` if an order explains every response. Otherwise returns the first timestamp that no order gets past.
+/// Returns `None` if an order explains every response. Otherwise returns the first timestamp that no order
+/// gets past.
 fn search<M: Model>(
     model: &M,
     initial: M::State,
@@ -95,7 +96,8 @@ fn search<M: Model>(
     Ok(Some(stuck_at))
 }
 
-/// Builds a witness from the last ops that ended by this timestamp. The search doesn't know which of them are needed.
+/// Builds a witness from the last ops that ended by this timestamp. The search doesn't know which of them are
+/// needed.
 fn witness<M: Model>(spans: &[Span<'_, M::Op>], order: &Order, stuck_at: u64) -> Witness {
     let ended = spans.iter().zip(&order.ops).filter(|(_, timing)| timing.ended <= stuck_at);
     let mut ops: Vec<_> = ended.map(|(span, _)| span.attempt).collect();

@@ -1,7 +1,7 @@
 //! The checkers of our data types, compiled here once.
 //!
-//! [`Linearizable`] is generic, so every crate that calls it for a data type would compile the whole search again.
-//! Behind a `Box<dyn Checker>` it is compiled in this crate only.
+//! [`Linearizable`] is generic, so every crate that calls it for a data type would compile the whole search
+//! again. Behind a `Box<dyn Checker>` it is compiled in this crate only.
 
 use crate::interface::{Checker, Model, RetOf};
 use crate::linearizable::Linearizable;

@@ -64,7 +64,8 @@ pub(super) struct Clue {
     pub bad: u64,
     /// True if the contradiction is known to depend on that last response.
     pub blames_last: bool,
-    /// The lines that invoke the ops which contradict each other, whatever the other ops did. Empty if unknown.
+    /// The lines that invoke the ops which contradict each other, whatever the other ops did. Empty if
+    /// unknown.
     pub needed: Vec<u64>,
     pub since: Option<u64>,
 }

@@ -1,7 +1,7 @@
 //! The checker for data types that have a [`Model`].
 //!
-//! Each key is checked separately ([`key`]), and [`keys`] combines the outcomes. If a key is invalid, [`bisect`]
-//! and [`witness`] make the evidence.
+//! Each key is checked separately ([`key`]), and [`keys`] combines the outcomes. If a key is invalid,
+//! [`bisect`] and [`witness`] make the evidence.
 
 mod bisect;
 mod by_time;
@@ -27,7 +27,8 @@ use crate::verdict::Verdict;
 
 /// Checks whether histories are linearizable.
 ///
-/// In a test, pass it to [`Model::from_checker`](crate::testkit::Model::from_checker), so that an empty history fails.
+/// In a test, pass it to [`Model::from_checker`](crate::testkit::Model::from_checker), so that an empty
+/// history fails.
 #[derive(Debug)]
 pub struct Linearizable<M: Model + 'static> {
     name: &'static str,
@@ -38,7 +39,8 @@ pub struct Linearizable<M: Model + 'static> {
     setup: Setup,
     /// Overrides the model's initial state for every key.
     initial: Option<M::State>,
-    /// Converts a state to the result of a read. Set only for the [standard models](Assessment::has_standard_model).
+    /// Converts a state to the result of a read. Set only for the [standard
+    /// models](Assessment::has_standard_model).
     read_result: Option<fn(&M::State) -> Value>,
 }
 
@@ -178,7 +180,8 @@ impl<M: Model> Checker<M::Op, RetOf<M>> for Linearizable<M> {
     }
 }
 
-/// Adds the weaker properties that were verified to an *unknown* verdict. `precheck` is a name and a description.
+/// Adds the weaker properties that were verified to an *unknown* verdict. `precheck` is a name and a
+/// description.
 fn assessment(checked: Checked, keys: usize, precheck: Option<(&'static str, &str)>) -> Assessment {
     let Checked { verdict, valid_keys, passed_precheck } = checked;
     let mut verified = Vec::new();

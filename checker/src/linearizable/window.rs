@@ -1,8 +1,9 @@
 //! Looks for an earlier contradiction just before a known one, without searching the whole history.
 //!
-//! A wrong read may get past the precheck, which then objects to the next, correct read because the two disagree. The
-//! shortest bad prefix would end at the wrong read, but finding it takes a search of everything before it. So this
-//! module bisects only a window of the last ops, and lets the key hold anything when that window begins.
+//! A wrong read may get past the precheck, which then objects to the next, correct read because the two
+//! disagree. The shortest bad prefix would end at the wrong read, but finding it takes a search of everything
+//! before it. So this module bisects only a window of the last ops, and lets the key hold anything when that
+//! window begins.
 
 use std::time::Duration;
 

@@ -1,7 +1,7 @@
 //! Builds the witness for an invalid key: a short non-linearizable prefix, reduced to a few ops.
 //!
-//! The explanation blames the last response of the prefix, the *culprit*. That is right only if the contradiction
-//! depends on this response, which is known in three cases:
+//! The explanation blames the last response of the prefix, the *culprit*. That is right only if the
+//! contradiction depends on this response, which is known in three cases:
 //!
 //! - The prefix is the shortest invalid one, in the whole history or in a [window](super::window).
 //! - A rule or a precheck has objected to the response.
@@ -155,8 +155,8 @@ fn without_culprit(needed: usize, first_suspect: u64, cut: u64) -> Explanation {
     Explanation { sentence, named: Vec::new() }
 }
 
-/// The numbers of ops to search for an earlier contradiction if there is no time to search all of them. A small window
-/// comes first, because timeouts can make even a few hundred ops hard to search.
+/// The numbers of ops to search for an earlier contradiction if there is no time to search all of them. A
+/// small window comes first, because timeouts can make even a few hundred ops hard to search.
 const WINDOWS: [usize; 3] = [16, 64, 256];
 
 /// The maximum length of a prefix that is searched just to find its possible states.
@@ -165,7 +165,8 @@ const MAX_OPS_TO_SEARCH: usize = 32;
 /// The minimum number of ops to show for a prefix that could not be reduced.
 const SHOWN_IF_NOT_REDUCED: usize = 12;
 
-/// The ops that are needed or named. If none is needed, also those that ended last, back to the line `first_suspect`.
+/// The ops that are needed or named. If none is needed, also those that ended last, back to the line
+/// `first_suspect`.
 fn shown<M: Model>(
     refuted: &Refuted<'_, M>,
     needed: &[usize],

@@ -1,7 +1,7 @@
 //! Compares each precheck with the plain search, on random histories and from several initial states.
 //!
-//! A violation must list responses that have no order by themselves. That also shows that a precheck never objects to
-//! a valid history.
+//! A violation must list responses that have no order by themselves. That also shows that a precheck never
+//! objects to a valid history.
 
 use std::cell::Cell;
 use std::fmt::Debug;
@@ -18,7 +18,8 @@ use crate::span::{Span, by_key, spans};
 use crate::testing::Mutant;
 use crate::testing::brute_force::{cases, runner};
 
-/// Asserts that every violation is a contradiction, and that the precheck finds at least half of all contradictions.
+/// Asserts that every violation is a contradiction, and that the precheck finds at least half of all
+/// contradictions.
 pub(crate) fn assert_is_sound<M: Model<Op: Debug + Operation<Ret: Debug>>>(
     model: &M,
     precheck: &Precheck<M>,

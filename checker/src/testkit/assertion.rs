@@ -14,8 +14,8 @@ const MAX_NAME_LENGTH: usize = 100;
 ///
 /// # Panics
 ///
-/// Panics on every [`CheckError`], including an empty history and a check that gave up. For a violation, the message
-/// shows the contradiction and the path of an HTML report. See [`Model::report_dir`].
+/// Panics on every [`CheckError`], including an empty history and a check that gave up. For a violation, the
+/// message shows the contradiction and the path of an HTML report. See [`Model::report_dir`].
 #[track_caller]
 pub fn assert_linearizable<Op, Ret>(model: &Model<Op, Ret>, history: &History<Op, Ret>) {
     let violation = match model.check(history) {

@@ -8,7 +8,8 @@ use crate::assessment::Assessment;
 use crate::evidence::draw::{html, text};
 use crate::verdict::{Why, Witness};
 
-/// The reason why a history didn't pass. Only [`NotLinearizable`](CheckError::NotLinearizable) proves a violation.
+/// The reason why a history didn't pass. Only [`NotLinearizable`](CheckError::NotLinearizable) proves a
+/// violation.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum CheckError {
@@ -26,7 +27,8 @@ pub enum CheckError {
     /// Some operations have a key and others don't, so the keys may not be independent.
     #[error("only some operations have a key\n  hint: use `for_key` for all operations, or for none")]
     MixedKeys,
-    /// The history is malformed, or breaks an assumption of a built-in checker, for example that values are unique.
+    /// The history is malformed, or breaks an assumption of a built-in checker, for example that values are
+    /// unique.
     #[error("the checker doesn't support this history: {0}")]
     Unsupported(String),
     /// The search reached its time limit.
@@ -90,8 +92,8 @@ impl Violation {
         &self.html
     }
 
-    /// Returns the `invoked.index` of each operation whose result is part of the contradiction, in ascending order.
-    /// The list is empty if the checker couldn't identify them.
+    /// Returns the `invoked.index` of each operation whose result is part of the contradiction, in ascending
+    /// order. The list is empty if the checker couldn't identify them.
     pub fn invocations(&self) -> &[u64] {
         &self.invocations
     }

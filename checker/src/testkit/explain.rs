@@ -61,7 +61,8 @@ pub(super) fn violation(history: &History<Plain, Answered>, contradiction: &Cont
         }
         let mut sentences = sentences(&ops, end, blame);
 
-        // A preempted call can overlap thousands of others. Prefer those that were still running when it returned.
+        // A preempted call can overlap thousands of others. Prefer those that were still running when it
+        // returned.
         let overlaps =
             |op: &WitnessOp| op.standing == Standing::Open || op.completed > Some(last.invoked.index);
         let mut overlapping: Vec<_> =

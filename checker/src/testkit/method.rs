@@ -89,7 +89,8 @@ impl<Op: Operation, C: Checker<Op, Op::Ret>> Method<Op, Op::Ret> for ByChecker<C
     }
 }
 
-/// An operation without a key, such as `clear`, may affect all keys. Checking it separately would give wrong verdicts.
+/// An operation without a key, such as `clear`, may affect all keys. Checking it separately would give wrong
+/// verdicts.
 fn reject_mixed_keys<'a, Op: 'a, Ret: 'a>(
     attempts: impl Iterator<Item = &'a Attempt<Op, Ret>>,
 ) -> Result<(), CheckError> {
@@ -98,7 +99,8 @@ fn reject_mixed_keys<'a, Op: 'a, Ret: 'a>(
     if has_key.all(|other| Some(other) == first) { Ok(()) } else { Err(CheckError::MixedKeys) }
 }
 
-/// Checkers rely on the file parser to reject, say, a read that returned `Written`. A recorded history isn't parsed.
+/// Checkers rely on the file parser to reject, say, a read that returned `Written`. A recorded history isn't
+/// parsed.
 fn reject_mismatched_results<Op: Operation>(history: &History<Op, Op::Ret>) -> Result<(), CheckError> {
     for attempt @ Attempt { op, invoked, .. } in &history.attempts {
         let Some(result) = attempt.ret() else { continue };
@@ -112,8 +114,8 @@ fn reject_mismatched_results<Op: Operation>(history: &History<Op, Op::Ret>) -> R
     Ok(())
 }
 
-/// A queue whose `pop` always times out contradicts nothing. We can't tell which operations observe the state, so every
-/// variant of `Op` that was invoked must have succeeded once.
+/// A queue whose `pop` always times out contradicts nothing. We can't tell which operations observe the
+/// state, so every variant of `Op` that was invoked must have succeeded once.
 fn require_success_of_each_kind<Op: Debug, Ret>(history: &History<Op, Ret>) -> Result<(), CheckError> {
     let successes = history.attempts.iter().filter(|attempt| attempt.ret().is_some());
     let kinds: FxHashSet<_> = successes.map(|attempt| discriminant(&attempt.op)).collect();

@@ -1,6 +1,7 @@
 //! Linearizability checks for ordinary tests.
 //!
-//! Describe the expected behavior with a [`Model`]. To look for races in a concurrent type, pass it to a [`Stress`] test.
+//! Describe the expected behavior with a [`Model`]. To look for races in a concurrent type, pass it to a
+//! [`Stress`] test.
 //!
 //! To control the threads or tasks yourself, record their calls with a [`Recorder`], and end the test
 //! with [`assert_linearizable`]. The guide in `docs/guides/library.md` also covers async code and timeouts.

@@ -22,10 +22,11 @@ pub struct Model<Op, Ret> {
 }
 
 impl<Op: Eq + Hash + Debug, Ret: Eq + Hash + Debug> Model<Op, Ret> {
-    /// Creates a model from an initial state, and a function that executes one operation and returns its result.
+    /// Creates a model from an initial state, and a function that executes one operation and returns its
+    /// result.
     ///
-    /// `step` must depend only on its arguments. The checker also tries orders that never happened, so `step` must
-    /// accept every operation in every state. It doesn't need to handle timeouts or failures.
+    /// `step` must depend only on its arguments. The checker also tries orders that never happened, so `step`
+    /// must accept every operation in every state. It doesn't need to handle timeouts or failures.
     pub fn new<State>(initial: State, step: impl Fn(&mut State, &Op) -> Ret + Send + Sync + 'static) -> Self
     where
         State: Clone + Eq + Hash + Send + Sync + 'static,
@@ -33,8 +34,8 @@ impl<Op: Eq + Hash + Debug, Ret: Eq + Hash + Debug> Model<Op, Ret> {
         Model::with_method(BySteps { initial, step: Deterministic(step) })
     }
 
-    /// Creates a model whose `step` returns every allowed pair of next state and result. If it returns none, the
-    /// operation can't take effect in that state, like a blocking `lock` of a held mutex.
+    /// Creates a model whose `step` returns every allowed pair of next state and result. If it returns none,
+    /// the operation can't take effect in that state, like a blocking `lock` of a held mutex.
     ///
     /// ```
     /// # use checker::testkit::{Model, Recorder, assert_linearizable};
@@ -95,8 +96,8 @@ impl<Op, Ret> Model<Op, Ret> {
         self
     }
 
-    /// Sets where a failed assertion saves its HTML report. The default is `target/linearizability`, or the system's
-    /// temporary directory if the program runs from outside Cargo's target directory.
+    /// Sets where a failed assertion saves its HTML report. The default is `target/linearizability`, or the
+    /// system's temporary directory if the program runs from outside Cargo's target directory.
     #[must_use]
     pub fn report_dir(mut self, directory: impl Into<PathBuf>) -> Self {
         self.report_dir = Some(directory.into());

@@ -19,11 +19,13 @@ pub(super) enum Expect {
     MaybeNoEffect,
 }
 
-/// The constraints on one operation. A list of calls has the same positions as the operations of its [`Partition`].
+/// The constraints on one operation. A list of calls has the same positions as the operations of its
+/// [`Partition`].
 #[derive(Clone, Copy)]
 pub(super) struct Call {
     pub invoked: u64,
-    /// The index by which the operation must have taken effect. Without it, the operation may never take effect.
+    /// The index by which the operation must have taken effect. Without it, the operation may never take
+    /// effect.
     pub deadline: Option<u64>,
     /// The index at which the client stopped waiting.
     pub completed: Option<u64>,
@@ -139,8 +141,8 @@ fn respects_real_time(calls: &[Call], order: &[usize]) -> bool {
     calls.iter().zip(is_placed).all(|(call, is_placed)| is_placed || call.deadline.is_none())
 }
 
-/// Executes the first `steps` classes of the table, and returns the initial state and the state after each step.
-/// It backtracks if a step has several outcomes.
+/// Executes the first `steps` classes of the table, and returns the initial state and the state after each
+/// step. It backtracks if a step has several outcomes.
 pub(super) fn replay(table: &mut dyn StateTable, steps: usize) -> Result<Vec<StateId>, Stop> {
     let mut path = Vec::new();
     let mut visited = FxHashSet::default();

@@ -1,8 +1,9 @@
 //! Records operations from many threads or tasks.
 //!
-//! Events are ordered by a counter behind a mutex, never by a clock. An invocation is counted before its call starts,
-//! and a completion after its call returns. So if the history says that one operation ended before another began, the
-//! first call really happened before the second. A delay only widens an interval, and can't cause a false alarm.
+//! Events are ordered by a counter behind a mutex, never by a clock. An invocation is counted before its call
+//! starts, and a completion after its call returns. So if the history says that one operation ended before
+//! another began, the first call really happened before the second. A delay only widens an interval, and
+//! can't cause a false alarm.
 
 use std::fmt::Display;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -56,8 +57,8 @@ impl<Op, Ret> Recorder<Op, Ret> {
 
     /// Returns a clone that records its operations under `key`.
     ///
-    /// Each key is checked separately against its own copy of the model, which is much faster than one model of a whole
-    /// map. Two keys are the same if they display as the same string.
+    /// Each key is checked separately against its own copy of the model, which is much faster than one model
+    /// of a whole map. Two keys are the same if they display as the same string.
     #[must_use]
     pub fn for_key(&self, key: impl Display) -> Self {
         Recorder { log: Arc::clone(&self.log), key: Some(Key::new(key.to_string())) }
@@ -74,10 +75,11 @@ impl<Op, Ret> Recorder<Op, Ret> {
         result
     }
 
-    /// Awaits `call`, and records and returns its result. If the future is cancelled or panics, the outcome is unknown.
+    /// Awaits `call`, and records and returns its result. If the future is cancelled or panics, the outcome
+    /// is unknown.
     ///
-    /// `call` is a closure because some clients send their request as soon as they create a future. That must happen
-    /// after the invocation is recorded.
+    /// `call` is a closure because some clients send their request as soon as they create a future. That must
+    /// happen after the invocation is recorded.
     pub async fn record_async<F: IntoFuture<Output = Ret>>(&self, op: Op, call: impl FnOnce() -> F) -> Ret
     where
         Ret: Clone,
@@ -106,7 +108,8 @@ impl<Op, Ret> Recorder<Op, Ret> {
         PendingOp { recorder: self.clone(), position, thread, outcome: None }
     }
 
-    /// Returns a copy of the history so far, for all keys. Operations that are still running have an unknown outcome.
+    /// Returns a copy of the history so far, for all keys. Operations that are still running have an unknown
+    /// outcome.
     pub fn history(&self) -> History<Op, Ret>
     where
         Op: Clone,
@@ -150,7 +153,8 @@ impl<Op, Ret> PendingOp<Op, Ret> {
         self.outcome = Some(Outcome::Ok(result));
     }
 
-    /// Records that the operation didn't take effect and never will. If in doubt, use [`info`](PendingOp::info).
+    /// Records that the operation didn't take effect and never will. If in doubt, use
+    /// [`info`](PendingOp::info).
     pub fn fail(mut self, error: impl Display) {
         self.outcome = Some(Outcome::Fail(error.to_string()));
     }

@@ -1,8 +1,9 @@
 //! Divides the budget among keys and search strategies.
 //!
-//! We know nothing about a user's data type, so we can't predict which strategy will be fast or which key will be hard.
-//! They all take turns instead, with a step limit that grows in each round. A hard key therefore can't hide a simple
-//! violation on another key, and the winner doesn't depend on thread scheduling.
+//! We know nothing about a user's data type, so we can't predict which strategy will be fast or which key
+//! will be hard. They all take turns instead, with a step limit that grows in each round. A hard key
+//! therefore can't hide a simple violation on another key, and the winner doesn't depend on thread
+//! scheduling.
 
 use super::problem::{Call, Decision, Expect, Partition, solve};
 use crate::engine::meter::{Meter, Stop};
@@ -14,7 +15,8 @@ use crate::verdict::Why;
 const FIRST_STEPS_PER_OP: u64 = 64;
 /// The factor by which the step limit grows in each round.
 const GROWTH: u64 = 4;
-/// A step of the frontier engine tries every pending operation, so it costs about this many depth-first steps.
+/// A step of the frontier engine tries every pending operation, so it costs about this many depth-first
+/// steps.
 const FRONTIER_STEP_COST: u64 = 4;
 
 #[derive(Clone, Copy)]
@@ -23,8 +25,9 @@ enum Strategy {
     DepthFirst,
     /// The frontier engine, which is fast if there are few states and many timeouts, as in a register.
     Frontier,
-    /// Assumes that an operation which timed out took effect within `grace` further events, or never. Old timeouts then
-    /// no longer multiply the orders. An order found this way is valid, but finding none proves nothing.
+    /// Assumes that an operation which timed out took effect within `grace` further events, or never. Old
+    /// timeouts then no longer multiply the orders. An order found this way is valid, but finding none proves
+    /// nothing.
     ExpiringTimeouts { grace: u64 },
 }
 

@@ -13,7 +13,8 @@ use crate::engine::numbering::{ClassId, Next, Numbers, StateId, States};
 
 /// A step function of either kind.
 pub(super) trait Step<State, Op, Ret> {
-    /// Calls `visit` with each possible next state and result. `scratch` is a spare state whose memory can be reused.
+    /// Calls `visit` with each possible next state and result. `scratch` is a spare state whose memory can be
+    /// reused.
     fn outcomes(&self, state: &State, op: &Op, scratch: &mut State, visit: impl FnMut(&State, Ret));
 }
 
@@ -165,7 +166,8 @@ where
     }
 }
 
-/// A hasher that also counts its input. `Hash` visits all of a state's data, so users needn't report its size.
+/// A hasher that also counts its input. `Hash` visits all of a state's data, so users needn't report its
+/// size.
 #[derive(Default)]
 struct SizeHasher {
     hasher: FxHasher,

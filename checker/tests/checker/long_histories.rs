@@ -138,7 +138,8 @@ fn respond_as_register(state: &Option<u64>, op: &Op) -> Ret {
     }
 }
 
-/// Adds an op with an impossible response, and returns its number. This relies on no op with the value 0 timing out.
+/// Adds an op with an impossible response, and returns its number. This relies on no op with the value 0
+/// timing out.
 fn plant(clients: &mut Clients<Register>, wrong: Wrong) -> usize {
     clients.run_alone(Op::Write(0));
     if wrong == Wrong::WriteUsedTwice {
@@ -169,8 +170,8 @@ fn plant(clients: &mut Clients<Register>, wrong: Wrong) -> usize {
     op
 }
 
-/// Generates a history with one impossible response, and returns the line of that response too. The seed chooses the
-/// kind of response, whether values are unique, and whether about 20 ops time out.
+/// Generates a history with one impossible response, and returns the line of that response too. The seed
+/// chooses the kind of response, whether values are unique, and whether about 20 ops time out.
 fn broken_register(ops: u32, seed: usize) -> (History<Op, Ret>, u64) {
     let wrong = KINDS[seed % KINDS.len()];
     let has_timeouts = (seed / KINDS.len()).is_multiple_of(2);

@@ -1,3 +1,4 @@
-//! Tests with long histories, which need an optimized build. The other integration tests are in `library-tests`.
+//! Tests with long histories, which need an optimized build. The other integration tests are in
+//! `library-tests`.
 
 mod long_histories;

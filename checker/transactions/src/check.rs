@@ -118,7 +118,8 @@ impl Check {
         self.find_with_violations(history, budget).0
     }
 
-    /// Checks a complete history, and also returns its violations. The verdict has the witness of the first one.
+    /// Checks a complete history, and also returns its violations. The verdict has the witness of the first
+    /// one.
     fn find_with_violations(
         &self,
         history: &History<Txn, TxnRead>,

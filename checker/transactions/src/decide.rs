@@ -1,7 +1,8 @@
-//! Decides one level for the transactions of one database: which searches run, in which order, and for how long.
+//! Decides one level for the transactions of one database: which searches run, in which order, and for how
+//! long.
 //!
-//! Stronger levels are searched first. A report names the strongest level that is not refuted, and a stronger level has
-//! more dependencies, which make its search easier. Only the requested level may use up the budget.
+//! Stronger levels are searched first. A report names the strongest level that is not refuted, and a stronger
+//! level has more dependencies, which make its search easier. Only the requested level may use up the budget.
 
 use checker::{IsolationAnomaly, Why as Limit, Witness};
 use history::{Key, Seen};
@@ -63,7 +64,8 @@ pub(crate) struct Searches<'a> {
 }
 
 impl<'a> Searches<'a> {
-    /// Infers the dependencies and finds their cycles. That needs no search, so it is done even if no time is left.
+    /// Infers the dependencies and finds their cycles. That needs no search, so it is done even if no time is
+    /// left.
     pub(crate) fn new(
         transactions: &'a [&'a Transaction],
         registers: &FxHashSet<&Key>,
@@ -169,8 +171,8 @@ impl<'a> Searches<'a> {
     }
 }
 
-/// Sorts violations with the worst first, and keeps one of each kind. One incident often forms several kinds of cycle, so
-/// this also drops a violation that shares a transaction with a worse one.
+/// Sorts violations with the worst first, and keeps one of each kind. One incident often forms several kinds
+/// of cycle, so this also drops a violation that shares a transaction with a worse one.
 pub(crate) fn distinct(mut violations: Vec<Violation>) -> Vec<Violation> {
     violations.sort_by_key(|violation| violation.kind);
     let mut kinds = FxHashSet::default();

@@ -1,7 +1,7 @@
 //! Writes of null, which delete a register.
 //!
-//! A read of an absent key may then follow a deletion, or show the initial state. That is the case of a value that was
-//! written more than once, so absence becomes a value like any other.
+//! A read of an absent key may then follow a deletion, or show the initial state. That is the case of a value
+//! that was written more than once, so absence becomes a value like any other.
 
 use history::{History, MicroOp, Outcome, Seen, Txn, TxnRead, null_number};
 

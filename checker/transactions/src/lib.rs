@@ -1,24 +1,24 @@
 //! Checks whether a history of transactions satisfies an isolation level.
 //!
 //! The definitions come from Adya, Liskov and O'Neil (2000). The values that clients read reveal dependencies
-//! between transactions. T1 must precede T2 if T2 overwrote T1's write, read T1's write, or overwrote a value that
-//! T1 read. A cycle of these dependencies is an *anomaly*, and its edge types determine which levels it violates.
-//! Cycle detection follows Elle (Kingsbury and Alvaro, 2020).
+//! between transactions. T1 must precede T2 if T2 overwrote T1's write, read T1's write, or overwrote a value
+//! that T1 read. A cycle of these dependencies is an *anomaly*, and its edge types determine which levels it
+//! violates. Cycle detection follows Elle (Kingsbury and Alvaro, 2020).
 //!
-//! Finding no cycle doesn't prove that a history is valid. Reads of a register reveal only part of the order of its
-//! writes, so some dependencies stay hidden. A *valid* verdict therefore needs a witness: an order of the
-//! transactions that explains every read. A search either finds such an order or proves that none exists.
+//! Finding no cycle doesn't prove that a history is valid. Reads of a register reveal only part of the order
+//! of its writes, so some dependencies stay hidden. A *valid* verdict therefore needs a witness: an order of
+//! the transactions that explains every read. A search either finds such an order or proves that none exists.
 //!
 //! `check` uses the modules in this order:
-//! - `greedy` tries to build a witness for a list-append history without searching. It uses the compact history
-//!   representation from `packed`.
+//! - `greedy` tries to build a witness for a list-append history without searching. It uses the compact
+//!   history representation from `packed`.
 //! - `inferred`, `lists`, `registers` and `time` infer dependencies, and find reads that no write explains.
 //! - `graph` and `cycles` find dependency cycles.
-//! - `search` looks for a witness if the earlier steps reached no verdict, and `uncommitted` checks the weakest
-//!   isolation level. `decide` chooses which searches to run.
+//! - `search` looks for a witness if the earlier steps reached no verdict, and `uncommitted` checks the
+//!   weakest isolation level. `decide` chooses which searches to run.
 //! - `replay` verifies a witness, and `explain` describes an anomaly in a sentence.
-//! - `durability` finds committed writes that are missing at the end of the history. This check applies to every
-//!   isolation level.
+//! - `durability` finds committed writes that are missing at the end of the history. This check applies to
+//!   every isolation level.
 //!
 //! The `checker` crate checks linearizability, and the `history` crate reads history files.
 #![forbid(unsafe_code)]

@@ -1,7 +1,7 @@
 //! Verifies the witness of a *valid* verdict by replaying the transactions in order and checking every read.
 //!
-//! This is the definition of each level from read committed up. It shares no code with the modules that find an order,
-//! so a bug in them cannot make a history valid.
+//! This is the definition of each level from read committed up. It shares no code with the modules that find
+//! an order, so a bug in them cannot make a history valid.
 
 use std::borrow::Cow;
 
@@ -149,7 +149,8 @@ impl Database<'_> {
     fn explains_reads(&self, transaction: &Transaction) -> bool {
         // The transaction's own view of the keys that it has written so far.
         let mut own: FxHashMap<&Key, Seen> = FxHashMap::default();
-        // Only keys that are read after a write are copied: a long list that is only appended to would cost too much.
+        // Only keys that are read after a write are copied: a long list that is only appended to would cost
+        // too much.
         let is_read = |op: &&MicroOp| matches!(op, MicroOp::Read(_));
         let after_first_write = transaction.op.0.iter().skip_while(is_read);
         let read_later: FxHashSet<&Key> = after_first_write.filter(is_read).map(key_of).collect();
@@ -187,7 +188,8 @@ impl Database<'_> {
         is_same(self.initial, seen) || is_of_this_key && self.versions.contains(&(key.clone(), version(seen)))
     }
 
-    /// Applies the writes of a transaction. Returns `false` if another one has written one of its keys since its start.
+    /// Applies the writes of a transaction. Returns `false` if another one has written one of its keys since
+    /// its start.
     fn commit(&mut self, transaction: &Transaction, start: u32, place: u32) -> bool {
         for op in &transaction.op.0 {
             let (MicroOp::Append(key, _) | MicroOp::Write(key, _)) = op else { continue };

@@ -1,4 +1,5 @@
-//! A crate depends on lower layers only, and pure crates do no I/O. The [`modules`] of `runner` and of the program have layers, too.
+//! A crate depends on lower layers only, and pure crates do no I/O. The [`modules`] of `runner` and of the
+//! program have layers, too.
 //!
 //! The rules come from the tables in `contributing/architecture.md`, so the page cannot go out of date.
 #![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]

@@ -1,7 +1,7 @@
 //! No link is broken, and quoted code matches its source.
 //!
-//! A fenced block right below a line `<!-- quote: PATH -->` must appear in that file, line by line. Indentation is
-//! ignored, and a line `…` matches any lines.
+//! A fenced block right below a line `<!-- quote: PATH -->` must appear in that file, line by line.
+//! Indentation is ignored, and a line `…` matches any lines.
 #![expect(clippy::unwrap_used, reason = "a panic fails the test")]
 
 use std::fs;

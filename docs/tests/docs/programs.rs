@@ -16,7 +16,8 @@ fn root_file(target: &Value) -> PathBuf {
     fs::canonicalize(target["src_path"].as_str().unwrap()).unwrap()
 }
 
-/// The names of a crate's integration test binaries. A target that builds another crate's unit tests doesn't count.
+/// The names of a crate's integration test binaries. A target that builds another crate's unit tests doesn't
+/// count.
 fn test_programs(package: &Value) -> Vec<&str> {
     let tests = test_targets(package).filter(|target| !root_file(target).ends_with("src/lib.rs"));
     tests.map(|target| target["name"].as_str().unwrap()).collect()

@@ -35,8 +35,8 @@ pub(super) struct CacheArgs {
     #[arg(long, value_name = "SYSTEM", value_parser = ["redis"])]
     against: Option<String>,
 
-    /// Compare an unsharded cluster, at its primary and through a relay, with a sharded cluster; uses 3 nodes by
-    /// default
+    /// Compare an unsharded cluster, at its primary and through a relay, with a sharded cluster; uses 3 nodes
+    /// by default
     #[arg(long, conflicts_with_all = ["against", "memory", "failover", "invalidations"])]
     unsharded: bool,
 

@@ -1,7 +1,7 @@
 //! `harness bench`: measures the performance of the built-in servers and of the checker.
 //!
-//! Each benchmark has its own module: `raft`, `cache`, `event_store` and `checker`. The Raft and cache benchmarks can
-//! also measure another system for comparison.
+//! Each benchmark has its own module: `raft`, `cache`, `event_store` and `checker`. The Raft and cache
+//! benchmarks can also measure another system for comparison.
 #![forbid(unsafe_code)]
 
 mod cache;

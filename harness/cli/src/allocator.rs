@@ -20,7 +20,8 @@ static USES_MIMALLOC: LazyLock<bool> = LazyLock::new(|| {
         /// The file name of the first argument. Asking the standard library for it would allocate.
         static program_invocation_short_name: *const c_char;
     }
-    // SAFETY: The C library sets the variable before any code of this program runs, and nothing changes it later.
+    // SAFETY: The C library sets the variable before any code of this program runs, and nothing changes it
+    // later.
     let name = unsafe { program_invocation_short_name };
     // SAFETY: Unless it is null, it points to a string that lasts as long as the process.
     !name.is_null() && matches!(unsafe { CStr::from_ptr(name) }.to_bytes(), b"raft-node" | b"event-store")

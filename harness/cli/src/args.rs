@@ -1,4 +1,5 @@
-//! The arguments of the larger commands. Nothing here runs anything. A small command has its arguments next to its code.
+//! The arguments of the larger commands. Nothing here runs anything. A small command has its arguments next
+//! to its code.
 
 mod common;
 pub(crate) mod help;

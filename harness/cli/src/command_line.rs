@@ -123,7 +123,8 @@ impl Command {
         }
     }
 
-    /// Returns the point at which this command is slow enough to mention the installed binary, if that is faster.
+    /// Returns the point at which this command is slow enough to mention the installed binary, if that is
+    /// faster.
     pub(crate) fn slow_after(&self) -> Option<Threshold> {
         match self {
             Command::Check(_) => Some(Threshold::CpuTime(Duration::from_secs(2))),

@@ -1,7 +1,7 @@
 //! The conditions of a finding in real processes: which faults hit which roles.
 //!
-//! `recheck` counts a pass only if the conditions occurred again, and `search --known` matches only if they hold.
-//! A *target* is a role such as `db`, or a link between roles such as `api->db`.
+//! `recheck` counts a pass only if the conditions occurred again, and `search --known` matches only if they
+//! hold. A *target* is a role such as `db`, or a link between roles such as `api->db`.
 
 pub(crate) mod requests;
 

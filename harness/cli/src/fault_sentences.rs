@@ -12,8 +12,8 @@ use nemesis::{
 
 const PREVIOUS_NODE: &str = "the node that the previous fault hit";
 
-/// Returns the instructions for a step of a schedule. `observed` has the times at which a run has injected and healed it.
-/// Times have this many `decimals`.
+/// Returns the instructions for a step of a schedule. `observed` has the times at which a run has injected
+/// and healed it. Times have this many `decimals`.
 pub(crate) fn instruction(
     step: &AnyStep,
     roles: &Roles,

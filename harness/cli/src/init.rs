@@ -1,5 +1,5 @@
-//! `harness init`: copies a system of the catalogue or an example of the manual, so that the user can change it.
-//! For a Compose file, it drafts a system file instead.
+//! `harness init`: copies a system of the catalogue or an example of the manual, so that the user can change
+//! it. For a Compose file, it drafts a system file instead.
 
 mod examples;
 
@@ -25,7 +25,8 @@ use crate::logging::log_warnings;
 Example:   harness init patroni my-cluster
            harness init compose.yaml")]
 pub(crate) struct InitArgs {
-    /// System or example to copy [see: harness list], or a Compose file; `example` is a small server and its client, in Python
+    /// System or example to copy [see: harness list], or a Compose file; `example` is a small server and its
+    /// client, in Python
     #[arg(value_name = "NAME", default_value = "example")]
     name: String,
 

@@ -1,7 +1,7 @@
 //! Makes the faults of a schedule much longer, so that a recheck doesn't mistake a raised timeout for a fix.
 //!
-//! Time is stretched only while a fault is active. Faults therefore start and end in the same order, and the gaps
-//! between them stay the same.
+//! Time is stretched only while a fault is active. Faults therefore start and end in the same order, and the
+//! gaps between them stay the same.
 
 use std::ops::Range;
 use std::time::Duration;
@@ -13,7 +13,8 @@ const FACTOR: u32 = 20;
 /// A loss at a request often ends in a quick reset, so its long form is a silence of at least this length.
 const SILENCE: Duration = Duration::from_secs(10);
 const MAX_LENGTH: Duration = Duration::from_mins(1);
-/// An unreduced run can have dozens of faults. They share this much time, so that the run fits into a recheck.
+/// An unreduced run can have dozens of faults. They share this much time, so that the run fits into a
+/// recheck.
 const MAX_TOTAL: Duration = Duration::from_mins(10);
 
 /// A schedule whose faults were lengthened.
@@ -31,8 +32,8 @@ impl LongFaults {
         let limit = MAX_TOTAL.checked_div(schedule.steps.len().try_into().ok()?)?.min(MAX_LENGTH);
         let lengthen = |length: Duration| length.saturating_mul(FACTOR).min(limit).max(length);
 
-        // Where faults overlap, the shortest one decides the factor. Otherwise, a short fault within a long one
-        // would hardly grow.
+        // Where faults overlap, the shortest one decides the factor. Otherwise, a short fault within a long
+        // one would hardly grow.
         let periods = schedule.steps.iter().filter_map(period).collect_vec();
         let edges = periods.iter().flat_map(|period| [period.start, period.end]).sorted().dedup();
         let mut additions = Vec::new();
@@ -71,7 +72,8 @@ impl LongFaults {
             if let Start::At(at) = &mut step.start {
                 *at = stretch(*at);
             }
-            // The fault must outlast the system's reaction. The cue stays, because the next step may wait for it.
+            // The fault must outlast the system's reaction. The cue stays, because the next step may wait for
+            // it.
             if let Some(cue) = &mut step.heal_cue {
                 cue.linger = span(length);
             }

@@ -1,9 +1,9 @@
 //! The `harness` binary, which tests distributed systems under faults and checks what their clients saw.
 //!
-//! The binary also contains the built-in servers, and uses `argv[0]` to decide which program to run. For example,
-//! the runner starts a Raft node by running this binary under the name `raft-node`. A run therefore needs only this
-//! one file, and always tests the servers from the same build. Under the name `maelstrom`, the binary acts as
-//! `harness maelstrom`.
+//! The binary also contains the built-in servers, and uses `argv[0]` to decide which program to run. For
+//! example, the runner starts a Raft node by running this binary under the name `raft-node`. A run therefore
+//! needs only this one file, and always tests the servers from the same build. Under the name `maelstrom`,
+//! the binary acts as `harness maelstrom`.
 //!
 //! A panic means that the harness itself failed, so it has its own exit code, which no verdict uses.
 //!
@@ -79,7 +79,8 @@ fn main() -> ExitCode {
         _ => {}
     }
 
-    // Map aborts and panics to the exit code for a harness failure, so that scripts can't mistake them for a verdict.
+    // Map aborts and panics to the exit code for a harness failure, so that scripts can't mistake them for a
+    // verdict.
     abort::exit_on_abort();
     match std::panic::catch_unwind(|| harness(arguments)) {
         Ok(exit) => exit.into(),
@@ -92,13 +93,14 @@ fn words_of(arguments: &[OsString]) -> Vec<String> {
 }
 
 fn harness(mut arguments: Vec<OsString>) -> Exit {
-    // The child processes of `--virtual-time` read their job from standard input, so they skip argument parsing.
+    // The child processes of `--virtual-time` read their job from standard input, so they skip argument
+    // parsing.
     if let Some(exit) = run::virtual_time::helper(&words_of(&arguments)) {
         return exit;
     }
 
-    // Remove secrets from the arguments before any message can print them. `passwords::take` looks for secrets in
-    // `--system`, so first expand any shorthand for that flag.
+    // Remove secrets from the arguments before any message can print them. `passwords::take` looks for
+    // secrets in `--system`, so first expand any shorthand for that flag.
     command_line::expand_shorthands(&mut arguments);
     let json = arguments.iter().take_while(|word| *word != "--").any(|word| word == "--json");
     let password = match passwords::take(&mut arguments) {
@@ -115,8 +117,8 @@ fn harness(mut arguments: Vec<OsString>) -> Exit {
         return search::process::run_case();
     }
 
-    // A build without the `full` feature lacks some commands, and can't parse their flags. If the user asked for
-    // one of those commands, switch to the full build before parsing.
+    // A build without the `full` feature lacks some commands, and can't parse their flags. If the user asked
+    // for one of those commands, switch to the full build before parsing.
     #[cfg(not(feature = "full"))]
     if let Some(command) = partial_build::command(&words) {
         return partial_build::build_and_continue(command).tell_all(json);

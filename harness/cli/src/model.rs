@@ -225,7 +225,8 @@ impl Search<'_> {
         summary
     }
 
-    /// A test case for each profile that was searched. The search skips profiles only after one that is not valid.
+    /// A test case for each profile that was searched. The search skips profiles only after one that is not
+    /// valid.
     fn cases(&self, searched: &[Searched]) -> Vec<TestCase> {
         let case = |row: &Searched| {
             let violation = row.counterexample.as_ref().map(table::Counterexample::summary);

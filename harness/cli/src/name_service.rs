@@ -1,16 +1,17 @@
 //! Keeps a statically linked program from loading modules of the Name Service Switch (NSS).
 //!
-//! The GNU C library looks up hosts, users and the like through the modules that `/etc/nsswitch.conf` names. A module
-//! such as `myhostname` is a shared library. In a static program it brings a second C library into the process, which
-//! is not fully initialized, and the lookup can crash. Since version 2.34, the C library itself contains `files` and
-//! `dns`, so a static program is restricted to these two.
+//! The GNU C library looks up hosts, users and the like through the modules that `/etc/nsswitch.conf` names.
+//! A module such as `myhostname` is a shared library. In a static program it brings a second C library into
+//! the process, which is not fully initialized, and the lookup can crash. Since version 2.34, the C library
+//! itself contains `files` and `dns`, so a static program is restricted to these two.
 //!
 //! This module must stay in the program's own crate: the wheel compiles no other crate with `crt-static`.
 #![expect(unsafe_code, reason = "no crate offers a safe form of this function of the C library")]
 
 use std::ffi::{CStr, c_char, c_int};
 
-/// The sources of each database in nsswitch.conf(5). All databases are listed, because a dependency may use any.
+/// The sources of each database in nsswitch.conf(5). All databases are listed, because a dependency may use
+/// any.
 const SOURCES: &[(&CStr, &CStr)] = &[
     (c"aliases", c"files"),
     (c"ethers", c"files"),
@@ -29,11 +30,13 @@ const SOURCES: &[(&CStr, &CStr)] = &[
 ];
 
 unsafe extern "C" {
-    /// Overrides a line of `/etc/nsswitch.conf` for this process, and returns 0 on success. Declared in `<nss.h>`.
+    /// Overrides a line of `/etc/nsswitch.conf` for this process, and returns 0 on success. Declared in
+    /// `<nss.h>`.
     fn __nss_configure_lookup(database: *const c_char, sources: *const c_char) -> c_int;
 }
 
-/// Restricts a static program to the built-in sources. A dynamically linked program keeps the machine's configuration.
+/// Restricts a static program to the built-in sources. A dynamically linked program keeps the machine's
+/// configuration.
 ///
 /// Must be called before the program starts a thread.
 pub(crate) fn restrict_if_static() {
@@ -41,7 +44,8 @@ pub(crate) fn restrict_if_static() {
         return;
     }
     for (database, sources) in SOURCES {
-        // SAFETY: both strings are static and end with NUL. `main` calls this first, so no lookup runs concurrently.
+        // SAFETY: both strings are static and end with NUL. `main` calls this first, so no lookup runs
+        // concurrently.
         let status = unsafe { __nss_configure_lookup(database.as_ptr(), sources.as_ptr()) };
         assert_eq!(status, 0, "cannot configure the NSS database {database:?}");
     }

@@ -1,8 +1,8 @@
 //! Handles the commands and servers that are missing from a build without the `full` feature.
 //!
-//! `cargo harness` uses such a *partial build* because it halves the wait for the first test result. When the user
-//! asks for a missing command or server, this module builds the full program with Cargo, and then executes it in
-//! place of the current process. An installed binary never builds anything.
+//! `cargo harness` uses such a *partial build* because it halves the wait for the first test result. When the
+//! user asks for a missing command or server, this module builds the full program with Cargo, and then
+//! executes it in place of the current process. An installed binary never builds anything.
 
 use std::env;
 use std::ffi::OsStr;
@@ -32,7 +32,8 @@ pub(crate) const COMMANDS: [(&str, &str); 7] = [
 /// The Cargo configuration with which to build the full program.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Build {
-    /// A build that saves time by reusing the libraries that were compiled for the partial build and the tests.
+    /// A build that saves time by reusing the libraries that were compiled for the partial build and the
+    /// tests.
     Quick,
     /// The same binary that `cargo install` produces.
     Release,
@@ -41,8 +42,8 @@ enum Build {
 impl Build {
     /// Chooses which build should run a command. `words` is the command line, including the program name.
     fn for_command_line(words: &[String], is_quick_build: bool) -> Build {
-        // The quick build compiles fast but runs too slowly for meaningful benchmarks, so `bench` gets the release
-        // build. `bench --help` measures nothing, so the quick build is enough.
+        // The quick build compiles fast but runs too slowly for meaningful benchmarks, so `bench` gets the
+        // release build. `bench --help` measures nothing, so the quick build is enough.
         let is_help = words.iter().any(|word| ["help", "--help", "-h"].contains(&word.as_str()));
         let is_benchmark = command(words) == Some("bench") && !is_help;
         if is_quick_build && !is_benchmark { Build::Quick } else { Build::Release }
@@ -64,8 +65,8 @@ impl Build {
     }
 }
 
-/// Returns the name of the requested command if this build lacks it. Asking for help, as in `harness help bench`,
-/// also counts as a request.
+/// Returns the name of the requested command if this build lacks it. Asking for help, as in
+/// `harness help bench`, also counts as a request.
 pub(crate) fn command(words: &[String]) -> Option<&str> {
     let mut words = words.iter().skip(1).map(String::as_str).skip_while(|word| *word == "help");
     words.next().filter(|first| COMMANDS.iter().any(|(name, _)| name == first))
@@ -95,7 +96,8 @@ pub(crate) fn build_and_continue(part: &str) -> Refusal {
     let build = Build::for_command_line(&crate::words_of(&arguments), IS_QUICK_BUILD);
     let name = build.name();
 
-    // Build in a separate step, so that a build failure is not mistaken for the exit code of the full program.
+    // Build in a separate step, so that a build failure is not mistaken for the exit code of the full
+    // program.
     let notice = format!("`{part}` needs {name}, which takes several minutes the first time");
     let failure = match run_with_notice(cargo_command(&cargo, "build", build, &package), &notice) {
         Ok(status) if status.success() => None,
@@ -129,8 +131,8 @@ fn cargo_command(cargo: &OsStr, subcommand: &str, build: Build, package: &OsStr)
     let mut cargo = Command::new(cargo);
     cargo.arg(subcommand).args(build.flags()).args(["--bin", "harness", "--manifest-path"]);
     cargo.arg(Path::new(package).join("Cargo.toml"));
-    // The build script of `ring` depends on variables that Cargo set for this process. If the nested Cargo inherited
-    // them, the next `cargo test` would recompile `ring` and everything that depends on it.
+    // The build script of `ring` depends on variables that Cargo set for this process. If the nested Cargo
+    // inherited them, the next `cargo test` would recompile `ring` and everything that depends on it.
     for (name, _) in env::vars_os() {
         if ["CARGO_MANIFEST_", "CARGO_PKG_"].iter().any(|prefix| name.to_string_lossy().starts_with(prefix)) {
             cargo.env_remove(name);

@@ -17,8 +17,8 @@ const PASSING_ON: [&str; 4] = ["crash", "maelstrom", "challenge", "course"];
 /// The values of these flags are for programs and nodes, too.
 const FLAGS_PASSING_ON: [&str; 3] = ["--set", "--toxiproxy", "--model-program"];
 
-/// Removes the password from the URL of `--system`, and returns it. A URL that stands elsewhere by mistake loses its
-/// password, too, since the error about it repeats it.
+/// Removes the password from the URL of `--system`, and returns it. A URL that stands elsewhere by mistake
+/// loses its password, too, since the error about it repeats it.
 pub(crate) fn take(arguments: &mut [OsString]) -> Result<Option<Password>, Refusal> {
     let is_drop_in = arguments.first().is_some_and(|name| name.to_string_lossy().ends_with("maelstrom"));
     let command = arguments.get(1).map(|command| command.to_string_lossy());
@@ -46,8 +46,8 @@ pub(crate) fn take(arguments: &mut [OsString]) -> Result<Option<Password>, Refus
     Ok(password)
 }
 
-/// If `--set` gives a secret, starts this program again with that value in an environment variable. Returns only if
-/// there is no such setting, or with an error.
+/// If `--set` gives a secret, starts this program again with that value in an environment variable. Returns
+/// only if there is no such setting, or with an error.
 pub(crate) fn move_secret_settings(words: &[String]) -> Result<(), Refusal> {
     let command = words.get(1).map_or("", String::as_str);
     // The position and the value of each use of a flag.

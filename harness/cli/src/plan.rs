@@ -1,8 +1,8 @@
 //! Turns a case into the plan for a run.
 //!
-//! A case holds only the flags that the user chose or the harness generated. This module fills in the rest, first
-//! from the system's defaults and then from the harness's defaults. It also validates the resulting flags, so that a
-//! mistake such as an unsupported fault is reported before any node starts.
+//! A case holds only the flags that the user chose or the harness generated. This module fills in the rest,
+//! first from the system's defaults and then from the harness's defaults. It also validates the resulting
+//! flags, so that a mistake such as an unsupported fault is reported before any node starts.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -52,7 +52,8 @@ fn find_system(name: &str, overrides: &Overrides) -> Result<Arc<dyn System>, Ref
     })
 }
 
-/// Resolves a case into a plan and its settings. Returns an error if the flags are invalid or don't fit the system.
+/// Resolves a case into a plan and its settings. Returns an error if the flags are invalid or don't fit the
+/// system.
 pub(crate) fn resolve(case: &Case) -> Result<(Plan, Settings), Refusal> {
     // Find the system and its layout first, because most defaults depend on them.
     let mut args = case.flags();
@@ -81,7 +82,8 @@ pub(crate) fn resolve(case: &Case) -> Result<(Plan, Settings), Refusal> {
     if let Some(clients) = system.usual_clients() {
         args.common.default_concurrency(clients);
     }
-    // If clients can't request an isolation level from this system, `--isolation` only selects the level to check.
+    // If clients can't request an isolation level from this system, `--isolation` only selects the level to
+    // check.
     let level = args.expect.iter().filter_map(|expected| expected.level()).at_most_one();
     let level = level.map_err(|_| Refusal::wrong("--expect: only one isolation level can be checked"))?;
     let isolation = args.isolation.map(|level| level.0);
@@ -107,8 +109,8 @@ pub(crate) fn resolve(case: &Case) -> Result<(Plan, Settings), Refusal> {
     let rhythm = args.interval.as_deref().map_or(Ok(Rhythm::default()), rhythm)?;
     let time_limit = time_limit(&args, &faults, rhythm, &*system, &layout, &overrides)?;
 
-    // Drop any of the system's default flags that the workload doesn't accept. Flags from the case are never dropped,
-    // because the user should get an error for passing an unsupported flag.
+    // Drop any of the system's default flags that the workload doesn't accept. Flags from the case are never
+    // dropped, because the user should get an error for passing an unsupported flag.
     let entry = common.registered_workload()?;
     let guarantees = args.expect.iter().filter_map(|expected| expected.guarantee());
     let flags = default_flags
@@ -122,9 +124,9 @@ pub(crate) fn resolve(case: &Case) -> Result<(Plan, Settings), Refusal> {
     // Anything that is still unset gets the harness's own default.
     let default = Plan::default();
     let plan = Plan {
-        // The next three fields are informational copies for systems and clients. The run itself takes its workload and
-        // faults from `overrides`. These fields can only represent built-in workloads and faults, so if the workload
-        // isn't built in, `workload` holds the default as a placeholder.
+        // The next three fields are informational copies for systems and clients. The run itself takes its
+        // workload and faults from `overrides`. These fields can only represent built-in workloads and
+        // faults, so if the workload isn't built in, `workload` holds the default as a placeholder.
         workload: workload.entry().name().parse().unwrap_or(default.workload),
         nemesis,
         schedule: schedule.map(AnySchedule::built_in),
@@ -153,8 +155,9 @@ pub(crate) fn resolve(case: &Case) -> Result<(Plan, Settings), Refusal> {
     };
     overrides.faults = Some(faults);
     plan.check_with(&overrides).map_err(Refusal::wrong)?;
-    // A build without the `full` feature omits some servers. If the plan needs one of them, build the full program
-    // and rerun the command with it. This is safe because no command has written a file or started a node yet.
+    // A build without the `full` feature omits some servers. If the plan needs one of them, build the full
+    // program and rerun the command with it. This is safe because no command has written a file or started a
+    // node yet.
     #[cfg(not(feature = "full"))]
     if let Some(server) = crate::partial_build::server(&plan) {
         return Err(crate::partial_build::build_and_continue(server));
@@ -191,7 +194,8 @@ fn time_limit(
         return Ok(limit);
     }
 
-    // A fault that waits for a trigger or for the system to react may end later than scheduled, so allow extra time.
+    // A fault that waits for a trigger or for the system to react may end later than scheduled, so allow
+    // extra time.
     let has_end = schedule.is_some_and(|schedule| schedule.until.is_some());
     if faults.moments().next().is_some() && !has_end {
         limit = limit.max(common.time_limit(None, LONGEST)?);
@@ -212,8 +216,8 @@ fn time_limit(
     Ok(limit.max(for_all.min(LONGEST)))
 }
 
-/// Converts flags into [`Overrides`]. If `--bin` was given without a role, also returns its path. That program runs on
-/// the nodes that clients connect to.
+/// Converts flags into [`Overrides`]. If `--bin` was given without a role, also returns its path. That
+/// program runs on the nodes that clients connect to.
 fn overrides(args: &RunFlags) -> Result<(Option<PathBuf>, Overrides), Refusal> {
     let mut overrides = Overrides::default();
     overrides.role_nodes = args.common.role_nodes();
@@ -247,13 +251,13 @@ fn overrides(args: &RunFlags) -> Result<(Option<PathBuf>, Overrides), Refusal> {
     Ok((bin, overrides))
 }
 
-/// Fills in unset flags from the system's defaults. Defaults for workload flags are returned instead of applied,
-/// because the caller must first check that the workload accepts them.
+/// Fills in unset flags from the system's defaults. Defaults for workload flags are returned instead of
+/// applied, because the caller must first check that the workload accepts them.
 fn apply_defaults(args: &mut RunFlags, layout: &Layout) -> Result<Vec<Flag>, Refusal> {
     let mut workload_flags = Vec::new();
     for (name, value) in layout.defaults() {
-        // An explicit flag overrides the default. The exception is `--expect`, which adds to the guarantees that the
-        // system declares.
+        // An explicit flag overrides the default. The exception is `--expect`, which adds to the guarantees
+        // that the system declares.
         if name != "expect" && args.has(name) {
             continue;
         }
@@ -274,7 +278,8 @@ fn apply_defaults(args: &mut RunFlags, layout: &Layout) -> Result<Vec<Flag>, Ref
     Ok(workload_flags)
 }
 
-/// Returns the value of `--nemesis`, adjusted for `--upgrade-to`. An upgrade is implemented by the `restart` fault.
+/// Returns the value of `--nemesis`, adjusted for `--upgrade-to`. An upgrade is implemented by the `restart`
+/// fault.
 fn with_upgrade(args: &RunFlags, has_schedule: bool) -> Result<FaultList, Refusal> {
     let mut list = args.common.nemesis();
     if args.upgrade_to.is_none() && list.contains("upgrade") {
@@ -295,15 +300,15 @@ fn faults(
     layout: &Layout,
     place: Capabilities,
 ) -> Result<(Faults, Kinds), Refusal> {
-    // Check for unsupported faults first. The system can explain why it doesn't support a fault, whereas the parser
-    // would only give a generic error.
+    // Check for unsupported faults first. The system can explain why it doesn't support a fault, whereas the
+    // parser would only give a generic error.
     let mut kinds = list.entries.iter().filter_map(FaultEntry::kind);
     if let Some((kind, why)) = kinds.find_map(|kind| Some((kind, system.obstacle(kind)?))) {
         return Err(Refusal::wrong(format_args!("--nemesis: fault `{kind}` is not supported: {why}")));
     }
 
-    // `all` selects the system's default faults, minus any that the nodes' environment doesn't support. The user
-    // must request other faults by name.
+    // `all` selects the system's default faults, minus any that the nodes' environment doesn't support. The
+    // user must request other faults by name.
     let is_all = list.contains("all");
     let mut supported = if is_all { system.faults().to_vec() } else { system.allowed_faults() };
     if is_all {
@@ -316,7 +321,8 @@ fn faults(
         Refusal::wrong(format_args!("--nemesis: {error}{own}"))
     })?;
 
-    // Some faults need a minimum number of hosts. `all` skips such a fault, but naming it explicitly is an error.
+    // Some faults need a minimum number of hosts. `all` skips such a fault, but naming it explicitly is an
+    // error.
     let has_client_links = faults.names_clients() || layout.has_running_nodes();
     let hosts = layout.roles().nodes().len() + usize::from(has_client_links);
     if is_all {
@@ -331,8 +337,8 @@ fn faults(
         }
         return Ok((faults, left_out));
     }
-    // Bit flips are exempt from the minimum number of hosts. They only need extra hosts in the simulator, where the
-    // corrupted node stays down and the remaining nodes must form a majority.
+    // Bit flips are exempt from the minimum number of hosts. They only need extra hosts in the simulator,
+    // where the corrupted node stays down and the remaining nodes must form a majority.
     match faults.kinds().as_slice().iter().find(|kind| **kind != Kind::BitFlip && kind.needs_nodes() > hosts)
     {
         Some(&kind) => Err(of("--nemesis")(UnknownFault::TooFewNodes { kind, nodes: hosts })),

@@ -1,7 +1,7 @@
 //! Tells the user of a slow command that the installed binary is faster.
 //!
-//! `cargo harness` optimizes only a few crates, so that it builds quickly. That hardly matters for a single run, but a
-//! long check takes about twice as long, and a search executes fewer operations.
+//! `cargo harness` optimizes only a few crates, so that it builds quickly. That hardly matters for a single
+//! run, but a long check takes about twice as long, and a search executes fewer operations.
 
 use std::io::{self, IsTerminal as _, Write as _};
 use std::thread;
@@ -18,7 +18,8 @@ const POLL: Duration = Duration::from_millis(200);
 /// The point at which a command counts as slow.
 #[derive(Clone, Copy)]
 pub(crate) enum Threshold {
-    /// For a command that does its work in this process. Waiting for input, as `check --online` does, doesn't count.
+    /// For a command that does its work in this process. Waiting for input, as `check --online` does, doesn't
+    /// count.
     CpuTime(Duration),
     /// For a command that does its work in child processes.
     Elapsed(Duration),

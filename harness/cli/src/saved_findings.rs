@@ -53,7 +53,8 @@ fn collect(directory: &Path, depth: usize, found: &mut Vec<Located>) -> Result<(
     let reduced = directory.join("reduced");
     let directory = if reduced.join(SavedFinding::FILE).exists() { &reduced } else { directory };
     if let Some(saved) = SavedFinding::read(directory)? {
-        // `mv finding fixed/` renames the finding if `fixed` doesn't exist. The next one is then moved into it.
+        // `mv finding fixed/` renames the finding if `fixed` doesn't exist. The next one is then moved into
+        // it.
         let mut children = fs::read_dir(directory).into_iter().flatten().flatten().map(|entry| entry.path());
         if let Some(inner) = children.find(|child| child.join(SavedFinding::FILE).exists()) {
             return Err(wrong(&inner, &"this finding is inside another one; give each its own directory"));
@@ -119,8 +120,8 @@ fn is_numbered(directory: &Path, prefix: &str) -> bool {
     number.is_some_and(|number| number.bytes().all(|byte| byte.is_ascii_digit() || byte == b'.'))
 }
 
-/// Describes a directory without `finding.json`: a run of real processes, or a finding of an earlier release. Returns None
-/// for a run that has not found a bug.
+/// Describes a directory without `finding.json`: a run of real processes, or a finding of an earlier release.
+/// Returns None for a run that has not found a bug.
 fn without_file(directory: &Path) -> Result<Option<SavedFinding>, Refusal> {
     let has = |name: &str| directory.join(name).exists();
     let unnamed = |engine| SavedFinding::new(engine, "", &Coverage::default());

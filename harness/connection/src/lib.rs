@@ -1,8 +1,9 @@
 //! Connects clients to nodes. This covers credentials, name resolution, TLS and gRPC calls.
 //!
-//! Each built-in client receives a [`Login`], and opens connections through that login's [`Transport`]. For nodes
-//! that the harness started, the transport is plain TCP to an address on this machine. For an external cluster
-//! ([`Remote`]), the transport also handles host names, certificates and any proxies in front of the hosts.
+//! Each built-in client receives a [`Login`], and opens connections through that login's [`Transport`]. For
+//! nodes that the harness started, the transport is plain TCP to an address on this machine. For an external
+//! cluster ([`Remote`]), the transport also handles host names, certificates and any proxies in front of the
+//! hosts.
 //!
 //! This crate doesn't implement the client protocols. URLs are parsed by the `system-url` crate.
 #![forbid(unsafe_code)]

@@ -43,7 +43,8 @@ impl Remote {
         self.url.tls.is_some() && !cfg!(feature = "tls")
     }
 
-    /// Reads the certificates and looks up the hosts. From then on, clients can use the addresses that it returns.
+    /// Reads the certificates and looks up the hosts. From then on, clients can use the addresses that it
+    /// returns.
     pub async fn open(&self) -> Result<Vec<SocketAddr>, OpenError> {
         self.login.transport.load_certificates()?;
         let mut addresses = Vec::new();

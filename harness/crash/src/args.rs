@@ -133,8 +133,8 @@ impl Settings {
     }
 }
 
-/// Refuses a word that is meant as `{output}`. The check would find no such file, and pass every state. Other braces
-/// belong to the shell or to a program.
+/// Refuses a word that is meant as `{output}`. The check would find no such file, and pass every state. Other
+/// braces belong to the shell or to a program.
 fn refuse_misspelled_output(check: &str) -> Result<(), Refusal> {
     for (start, _) in check.match_indices('{') {
         let Some((name, _)) = check[start + 1..].split_once('}') else { continue };

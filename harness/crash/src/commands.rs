@@ -1,4 +1,5 @@
-//! Runs the user's commands, so that none hangs the harness, fills the disk with its output, or outlives the harness.
+//! Runs the user's commands, so that none hangs the harness, fills the disk with its output, or outlives the
+//! harness.
 
 use std::fs::{self, File};
 use std::io::{self, Read as _, Seek as _, SeekFrom};

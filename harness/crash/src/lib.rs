@@ -1,20 +1,21 @@
 //! `harness crash`: checks that a program's files can survive a power failure at any point.
 //!
-//! The program runs on a disk that records every operation. The recording is then replayed to build *crash states*,
-//! which are the file contents that a power failure could leave behind:
+//! The program runs on a disk that records every operation. The recording is then replayed to build *crash
+//! states*, which are the file contents that a power failure could leave behind:
 //!
-//! 1. `record` runs the program, and `states` chooses the crash states to check. If there are too many to check
-//!    them all, it samples from each group of similar crash points (see `moments`).
+//! 1. `record` runs the program, and `states` chooses the crash states to check. If there are too many to
+//!    check them all, it samples from each group of similar crash points (see `moments`).
 //! 2. `explore` uses `check` to run the user's command on each state, and groups the failures by message.
-//! 3. `shrink` takes one failing state from each group, and reduces it until as little data as possible is lost.
-//!    `remedy` then finds the syncs that would prevent the failure.
+//! 3. `shrink` takes one failing state from each group, and reduces it until as little data as possible is
+//!    lost. `remedy` then finds the syncs that would prevent the failure.
 //! 4. `report` produces the verdict, the summary, the HTML report and the run directory.
-//! 5. After a failure, `variations` runs the program a few more times to measure how often the failure recurs.
-//!    `harness recheck` uses this failure rate, and `work` tells it whether a program still does its job.
+//! 5. After a failure, `variations` runs the program a few more times to measure how often the failure
+//!    recurs. `harness recheck` uses this failure rate, and `work` tells it whether a program still does its
+//!    job.
 //!
-//! The `faulty-disk` crate decides which states are possible, and `runner` handles power failures in clusters. This
-//! crate doesn't test a second power failure during recovery. It also tests only the thread interleaving that was
-//! recorded.
+//! The `faulty-disk` crate decides which states are possible, and `runner` handles power failures in
+//! clusters. This crate doesn't test a second power failure during recovery. It also tests only the thread
+//! interleaving that was recorded.
 #![forbid(unsafe_code)]
 #![warn(clippy::exhaustive_enums, clippy::exhaustive_structs)]
 

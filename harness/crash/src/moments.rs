@@ -1,8 +1,9 @@
 //! Groups the critical moments by what the program does there, so that a sample does not miss the rare ones.
 //!
-//! A database commits a thousand times for each checkpoint, and its bugs are in the checkpoint. The *shape* of a moment is
-//! the sequence of actions since the previous moment, with files numbered as they appear: names can be random. Two
-//! moments are in one group if they have the same shape, and so have their predecessors, whose ops may be unsynced still.
+//! A database commits a thousand times for each checkpoint, and its bugs are in the checkpoint. The *shape*
+//! of a moment is the sequence of actions since the previous moment, with files numbered as they appear:
+//! names can be random. Two moments are in one group if they have the same shape, and so have their
+//! predecessors, whose ops may be unsynced still.
 
 use std::collections::HashMap;
 use std::hash::Hash;
@@ -20,13 +21,14 @@ const MAX_FILES: usize = 3;
 /// For each op: whether the program has printed something before it, its action, and the number of its file.
 type Shape = Vec<(bool, Action, usize)>;
 
-/// The critical moments in groups, the smallest group first. Within a group, moments with different paths take turns,
-/// and the order is otherwise random.
+/// The critical moments in groups, the smallest group first. Within a group, moments with different paths
+/// take turns, and the order is otherwise random.
 pub(crate) fn of(recording: &Recording, rng: &mut impl Rng) -> Vec<Vec<usize>> {
     let mut classified = Vec::new();
     let (mut first, mut previous) = (recording.uncertain_ops(), Shape::new());
     for moment in recording.critical_moments() {
-        // This includes the sync that follows the moment. The end has none, which gives it a group of its own.
+        // This includes the sync that follows the moment. The end has none, which gives it a group of its
+        // own.
         let positions = first..recording.steps.len().min(moment + 1);
         let shape = shape(recording, positions.clone());
         let texts = recording.steps[positions].iter().map(|step| without_digits(&step.description));

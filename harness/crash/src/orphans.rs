@@ -60,8 +60,8 @@ impl Orphans {
         }
     }
 
-    /// Reaps the orphans that have ended, since a command may wait until its daemon is gone. Returns whether any is still
-    /// running, or was killed.
+    /// Reaps the orphans that have ended, since a command may wait until its daemon is gone. Returns whether
+    /// any is still running, or was killed.
     pub(crate) fn reap(&mut self) -> bool {
         self.look();
         let mut was_killed = false;

@@ -1,5 +1,5 @@
-//! The variations of a failed run, for `harness recheck`. Each records the program again, and samples states with another
-//! seed.
+//! The variations of a failed run, for `harness recheck`. Each records the program again, and samples states
+//! with another seed.
 
 use std::path::Path;
 
@@ -47,7 +47,8 @@ impl CrashCase {
     }
 }
 
-/// Writes `finding.json` for a failed run. Its failure rate is measured unless the user has turned off reducing.
+/// Writes `finding.json` for a failed run. Its failure rate is measured unless the user has turned off
+/// reducing.
 pub(crate) fn save_finding(settings: &Settings, report: &Report, board: &Board) -> Result<(), Refusal> {
     let settings = Settings { expected_work: report.work.clone(), ..settings.clone() };
     let mut saved = unmeasured_finding(&settings)?;

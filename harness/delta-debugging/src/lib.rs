@@ -1,8 +1,8 @@
 //! Delta debugging: reduces a list to a small subset that still causes a failure.
 //!
-//! The algorithm tries to remove large chunks first, and halves the chunk size until it reaches single items. The
-//! caller decides what the items are and how to test a list. The result is small, but not necessarily the smallest
-//! possible.
+//! The algorithm tries to remove large chunks first, and halves the chunk size until it reaches single items.
+//! The caller decides what the items are and how to test a list. The result is small, but not necessarily the
+//! smallest possible.
 #![forbid(unsafe_code)]
 
 /// Removes as many items as possible while `fails` returns true: chunks first, then single items (Zeller

@@ -1,7 +1,8 @@
 //! What a run has tried: facts that it has observed, each with a name and a count.
 //!
-//! *Valid* only says that nothing went wrong, and the coverage says how hard the run looked. A fact with the count 0 could
-//! have occurred and did not, so it is reported as not tried. A fact that the system or the engine rules out is not listed.
+//! *Valid* only says that nothing went wrong, and the coverage says how hard the run looked. A fact with the
+//! count 0 could have occurred and did not, so it is reported as not tried. A fact that the system or the
+//! engine rules out is not listed.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -100,7 +101,8 @@ const NODE_PROGRAM_FAULTS: &[Fact] = &[
     fact("duplicates", "duplicated message", "duplicated messages"),
 ];
 
-/// The only situation whose count a report gives. It is less than a failover, since no write need have followed.
+/// The only situation whose count a report gives. It is less than a failover, since no write need have
+/// followed.
 const LEADER_CHANGE: Fact = fact("leader change", "leader change", "leader changes");
 
 /// A line names at most this many kinds of fault. Of more, it names the first few and counts the rest.
@@ -157,7 +159,8 @@ impl Coverage {
         *self.workloads.entry(name.to_owned()).or_default() += runs;
     }
 
-    /// Counts runs with a one-way cut, such as `partition:api->db`. With 0, it notes that the cut was possible.
+    /// Counts runs with a one-way cut, such as `partition:api->db`. With 0, it notes that the cut was
+    /// possible.
     pub fn add_link_cut(&mut self, name: &str, runs: u64) {
         *self.link_cuts.entry(name.to_owned()).or_default() += runs;
     }

@@ -1,8 +1,8 @@
 //! The result of a single run, in a form that all engines share.
 //!
 //! Every run produces an [`Outcome`]. A run that is not valid has at least one [`Finding`], which describes a
-//! violation or explains why the verdict is unknown. Findings from different runs are grouped by a short name, their
-//! *signature*, so a bug that appears in a hundred runs is reported once.
+//! violation or explains why the verdict is unknown. Findings from different runs are grouped by a short
+//! name, their *signature*, so a bug that appears in a hundred runs is reported once.
 
 mod names;
 
@@ -30,7 +30,8 @@ pub struct Finding {
     pub sentence: String,
     /// The operations and faults that demonstrate the problem, as text. May be empty.
     pub evidence: String,
-    /// The signatures that earlier releases gave this finding. `--ignore` and saved findings still match them.
+    /// The signatures that earlier releases gave this finding. `--ignore` and saved findings still match
+    /// them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub former_signatures: Vec<String>,
     /// The checker that rejected the history, such as `set`. An anomaly without a name is named after it.
@@ -58,10 +59,12 @@ pub struct Finding {
     /// `after a flipped bit`. The signature includes it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub precondition: Option<String>,
-    /// A custom description for summaries. Without it, [`Finding::synopsis`] builds one from the other fields.
+    /// A custom description for summaries. Without it, [`Finding::synopsis`] builds one from the other
+    /// fields.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub synopsis: Option<Synopsis>,
-    /// The events of an ID that violates an invariant. Its choice of faults is a guess, so nothing may depend on it.
+    /// The events of an ID that violates an invariant. Its choice of faults is a guess, so nothing may depend
+    /// on it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub story: Option<Box<Story>>,
 }
@@ -81,7 +84,8 @@ pub enum Kind {
     Restart,
     /// The system made too little progress.
     Liveness,
-    /// The checks could neither confirm nor rule out a violation, for example because a checker didn't finish.
+    /// The checks could neither confirm nor rule out a violation, for example because a checker didn't
+    /// finish.
     Undecided,
     /// All checks passed, but the run exercised too little to reveal a bug.
     Inconclusive,
@@ -120,8 +124,8 @@ impl Finding {
         synopsis
     }
 
-    /// True if the current signature or any former signature contains `pattern`. This is how `--ignore` selects
-    /// findings.
+    /// True if the current signature or any former signature contains `pattern`. This is how `--ignore`
+    /// selects findings.
     pub fn matches(&self, pattern: &str) -> bool {
         iter::once(&self.signature).chain(&self.former_signatures).any(|name| name.contains(pattern))
     }
@@ -145,20 +149,21 @@ pub struct Outcome {
     pub seed: u64,
     /// The most serious finding, which decides the verdict. `None` if the run is valid.
     pub finding: Option<Finding>,
-    /// All findings except the most serious one. Use [`Outcome::set_findings`] to set this field together with
-    /// `finding`.
+    /// All findings except the most serious one. Use [`Outcome::set_findings`] to set this field together
+    /// with `finding`.
     #[serde(default)]
     pub other_findings: Vec<Finding>,
-    /// The saved findings that the user listed with `--known`, keyed by directory. If this run reproduces a known
-    /// finding, the run's seed is recorded here, and the finding is left out of `finding` and `other_findings`.
+    /// The saved findings that the user listed with `--known`, keyed by directory. If this run reproduces a
+    /// known finding, the run's seed is recorded here, and the finding is left out of `finding` and
+    /// `other_findings`.
     #[serde(default)]
     pub known: BTreeMap<String, Known>,
     /// The number of client operations.
     pub ops: u64,
     /// The number of faults that were injected.
     pub faults: u64,
-    /// The kinds of fault that the user asked for. `coverage` may list more kinds, because it includes every kind
-    /// that the run could have injected.
+    /// The kinds of fault that the user asked for. `coverage` may list more kinds, because it includes every
+    /// kind that the run could have injected.
     pub requested_faults: BTreeSet<String>,
     /// The faults and situations that the run exercised.
     pub coverage: Coverage,
@@ -195,7 +200,8 @@ impl Outcome {
         self.finding.iter().chain(&self.other_findings)
     }
 
-    /// Replaces the findings, and sorts them by severity. If several have the same signature, only the first is kept.
+    /// Replaces the findings, and sorts them by severity. If several have the same signature, only the first
+    /// is kept.
     pub fn set_findings(&mut self, findings: impl IntoIterator<Item = Finding>) {
         let mut findings = findings.into_iter().unique_by(|finding| finding.signature.clone()).collect_vec();
         // The sort is stable, so findings that are equally serious stay in the engine's order.

@@ -40,8 +40,8 @@ impl Folder {
     /// The link in the output directory to the newest search.
     pub const LATEST_SEARCH: &str = "latest-search";
 
-    /// Creates an output directory with a `.gitignore`. An existing directory is left alone, because it may be the
-    /// user's.
+    /// Creates an output directory with a `.gitignore`. An existing directory is left alone, because it may
+    /// be the user's.
     pub fn create_output(out: &Path) -> Result<(), FolderError> {
         if out.exists() {
             return Ok(());
@@ -168,8 +168,8 @@ pub fn stamp(time: SystemTime) -> String {
     format!("{year:04}{month:02}{day:02}T{:02}{:02}{:02}", rest / 3600, rest / 60 % 60, rest % 60)
 }
 
-/// The Gregorian date this many days after 1970-01-01. Years are counted from March, so that a leap day is the
-/// last day of its year.
+/// The Gregorian date this many days after 1970-01-01. Years are counted from March, so that a leap day is
+/// the last day of its year.
 fn civil(days: u64) -> (u64, u64, u64) {
     let days = days + 719_468; // since 0000-03-01
     let (era, day) = (days / 146_097, days % 146_097);

@@ -1,13 +1,14 @@
 //! Evaluates test results in the same way for all engines.
 //!
-//! An *engine* executes tests. There are engines for real processes, the simulator, Maelstrom node programs and
-//! `harness crash`. Each engine schedules its own runs, but they all use this crate to evaluate the results. A
-//! verdict therefore means the same thing everywhere. Flags and output are in the `frontend` crate.
+//! An *engine* executes tests. There are engines for real processes, the simulator, Maelstrom node programs
+//! and `harness crash`. Each engine schedules its own runs, but they all use this crate to evaluate the
+//! results. A verdict therefore means the same thing everywhere. Flags and output are in the `frontend`
+//! crate.
 //!
 //! - A [`RunRecord`] describes a run, including what was tested ([`Coverage`]) and each [`Finding`]. An
 //!   [`Outcome`] is the part of that which a series counts.
-//! - [`run_seeds`] runs many seeds, [`Totals`] adds up their outcomes, and the [`Rule`] turns the totals into a
-//!   [`Verdict`].
+//! - [`run_seeds`] runs many seeds, [`Totals`] adds up their outcomes, and the [`Rule`] turns the totals into
+//!   a [`Verdict`].
 //! - [`Crash`] identifies a crash from the output and the exit status of a process.
 //! - The [`Reducer`] makes a failing case smaller.
 //! - [`Folder`] is the directory that holds the files of a run.

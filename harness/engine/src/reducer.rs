@@ -1,14 +1,14 @@
 //! Reduces a failing case to a smaller case that fails in the same way.
 //!
-//! Each test engine, such as the simulator, knows what can be removed from its cases and proposes smaller candidates.
-//! The reducer runs each candidate, keeps it if it still fails, and stops when the budget is spent. A case is kept
-//! only after it has been seen to fail, so the result is always a real failure. It is not necessarily the smallest
-//! one possible.
+//! Each test engine, such as the simulator, knows what can be removed from its cases and proposes smaller
+//! candidates. The reducer runs each candidate, keeps it if it still fails, and stops when the budget is
+//! spent. A case is kept only after it has been seen to fail, so the result is always a real failure. It is
+//! not necessarily the smallest one possible.
 //!
-//! A candidate that still has the bug can pass by chance. Removing part of a case changes later random choices, and
-//! runs of real processes never repeat exactly. The reducer may therefore try a candidate several times, possibly in
-//! parallel. The tries are numbered, and the reducer keeps the lowest-numbered one that fails, so the result doesn't
-//! depend on which thread finishes first.
+//! A candidate that still has the bug can pass by chance. Removing part of a case changes later random
+//! choices, and runs of real processes never repeat exactly. The reducer may therefore try a candidate
+//! several times, possibly in parallel. The tries are numbered, and the reducer keeps the lowest-numbered one
+//! that fails, so the result doesn't depend on which thread finishes first.
 
 use std::ops::ControlFlow;
 
@@ -32,15 +32,15 @@ pub trait Reducible: Sync {
     /// True if this run reproduces the original failure.
     fn fails_alike(&self, run: &Self::Run) -> bool;
 
-    /// Returns the amount to charge to the budget for this run. If the cost measures work instead of elapsed time,
-    /// the reduction gives the same result on any machine.
+    /// Returns the amount to charge to the budget for this run. If the cost measures work instead of elapsed
+    /// time, the reduction gives the same result on any machine.
     fn cost(&self, run: &Self::Run) -> u64;
 
     /// True if the reduction was interrupted.
     fn is_stopped(&self) -> bool;
 
-    /// Modifies a case so that each try runs differently. For example, a deterministic engine adds `try_number` to
-    /// the seed. Tries are numbered from 0.
+    /// Modifies a case so that each try runs differently. For example, a deterministic engine adds
+    /// `try_number` to the seed. Tries are numbered from 0.
     fn vary(&self, _case: &mut Self::Case, _try_number: u64) {}
 
     /// The number of tries that may run concurrently.
@@ -63,8 +63,8 @@ pub struct Reducer<'a, E: Reducible> {
 }
 
 impl<'a, E: Reducible> Reducer<'a, E> {
-    /// Starts a reduction by reproducing the failure. Runs the case up to `tries` times, and returns `None` if the
-    /// failure never occurs.
+    /// Starts a reduction by reproducing the failure. Runs the case up to `tries` times, and returns `None`
+    /// if the failure never occurs.
     ///
     /// `progress` is called with each case that is kept, and with the budget spent so far.
     pub fn start(
@@ -94,8 +94,8 @@ impl<'a, E: Reducible> Reducer<'a, E> {
         self.spent
     }
 
-    /// True if the reduction is over, because the budget ran out, the user interrupted it, or the engine returned an
-    /// error.
+    /// True if the reduction is over, because the budget ran out, the user interrupted it, or the engine
+    /// returned an error.
     pub fn is_done(&self) -> bool {
         self.spent > self.budget || self.error.is_some() || self.engine.is_stopped()
     }
@@ -106,8 +106,8 @@ impl<'a, E: Reducible> Reducer<'a, E> {
         self.error.map_or(Ok((self.case, run)), Err)
     }
 
-    /// Applies `change` to a copy of the smallest case, and runs the copy up to `tries` times. If a try fails in the
-    /// same way, keeps the copy and returns true.
+    /// Applies `change` to a copy of the smallest case, and runs the copy up to `tries` times. If a try fails
+    /// in the same way, keeps the copy and returns true.
     pub fn attempt(&mut self, tries: u64, change: impl FnOnce(&mut E::Case)) -> bool {
         let mut candidate = self.case.clone();
         change(&mut candidate);
@@ -119,8 +119,8 @@ impl<'a, E: Reducible> Reducer<'a, E> {
             (case, run)
         };
 
-        // Run the first try alone, and only start the others if it passes. Most candidates that still have the bug
-        // fail on the first try.
+        // Run the first try alone, and only start the others if it passes. Most candidates that still have
+        // the bug fail on the first try.
         for batch in [0..1, 1..tries] {
             if self.is_done() {
                 break;
@@ -133,8 +133,8 @@ impl<'a, E: Reducible> Reducer<'a, E> {
         false
     }
 
-    /// Processes the result of one try. Returns `Break(true)` if the case still fails and is kept, `Break(false)` if
-    /// the reduction is over, and `Continue` otherwise.
+    /// Processes the result of one try. Returns `Break(true)` if the case still fails and is kept,
+    /// `Break(false)` if the reduction is over, and `Continue` otherwise.
     fn take(&mut self, case: E::Case, run: Result<E::Run, E::Error>) -> ControlFlow<bool> {
         let run = match run {
             Ok(_) if self.is_done() => return ControlFlow::Break(false),
@@ -154,8 +154,8 @@ impl<'a, E: Reducible> Reducer<'a, E> {
         ControlFlow::Break(true)
     }
 
-    /// Removes as many of `items` as possible by delta debugging. `keep` restricts a case to a subset of the items.
-    /// `tries` computes the number of tries per candidate from the smallest failing run so far.
+    /// Removes as many of `items` as possible by delta debugging. `keep` restricts a case to a subset of the
+    /// items. `tries` computes the number of tries per candidate from the smallest failing run so far.
     pub fn drop_items<T: Clone>(
         &mut self,
         items: &[T],
@@ -165,8 +165,9 @@ impl<'a, E: Reducible> Reducer<'a, E> {
         minimise(items, &mut |kept| self.attempt(tries(self.run()), |case| keep(case, kept)));
     }
 
-    /// Reduces a numeric parameter by binary search. `failing` is its value in the smallest case, and `passing` is a
-    /// value that is assumed to pass. Stops when the two are at most `precision` apart. Each value gets one try.
+    /// Reduces a numeric parameter by binary search. `failing` is its value in the smallest case, and
+    /// `passing` is a value that is assumed to pass. Stops when the two are at most `precision` apart. Each
+    /// value gets one try.
     pub fn bisect(
         &mut self,
         mut failing: u64,

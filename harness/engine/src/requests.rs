@@ -87,7 +87,8 @@ impl RequestTable {
         table
     }
 
-    /// Returns the number of tested faults and the words after it, such as `of 104 faults at 26 distinct requests`.
+    /// Returns the number of tested faults and the words after it, such as
+    /// `of 104 faults at 26 distinct requests`.
     #[doc(hidden)]
     pub fn tested(&self) -> Option<(u64, String)> {
         let RequestTotals { tested_faults: tested, possible_faults: all, distinct_requests } = self.totals();

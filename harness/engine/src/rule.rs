@@ -1,7 +1,8 @@
-//! The rule that combines the results of a *series* of runs, one per seed, into one verdict. All engines use it.
+//! The rule that combines the results of a *series* of runs, one per seed, into one verdict. All engines use
+//! it.
 //!
-//! A single invalid run makes the series *invalid*. But finding no violation is not enough for *valid*, because the
-//! runs may have tested too little. The series is *unknown* in any of these cases:
+//! A single invalid run makes the series *invalid*. But finding no violation is not enough for *valid*,
+//! because the runs may have tested too little. The series is *unknown* in any of these cases:
 //!
 //! - A run is *undecided*: its checks could neither confirm nor rule out a violation.
 //! - Most runs are *inconclusive*: they tested too little to detect a violation.
@@ -11,11 +12,12 @@
 //! - The system is expected to fail over, but the leader never changed even though faults hit it.
 //! - Some seeds have not run.
 //!
-//! The user can list previously saved findings with `--known`. A run that hits only those findings doesn't count as a
-//! failure. Such a run proves that the series can find bugs, so the minimum number of valid runs no longer applies.
+//! The user can list previously saved findings with `--known`. A run that hits only those findings doesn't
+//! count as a failure. Such a run proves that the series can find bugs, so the minimum number of valid runs
+//! no longer applies.
 //!
-//! The rule reads only [`Totals`], so the verdict doesn't depend on whether the series ran as a whole or was split
-//! into parts.
+//! The rule reads only [`Totals`], so the verdict doesn't depend on whether the series ran as a whole or was
+//! split into parts.
 
 use std::{fmt, iter};
 
@@ -32,12 +34,13 @@ pub const ENOUGH_RUNS: u64 = 100;
 pub struct Rule {
     /// True if the requested faults must take effect for the series to be valid.
     pub requires_faults: bool,
-    /// In a series with at least this many runs, every requested kind of fault must take effect at least once. In a
-    /// shorter series, only one kind has to take effect.
+    /// In a series with at least this many runs, every requested kind of fault must take effect at least
+    /// once. In a shorter series, only one kind has to take effect.
     pub enough_runs: u64,
     /// True if a single inconclusive run makes the series unknown.
     pub requires_every_run: bool,
-    /// The minimum number of valid runs in the whole series. If any run has faults, only runs with faults count.
+    /// The minimum number of valid runs in the whole series. If any run has faults, only runs with faults
+    /// count.
     pub min_valid_runs: u64,
     /// True if a series in which faults hit the leader must include at least one leader change.
     pub requires_failover: bool,
@@ -131,16 +134,16 @@ impl Rule {
             return totals;
         };
 
-        // By default, a single inconclusive run isn't reported as a finding. Keep its reason, which is shown if most
-        // runs turn out to be inconclusive.
+        // By default, a single inconclusive run isn't reported as a finding. Keep its reason, which is shown
+        // if most runs turn out to be inconclusive.
         if first.kind == Kind::Inconclusive && !self.requires_every_run {
             let hint = first.synopsis.and_then(|synopsis| synopsis.hint);
             totals.first_inconclusive = Some(Inconclusive { seed, sentence: first.sentence, repeat, hint });
             return totals;
         }
 
-        // Runs are grouped by finding, so add this run to one group per finding. Skip any finding whose verdict differs
-        // from the run's verdict, so that an invalid run isn't also counted as unknown.
+        // Runs are grouped by finding, so add this run to one group per finding. Skip any finding whose
+        // verdict differs from the run's verdict, so that an invalid run isn't also counted as unknown.
         let verdict = first.verdict();
         let groups = if verdict == Verdict::Invalid { &mut totals.failures } else { &mut totals.unknown };
         let counts = |other: &Finding| other.verdict() == verdict && other.kind != Kind::Inconclusive;
@@ -165,17 +168,17 @@ impl Rule {
 
     /// Returns the reasons why these runs are not enough for a valid verdict.
     ///
-    /// `is_whole` is false if `totals` covers only one part of a split series. The requirements for faults, failover
-    /// and valid runs are then skipped, because the other parts may satisfy them.
+    /// `is_whole` is false if `totals` covers only one part of a split series. The requirements for faults,
+    /// failover and valid runs are then skipped, because the other parts may satisfy them.
     pub fn doubts(&self, totals: &Totals, is_whole: bool) -> Vec<Doubt> {
         let mut doubts = Vec::new();
-        // Any failure makes the series invalid, so gaps in coverage don't matter. The series may even have stopped
-        // early because of the failure.
+        // Any failure makes the series invalid, so gaps in coverage don't matter. The series may even have
+        // stopped early because of the failure.
         if !totals.failures.is_empty() {
             return doubts;
         }
-        // Require a minimum number of valid runs. Skip this check if a run hit a bug listed with `--known`, because
-        // that already proves that the series can find bugs.
+        // Require a minimum number of valid runs. Skip this check if a run hit a bug listed with `--known`,
+        // because that already proves that the series can find bugs.
         let fault_free = if totals.faults.is_empty() { 0 } else { totals.fault_free_runs };
         let valid = totals.valid_runs().saturating_sub(fault_free);
         if is_whole && totals.known_runs == 0 && valid < self.min_valid_runs {
@@ -185,8 +188,8 @@ impl Rule {
             return doubts;
         }
 
-        // In a short series, one kind of fault can have no effect purely by chance. So report an ineffective kind only
-        // if there were enough runs to rule out chance, or if no fault took effect at all.
+        // In a short series, one kind of fault can have no effect purely by chance. So report an ineffective
+        // kind only if there were enough runs to rule out chance, or if no fault took effect at all.
         let has_any_effect = totals.faults.values().any(|tally| tally.runs > 0);
         if is_whole && self.requires_faults && (!has_any_effect || totals.runs >= self.enough_runs) {
             let without_effect = totals.faults.iter().filter(|(_, tally)| tally.runs == 0);
@@ -206,8 +209,8 @@ impl Rule {
         doubts
     }
 
-    /// Returns the verdict of a series. `doubts` holds the result of [`Rule::doubts`], plus any doubts about missing
-    /// seeds.
+    /// Returns the verdict of a series. `doubts` holds the result of [`Rule::doubts`], plus any doubts about
+    /// missing seeds.
     pub fn verdict(totals: &Totals, doubts: &[Doubt]) -> Verdict {
         if !totals.failures.is_empty() {
             Verdict::Invalid
@@ -248,8 +251,8 @@ mod tests {
     use super::*;
     use crate::coverage::Coverage;
 
-    /// One letter for each run, with the faults `kill` and `pause`: valid with an effect of `b`oth, of `k`ill or of
-    /// `n`either; `i`nconclusive, `u`ndecided, or `f`ailed. `power` is possible, but not requested.
+    /// One letter for each run, with the faults `kill` and `pause`: valid with an effect of `b`oth, of `k`ill
+    /// or of `n`either; `i`nconclusive, `u`ndecided, or `f`ailed. `power` is possible, but not requested.
     fn totals_of(rule: Rule, runs: &str) -> Totals {
         let mut totals = Totals::default();
         for (seed, letter) in (0..).zip(runs.chars()) {

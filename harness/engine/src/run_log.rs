@@ -1,7 +1,8 @@
 //! A log of the runs that begin, which the project's gate compares with its budget.
 //!
-//! If the variable `HARNESS_RUN_LOG` names a file, each run appends one line of JSON to it. The line is written where
-//! the run begins, so it does not matter whether a test, a script or another language has asked for the run.
+//! If the variable `HARNESS_RUN_LOG` names a file, each run appends one line of JSON to it. The line is
+//! written where the run begins, so it does not matter whether a test, a script or another language has asked
+//! for the run.
 
 use std::env;
 use std::fs::File;

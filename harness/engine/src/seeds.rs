@@ -1,9 +1,9 @@
 //! Runs seeds in parallel, and delivers their results in seed order.
 //!
-//! Runs finish in an unpredictable order. If results were handled as they arrived, the "first failure" would depend
-//! on thread scheduling. Instead, each worker claims the next seed and adds a channel for its result to a queue, and
-//! the caller reads the channels in queue order. The queue is bounded, so one slow seed can't make results pile up in
-//! memory.
+//! Runs finish in an unpredictable order. If results were handled as they arrived, the "first failure" would
+//! depend on thread scheduling. Instead, each worker claims the next seed and adds a channel for its result
+//! to a queue, and the caller reads the channels in queue order. The queue is bounded, so one slow seed can't
+//! make results pile up in memory.
 
 use std::ops::{ControlFlow, Range};
 use std::sync::{Mutex, PoisonError, mpsc};
@@ -12,11 +12,11 @@ use std::thread;
 /// The number of results per thread that may be queued behind a slow seed. Queued results are held in memory.
 const MAX_AHEAD: usize = 4;
 
-/// Calls `run` for each seed on up to `threads` threads, and passes each result to `take`. Stops early if `take`
-/// returns `Break`, for example after a failure or when a budget is spent.
+/// Calls `run` for each seed on up to `threads` threads, and passes each result to `take`. Stops early if
+/// `take` returns `Break`, for example after a failure or when a budget is spent.
 ///
-/// `take` is called on the current thread and in seed order, so its input doesn't depend on the number of threads.
-/// With one thread, a seed starts only after `take` has handled the previous result.
+/// `take` is called on the current thread and in seed order, so its input doesn't depend on the number of
+/// threads. With one thread, a seed starts only after `take` has handled the previous result.
 pub fn run_seeds<R: Send, B>(
     seeds: Range<u64>,
     threads: usize,
@@ -30,8 +30,8 @@ pub fn run_seeds<R: Send, B>(
 
     let unstarted = Mutex::new(seeds.clone());
     thread::scope(|scope| {
-        // Each seed gets its own channel for its result. A bounded queue of these channels keeps the results in
-        // order.
+        // Each seed gets its own channel for its result. A bounded queue of these channels keeps the results
+        // in order.
         let (queue, pending) = mpsc::sync_channel(MAX_AHEAD * threads);
         for _ in 0..threads {
             let queue = queue.clone();
@@ -47,7 +47,8 @@ pub fn run_seeds<R: Send, B>(
 
         // Leaving this loop closes the queue, so each worker exits after its current run.
         for (seed, result) in seeds.zip(pending) {
-            // A channel closes without a result only if its run panicked. The scope then propagates the panic.
+            // A channel closes without a result only if its run panicked. The scope then propagates the
+            // panic.
             let Ok(result) = result.recv() else { break };
             take(seed, result)?;
         }
@@ -55,8 +56,8 @@ pub fn run_seeds<R: Send, B>(
     })
 }
 
-/// Claims the next seed, and adds the channel for its result to the queue. Both happen under one lock, so the queue
-/// stays in seed order.
+/// Claims the next seed, and adds the channel for its result to the queue. Both happen under one lock, so the
+/// queue stays in seed order.
 fn claim<R>(
     unstarted: &Mutex<Range<u64>>,
     queue: &mpsc::SyncSender<mpsc::Receiver<R>>,

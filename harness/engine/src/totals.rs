@@ -1,7 +1,7 @@
 //! The sum of any number of outcomes.
 //!
-//! Sums can be added in any order and grouping, so they do not depend on how seeds were divided among threads and
-//! machines. Valid runs only add to counts. The fields are those of `part.json`.
+//! Sums can be added in any order and grouping, so they do not depend on how seeds were divided among threads
+//! and machines. Valid runs only add to counts. The fields are those of `part.json`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -43,7 +43,8 @@ pub struct Totals {
     /// The number of runs that failed with known findings only.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub known_runs: u64,
-    /// The number of valid runs that requested no faults. Only a series with a minimum of valid runs counts them.
+    /// The number of valid runs that requested no faults. Only a series with a minimum of valid runs counts
+    /// them.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub(crate) fault_free_runs: u64,
     /// The runs that make their series unknown, by the signature of their finding.
@@ -125,7 +126,8 @@ pub struct Example {
     pub evidence: String,
     /// The command that repeats it.
     pub repeat: String,
-    /// The directory with its files. After a search has reduced the run, this is the directory of the bug report.
+    /// The directory with its files. After a search has reduced the run, this is the directory of the bug
+    /// report.
     pub folder: Option<PathBuf>,
     /// The directory of a run of the reduced case, if that is not `folder`.
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -1,7 +1,7 @@
 //! The known bugs that can be enabled, by system.
 //!
-//! `run` passes their names to the system's program. The simulator and the model checker enable them in the linked code,
-//! and so need the type: [`of_raft`].
+//! `run` passes their names to the system's program. The simulator and the model checker enable them in the
+//! linked code, and so need the type: [`of_raft`].
 
 use known_bugs::{cache, cache_added, event_store, event_store_added, kv, kv_added, raft};
 

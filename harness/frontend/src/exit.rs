@@ -102,7 +102,8 @@ impl Refusal {
 
     /// Prints the message to standard error, and returns the exit code.
     pub fn tell(self) -> Exit {
-        // Further lines, such as the output of a node, are indented, so that none can pass for a line of ours.
+        // Further lines, such as the output of a node, are indented, so that none can pass for a line of
+        // ours.
         let why = render::without_controls(&self.why).replace('\n', "\n  ");
         // If standard error is closed, the exit code must be enough.
         let _ = writeln!(io::stderr(), "harness: {why}");

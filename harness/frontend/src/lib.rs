@@ -1,13 +1,13 @@
-//! Command-line code shared by all test engines. It defines the common flags, runs a series of seeds and prints the
-//! results.
+//! Command-line code shared by all test engines. It defines the common flags, runs a series of seeds and
+//! prints the results.
 //!
-//! This crate doesn't depend on any particular engine. Verdicts, findings and the rule that combines them are in the
-//! `engine` crate.
+//! This crate doesn't depend on any particular engine. Verdicts, findings and the rule that combines them are
+//! in the `engine` crate.
 //!
-//! - [`series`] runs an engine on many seeds and summarizes the results. The seeds can be split across processes or
-//!   machines.
-//! - [`Output`] holds the output flags. [`formats`] writes report files for CI, and [`page`] provides the common
-//!   layout of HTML reports.
+//! - [`series`] runs an engine on many seeds and summarizes the results. The seeds can be split across
+//!   processes or machines.
+//! - [`Output`] holds the output flags. [`formats`] writes report files for CI, and [`page`] provides the
+//!   common layout of HTML reports.
 //! - [`recheck`] decides whether a failure saved by an earlier run has been fixed.
 //! - [`past_runs`] finds the runs in an output directory.
 //! - [`TerminalSummary`] is the summary that a command prints last.

@@ -1,4 +1,5 @@
-//! Clients of etcd's JSON gateway, unmodified, against a cluster of `raft-node`: OpenStack's `etcd3gw` and Patroni.
+//! Clients of etcd's JSON gateway, unmodified, against a cluster of `raft-node`: OpenStack's `etcd3gw` and
+//! Patroni.
 
 use interop::{Cluster, Script};
 

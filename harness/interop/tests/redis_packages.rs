@@ -1,4 +1,5 @@
-//! Caches, sessions, limiters and locks of web applications, unmodified, against one `cache-server` and a cluster.
+//! Caches, sessions, limiters and locks of web applications, unmodified, against one `cache-server` and a
+//! cluster.
 
 use std::thread;
 use std::time::{Duration, Instant};

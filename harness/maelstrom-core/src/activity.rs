@@ -1,4 +1,5 @@
-//! What the messages between nodes reveal about any protocol: which node leads, and when a node changes its role.
+//! What the messages between nodes reveal about any protocol: which node leads, and when a node changes its
+//! role.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -24,8 +25,8 @@ impl Activity {
         Activity { weights: vec![0.0; node_count], updated: 0, last_sent: BTreeMap::new() }
     }
 
-    /// Counts a message to another node. Returns whether it shows a change of role, as a request for votes, a vote, and
-    /// the first heartbeat of a leader do.
+    /// Counts a message to another node. Returns whether it shows a change of role, as a request for votes, a
+    /// vote, and the first heartbeat of a leader do.
     pub(crate) fn count(&mut self, now: u64, sender: usize, kind: &Arc<str>) -> bool {
         let decay = (-real(now - self.updated) / real(HALF_LIFE)).exp2();
         for weight in &mut self.weights {
@@ -38,7 +39,8 @@ impl Activity {
         previous.is_none_or(|previous| now - previous >= PAUSE)
     }
 
-    /// The node that the others follow, among these. A leader sends to all nodes, and a follower only to the leader.
+    /// The node that the others follow, among these. A leader sends to all nodes, and a follower only to the
+    /// leader.
     pub(crate) fn leader(&self, nodes: impl Iterator<Item = usize>) -> Option<usize> {
         nodes.max_by(|first, second| self.weights[*first].total_cmp(&self.weights[*second]))
     }

@@ -1,14 +1,15 @@
 //! The core logic for testing Maelstrom node programs. A run is a pure function of its seed and of the nodes'
 //! output. Processes, files and the command line are in the `maelstrom` crate.
 //!
-//! A node is any program that reads messages from standard input and writes messages to standard output, one JSON
-//! object per line. [`run`] connects the nodes to each other, to clients and to services. It gets both the nodes
-//! and the clock through the [`Place`] trait, so the same code works in real time and in virtual time. [`check`]
-//! then computes the verdict from the resulting [`Record`].
+//! A node is any program that reads messages from standard input and writes messages to standard output, one
+//! JSON object per line. [`run`] connects the nodes to each other, to clients and to services. It gets both
+//! the nodes and the clock through the [`Place`] trait, so the same code works in real time and in virtual
+//! time. [`check`] then computes the verdict from the resulting [`Record`].
 //!
-//! - `settings` and `script` are the inputs of a run. Recorded operations and faults can be edited and replayed.
-//! - `schedule` generates the faults, `variation` generates the settings, and `workloads` generates the operations.
-//!   Each uses its own random number generator.
+//! - `settings` and `script` are the inputs of a run. Recorded operations and faults can be edited and
+//!   replayed.
+//! - `schedule` generates the faults, `variation` generates the settings, and `workloads` generates the
+//!   operations. Each uses its own random number generator.
 //! - `activity` watches the messages to decide where and when to inject a fault.
 //! - `message` parses the nodes' messages, `router` delays or drops them, and `journal` records them.
 //! - `clients` and `services` implement the other participants in the network.

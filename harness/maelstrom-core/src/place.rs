@@ -18,7 +18,8 @@ pub trait Place {
     /// Starts the program of a node that is not running.
     fn start(&mut self, node: usize) -> io::Result<()>;
 
-    /// Kills a node, paused or not. Its unread input is discarded, and it has no further events, not even an exit.
+    /// Kills a node, paused or not. Its unread input is discarded, and it has no further events, not even an
+    /// exit.
     fn kill(&mut self, node: usize) -> io::Result<()>;
 
     /// Pauses a node. Its input is queued until it resumes.

@@ -31,7 +31,8 @@ pub struct Record {
     pub ending: Ending,
     /// Protocol errors that did not end the run.
     pub complaints: Vec<Complaint>,
-    /// Names the op or node that still didn't work when clients stopped waiting for the recovery from the last fault.
+    /// Names the op or node that still didn't work when clients stopped waiting for the recovery from the
+    /// last fault.
     pub outage: Option<String>,
     pub(crate) error_codes: ErrorCodes,
 }
@@ -79,7 +80,8 @@ impl Finding {
         Finding { witness: Some(witness), ..Finding::new(rule, sentence) }
     }
 
-    /// Returns the rule, followed by the cause of a crash. Two runs fail in the same way if their signatures are equal.
+    /// Returns the rule, followed by the cause of a crash. Two runs fail in the same way if their signatures
+    /// are equal.
     pub fn signature(&self) -> String {
         match &self.crash {
             Some(crash) => format!("{}: {}", self.rule, crash.signature()),

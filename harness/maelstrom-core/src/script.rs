@@ -79,14 +79,15 @@ pub enum Fault {
     },
     /// The node that has lately sent the most messages is cut off. It is recorded as the resulting partition.
     Isolate,
-    /// One leader after another is cut off, often just after a message of its election. It is recorded as the resulting
-    /// partitions.
+    /// One leader after another is cut off, often just after a message of its election. It is recorded as the
+    /// resulting partitions.
     #[non_exhaustive]
     Chase {
         /// The mean time for which a leader is left alone, unless a message triggers the cut.
         interval: u64,
     },
-    /// Messages are held back, each until its receiver repeats its request after a pause, as in a later election.
+    /// Messages are held back, each until its receiver repeats its request after a pause, as in a later
+    /// election.
     #[non_exhaustive]
     Hold {
         /// The percentage of messages to hold.

@@ -1,7 +1,7 @@
 //! The settings that a seed draws, besides its faults.
 //!
-//! Many bugs need a certain load or timing: two candidates need latency, a long backlog needs many clients, and a wrong
-//! reply reaches only a client that still waits. No fixed choice shows them all.
+//! Many bugs need a certain load or timing: two candidates need latency, a long backlog needs many clients,
+//! and a wrong reply reaches only a client that still waits. No fixed choice shows them all.
 
 use rand::RngExt as _;
 use rand::seq::IndexedRandom as _;
@@ -35,7 +35,8 @@ pub enum Choice {
     Clients,
 }
 
-/// The drawn settings that a run from a [`Script`](crate::Script) still depends on, as a stored case keeps them.
+/// The drawn settings that a run from a [`Script`](crate::Script) still depends on, as a stored case keeps
+/// them.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Variation {

@@ -51,7 +51,8 @@ impl<'a> Subject<'a> {
         Subject { program, scratch, check, stop, has_budget: false, real_run: None }
     }
 
-    /// Ends each run in virtual time that takes far more work than usual, so that it cannot hold up the others.
+    /// Ends each run in virtual time that takes far more work than usual, so that it cannot hold up the
+    /// others.
     #[must_use]
     pub fn with_budget(self) -> Subject<'a> {
         Subject { has_budget: true, ..self }

@@ -16,7 +16,8 @@ use crate::case::{Case, Run, Subject};
 
 /// The total budget for all runs, in traced calls. This is a few minutes on one core.
 const BUDGET: u64 = 15_000_000;
-/// The number of seeds for a candidate, in each pass over all reductions. More are tried only when few do not suffice.
+/// The number of seeds for a candidate, in each pass over all reductions. More are tried only when few do not
+/// suffice.
 const SEEDS_BY_ROUND: [u64; 4] = [1, 2, 4, 8];
 /// The number of seeds to try after removing the start of a run, which changes everything that follows.
 const SEEDS_FOR_HEAD: u64 = 6;
@@ -140,7 +141,8 @@ impl Case {
 struct Goal<'a> {
     subject: Subject<'a>,
     signature: String,
-    /// True if the finding is the reason for the verdict. It must then remain so, or a replay would report another one.
+    /// True if the finding is the reason for the verdict. It must then remain so, or a replay would report
+    /// another one.
     is_first: bool,
 }
 

@@ -27,7 +27,8 @@ const MAX_NODES: u16 = 200;
 const MAX_CLIENTS: usize = 2000;
 const MAX_RATE: f64 = 100_000.0;
 const MAX_TIME: Duration = Duration::from_hours(24);
-/// The default of `--nemesis-interval` with faults that Maelstrom lacks. They take turns, and each should get one.
+/// The default of `--nemesis-interval` with faults that Maelstrom lacks. They take turns, and each should get
+/// one.
 const SHORT_INTERVAL: u64 = 2 * SECOND;
 
 /// Test node programs that were written for Maelstrom, with the same flags.
@@ -98,8 +99,8 @@ pub(crate) struct TestArgs {
     #[arg(long, value_name = "NAME", value_parser = named::<Distribution>())]
     latency_dist: Option<Distribution>,
 
-    /// Comma-separated faults: partition, isolate, loss, late, pause, duplicates, kill, packets (loss, late and duplicates),
-    /// or all (the first five) [default: none]
+    /// Comma-separated faults: partition, isolate, loss, late, pause, duplicates, kill, packets (loss, late
+    /// and duplicates), or all (the first five) [default: none]
     #[arg(long, alias = "faults", value_name = "FAULTS", value_delimiter = ',')]
     nemesis: Vec<String>,
 

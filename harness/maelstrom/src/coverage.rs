@@ -46,7 +46,8 @@ pub(crate) fn coverage(settings: &Settings, planned: &Script, record: &Record) -
     coverage
 }
 
-/// Counts the faults that took effect, or for faults of messages the messages. Returns those faults, in their order.
+/// Counts the faults that took effect, or for faults of messages the messages. Returns those faults, in their
+/// order.
 fn add_faults<'a>(coverage: &mut Coverage, planned: &Script, record: &'a Record) -> Vec<&'a PlannedFault> {
     let Record { journal, script, began, .. } = record;
     let with_fate = |fate: Fate| journal.messages().filter(move |sent| sent.fate == fate);

@@ -1,14 +1,14 @@
-//! Implements `harness maelstrom`, `harness challenge` and `harness course`, which test node programs written for
-//! Maelstrom. The logic that drives and checks a run is in the `maelstrom-core` crate, which does no I/O.
+//! Implements `harness maelstrom`, `harness challenge` and `harness course`, which test node programs written
+//! for Maelstrom. The logic that drives and checks a run is in the `maelstrom-core` crate, which does no I/O.
 //!
 //! - `args` parses Maelstrom's command line. `challenges` defines the Gossip Glomers challenges.
 //! - `case` holds the flags of any of the three commands. Each run saves its case.
-//! - `test` runs the nodes in real time, using the `program` and `pipes` modules. `live` shows progress and writes
-//!   the node logs.
-//! - `seeds` runs the program in virtual time instead, with many seeds. `course` uses it to grade the exercises in
-//!   the course, where learners write their own node.
-//! - `finding` explains a violation. `report` writes a run's summary and output files, and `serve` shows them in a
-//!   browser.
+//! - `test` runs the nodes in real time, using the `program` and `pipes` modules. `live` shows progress and
+//!   writes the node logs.
+//! - `seeds` runs the program in virtual time instead, with many seeds. `course` uses it to grade the
+//!   exercises in the course, where learners write their own node.
+//! - `finding` explains a violation. `report` writes a run's summary and output files, and `serve` shows them
+//!   in a browser.
 #![forbid(unsafe_code)]
 #![warn(clippy::exhaustive_enums, clippy::exhaustive_structs)]
 

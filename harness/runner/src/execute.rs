@@ -93,7 +93,8 @@ async fn start(
     let folder =
         if is_in_machine { begin_in_machine(&settings.plan)? } else { create_folder(SystemTime::now())? };
     let cleanup = Cleanup::new(folder.clone(), registry::client, Arc::clone(&settings.layout.secrets));
-    // The machine's caller saves the case, because nothing in the machine may depend on how the case was written.
+    // The machine's caller saves the case, because nothing in the machine may depend on how the case was
+    // written.
     if !is_in_machine {
         if let Some(case) = &settings.overrides.case_file {
             folder.write("case.json", case)?;
@@ -188,7 +189,8 @@ fn leave_machine(
     let obstacle = obstacle.or(suspected_hang);
     let lasting = create_folder(started)?.filled_from(folder)?;
     let explain = |error: Error| {
-        // Unless the tracer lacks something that the node needed, a crash is the same finding as in real time.
+        // Unless the tracer lacks something that the node needed, a crash is the same finding as in real
+        // time.
         if obstacle.is_none() && error.is_crash_at_startup() {
             return error.moved(folder.path(), lasting.path());
         }

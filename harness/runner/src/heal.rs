@@ -35,9 +35,11 @@ pub async fn heal(run_folder: &Path, tell: &(dyn Fn(&str) + Sync)) -> Result<(),
     }
 }
 
-/// Runs a helper process and returns its exit code, or returns `None` if the arguments of `main` name no helper.
+/// Runs a helper process and returns its exit code, or returns `None` if the arguments of `main` name no
+/// helper.
 ///
-/// A run with containers starts this program again as a guard, which removes the containers if the run is killed.
+/// A run with containers starts this program again as a guard, which removes the containers if the run is
+/// killed.
 pub fn helper(arguments: &[OsString]) -> Option<ExitCode> {
     let [name, socket, label, run_folder] = arguments else { return None };
     if name != removal::GUARD {

@@ -1,26 +1,29 @@
 //! Runs workloads and faults against real processes, and records the history.
 //!
-//! [`execute()`] runs one [`Plan`]. It starts a cluster, and injects faults while clients invoke operations. It then
-//! heals all faults, performs the final reads, and checks the history. Every system under test is a black box: the
-//! runner uses only its protocol and its processes, and links none of its code.
+//! [`execute()`] runs one [`Plan`]. It starts a cluster, and injects faults while clients invoke operations.
+//! It then heals all faults, performs the final reads, and checks the history. Every system under test is a
+//! black box: the runner uses only its protocol and its processes, and links none of its code.
 //!
-//! The modules form layers, which `docs/contributing/architecture.md` lists and a test enforces. From the bottom up:
+//! The modules form layers, which `docs/contributing/architecture.md` lists and a test enforces. From the
+//! bottom up:
 //!
-//! * `settings` holds the configuration of a run, [`folder`] manages its files, and `logs` handles the nodes' output.
-//! * [`cluster`] starts, kills and connects nodes. Faults act on the cluster through this module. It also defines
-//!   the interfaces for a [`system`] and a [`protocol`]. A protocol's client sends each operation once, and records
-//!   `fail` only if the error proves that the operation had no effect.
-//! * `execution` runs the phases of a test. [`drive`] hands operations to clients, [`recorder`] writes the history,
-//!   and [`play`] injects the faults. Code that is generic over the workload is confined to `ops.rs` and
-//!   `open_op.rs`, because it is compiled once per workload.
+//! * `settings` holds the configuration of a run, [`folder`] manages its files, and `logs` handles the nodes'
+//!   output.
+//! * [`cluster`] starts, kills and connects nodes. Faults act on the cluster through this module. It also
+//!   defines the interfaces for a [`system`] and a [`protocol`]. A protocol's client sends each operation
+//!   once, and records `fail` only if the error proves that the operation had no effect.
+//! * `execution` runs the phases of a test. [`drive`] hands operations to clients, [`recorder`] writes the
+//!   history, and [`play`] injects the faults. Code that is generic over the workload is confined to `ops.rs`
+//!   and `open_op.rs`, because it is compiled once per workload.
 //! * `clients` implements each protocol, and the [`registry`] finds clients by name.
 //! * [`report`] derives a verdict from what was observed during the run.
 //! * `systems` finds a system by its name, file or URL, and validates a plan against it.
-//! * [`execute`](mod@execute) ties these parts together, and [`heal()`] cleans up after a run that was killed.
+//! * [`execute`](mod@execute) ties these parts together, and [`heal()`] cleans up after a run that was
+//!   killed.
 //!
-//! If the system under test misbehaves, this crate doesn't return an error. It records the behavior in the history,
-//! where the checkers find it. An [`Error`] means that the user's input is invalid, or that the harness or the
-//! machine failed. The run then ends without a verdict.
+//! If the system under test misbehaves, this crate doesn't return an error. It records the behavior in the
+//! history, where the checkers find it. An [`Error`] means that the user's input is invalid, or that the
+//! harness or the machine failed. The run then ends without a verdict.
 #![forbid(unsafe_code)]
 
 #[cfg(feature = "bench")]

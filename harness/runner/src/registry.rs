@@ -1,10 +1,12 @@
-//! Looks up the three components of a run by name: a workload, a client, and a network environment for the nodes.
+//! Looks up the three components of a run by name: a workload, a client, and a network environment for the
+//! nodes.
 //!
-//! The components are independent of each other. `harness list`, `--help`, system files and the error messages for
-//! unknown names all get their names from this registry, so a new entry only has to be added once.
+//! The components are independent of each other. `harness list`, `--help`, system files and the error
+//! messages for unknown names all get their names from this registry, so a new entry only has to be added
+//! once.
 //!
-//! To add a client, create a directory for it in `clients`, and add an entry here. Workloads are registered in
-//! [`workload::registry`], and network environments are registered in `cluster/places`.
+//! To add a client, create a directory for it in `clients`, and add an entry here. Workloads are registered
+//! in [`workload::registry`], and network environments are registered in `cluster/places`.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -36,14 +38,14 @@ pub fn client(name: &str) -> Option<&'static ClientEntry> {
     CLIENTS.iter().find(|entry| entry.name == name)
 }
 
-/// Creates a client that sends the HTTP requests defined in a system file. `primary` is the node that is assumed to
-/// be the leader.
+/// Creates a client that sends the HTTP requests defined in a system file. `primary` is the node that is
+/// assumed to be the leader.
 pub(crate) fn http_client(service: HttpService, primary: NodeId, options: OptionsOf) -> Box<dyn Protocol> {
     Box::new(Http { service: Arc::new(service), primary, options })
 }
 
-/// Creates a client that runs a user's program. `has_own_ops` is true if the system file defines custom operations.
-/// The program is then assumed to support only those operations.
+/// Creates a client that runs a user's program. `has_own_ops` is true if the system file defines custom
+/// operations. The program is then assumed to support only those operations.
 pub(crate) fn program_client(
     launch: LaunchClient,
     programs: Programs,

@@ -1,4 +1,5 @@
-//! Adapters that only programs written against an earlier release need (`docs/contributing/compatibility.md`).
+//! Adapters that only programs written against an earlier release need
+//! (`docs/contributing/compatibility.md`).
 
 pub mod again;
 pub(crate) mod results;

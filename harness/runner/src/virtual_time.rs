@@ -1,7 +1,8 @@
 //! The machine in which a run in virtual time is made.
 //!
-//! The machine traces one program, which makes the run with [`Overrides::is_virtual`](crate::Overrides::is_virtual) and
-//! so starts the nodes. It moves the clock, and executes that run's requests for the network, the disks and the clocks.
+//! The machine traces one program, which makes the run with
+//! [`Overrides::is_virtual`](crate::Overrides::is_virtual) and so starts the nodes. It moves the clock, and
+//! executes that run's requests for the network, the disks and the clocks.
 
 use std::io::{self, Write as _};
 use std::net::Ipv4Addr;
@@ -34,8 +35,8 @@ use crate::systems::supplied_secrets;
 /// A fresh start moves the clock to a multiple of this, however long the program has taken so far.
 const FRESH_START: Duration = Duration::from_mins(1);
 
-/// Calls `work` in such a way that nothing that the traced program has done so far changes it, such as reading other
-/// flags. It must create its own async runtime, whose timers count from then.
+/// Calls `work` in such a way that nothing that the traced program has done so far changes it, such as
+/// reading other flags. It must create its own async runtime, whose timers count from then.
 pub fn start_afresh<T: Send>(work: impl FnOnce() -> T + Send) -> io::Result<T> {
     Request::Begin.send::<()>()?;
     // A new thread draws new keys for its hash maps.
@@ -93,16 +94,17 @@ impl Machine {
         Machine { rescue, ..*self }
     }
 
-    /// Makes this process the machine, and runs its own program with these arguments there. The output of that program
-    /// becomes this one's. Returns why the tracer has ended it, if so.
+    /// Makes this process the machine, and runs its own program with these arguments there. The output of
+    /// that program becomes this one's. Returns why the tracer has ended it, if so.
     ///
-    /// The process must have a single thread. It exits, with all that it has started, when its standard input ends.
+    /// The process must have a single thread. It exits, with all that it has started, when its standard input
+    /// ends.
     pub fn run(&self, arguments: &[String]) -> io::Result<Option<String>> {
         self.run_with_input(arguments, &[])
     }
 
-    /// Like [`Machine::run`], but the program's standard input begins with these bytes. Unlike arguments, they can be of any
-    /// length, and other users can't read them.
+    /// Like [`Machine::run`], but the program's standard input begins with these bytes. Unlike arguments,
+    /// they can be of any length, and other users can't read them.
     pub fn run_with_input(&self, arguments: &[String], input: &[u8]) -> io::Result<Option<String>> {
         let nodes = (1..=MOST_NODES).map(NodeId).map(|node| (address(node), node.to_string()));
         let mut cluster = Cluster::new(nodes.chain([(address(NodeId::CLIENTS), "clients".to_owned())]));

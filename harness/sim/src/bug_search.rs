@@ -14,14 +14,18 @@
 //! # Rare bugs
 //! Some bugs of `raft` need several rare events in a row, and hundreds of runs:
 //! * `commit-old-term`: the five steps of figure 8 in the Raft paper.
-//! * `lease-from-answer`: a leader that is paused, and resumes with an old reply but without news of its successor.
-//! * `wrong-snapshot-term`: a snapshot right after an election, which a follower needs before anything else is written.
-//! * `compare-index-first`: a candidate whose log is longer than those of its voters, but ends in an older term.
-//! * `change-before-own-commit`: two leaders that each begin a membership change which the other never receives.
+//! * `lease-from-answer`: a leader that is paused, and resumes with an old reply but without news of its
+//!   successor.
+//! * `wrong-snapshot-term`: a snapshot right after an election, which a follower needs before anything else
+//!   is written.
+//! * `compare-index-first`: a candidate whose log is longer than those of its voters, but ends in an older
+//!   term.
+//! * `change-before-own-commit`: two leaders that each begin a membership change which the other never
+//!   receives.
 //!
-//! Two were not found in 60,000 virtual seconds. `trust-clocks` needs a read in the few milliseconds by which the lease
-//! of a leader without a quorum is too long. `reuse-read-round` needs two late replies between a read and the news of
-//! another leader.
+//! Two were not found in 60,000 virtual seconds. `trust-clocks` needs a read in the few milliseconds by which
+//! the lease of a leader without a quorum is too long. `reuse-read-round` needs two late replies between a
+//! read and the news of another leader.
 
 use std::ops::ControlFlow;
 use std::sync::atomic::AtomicBool;
@@ -186,8 +190,8 @@ pub fn search_raft(
     search(bugs_of(&[bug]), &plans(visibility), visibility, budget, progress, stop)
 }
 
-/// Runs seed after seed with these bugs, on one thread, until a run fails or the budget is spent. `progress` is called
-/// after each run.
+/// Runs seed after seed with these bugs, on one thread, until a run fails or the budget is spent. `progress`
+/// is called after each run.
 pub fn search(
     bugs: Bugs,
     plans: &[Plan],

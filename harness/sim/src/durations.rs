@@ -1,7 +1,7 @@
 //! Durations in a replay file, written as in schedules: `"200us"`, `"50ms"`, `"2.5s"`.
 //!
-//! The simulator counts in nanoseconds or uses [`std::time::Duration`]. Each module here serves one such type through
-//! serde's `with`.
+//! The simulator counts in nanoseconds or uses [`std::time::Duration`]. Each module here serves one such type
+//! through serde's `with`.
 
 /// A number of nanoseconds.
 pub(crate) mod nanoseconds {

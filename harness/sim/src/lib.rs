@@ -1,23 +1,26 @@
-//! A deterministic simulator that runs a whole cluster in one thread, with a virtual clock, network and disks.
+//! A deterministic simulator that runs a whole cluster in one thread, with a virtual clock, network and
+//! disks.
 //!
-//! Tests with real processes are slow and can't be reproduced exactly. In the simulator, a node is a value and a
-//! message is an entry in an event queue, so a minute of virtual time takes about a tenth of a second. Every random
-//! choice comes from a seed, so a failure can be reproduced exactly on any machine.
+//! Tests with real processes are slow and can't be reproduced exactly. In the simulator, a node is a value
+//! and a message is an entry in an event queue, so a minute of virtual time takes about a tenth of a second.
+//! Every random choice comes from a seed, so a failure can be reproduced exactly on any machine.
 //!
-//! Each simulated node runs the production code: the `replica`, `raft` and `wal` crates, with `kv` or `events` as the
-//! state machine. The simulator replaces only the sockets and the event loop of the `node` crate.
+//! Each simulated node runs the production code: the `replica`, `raft` and `wal` crates, with `kv` or
+//! `events` as the state machine. The simulator replaces only the sockets and the event loop of the `node`
+//! crate.
 //!
 //! * [`mod@run`] executes one run. It drives clients and faults, heals the faults, and checks progress and
 //!   correctness.
-//! * `cluster` simulates nodes, links, [disks](disk) and clocks, along with their faults and membership changes.
+//! * `cluster` simulates nodes, links, [disks](disk) and clocks, along with their faults and membership
+//!   changes.
 //! * `clients` turns workload operations into requests to the nodes, and interprets the replies.
 //! * `checks` verifies invariants after every step, and determines the outcome and coverage of a run.
 //! * [`mod@sweep`] runs many seeds, and `shrink` reduces a failure.
 //! * [`bug_search`] verifies that the simulator finds known bugs.
 //!
 //! # Limits
-//! The simulator can only find bugs in behavior that it models. It doesn't cover real disks, sockets, threads, the
-//! `node` crate's event loop or out-of-memory conditions.
+//! The simulator can only find bugs in behavior that it models. It doesn't cover real disks, sockets,
+//! threads, the `node` crate's event loop or out-of-memory conditions.
 #![forbid(unsafe_code)]
 
 pub mod bug_search;

@@ -17,7 +17,8 @@ pub(crate) enum RandomStream {
     Wall,
     /// Which in-flight messages still arrive when a process exits.
     ProcessExits,
-    /// The order in which a resumed node looks at timers and messages, repeated power cuts, which disk call fails.
+    /// The order in which a resumed node looks at timers and messages, repeated power cuts, which disk call
+    /// fails.
     Misc,
     /// The choice and timing of the operator's requests.
     Operator,

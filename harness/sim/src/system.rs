@@ -2,7 +2,8 @@
 //! it.
 //!
 //! The clients of `raft-node` are in [`key_value`](crate::clients::key_value), those of `event-store` in
-//! [`event_store`](crate::clients::event_store), and those of `cache-server` in [`cache`](crate::clients::cache).
+//! [`event_store`](crate::clients::event_store), and those of `cache-server` in
+//! [`cache`](crate::clients::cache).
 
 use std::fmt::Debug;
 use std::hash::Hash;

@@ -1,11 +1,11 @@
 //! Implements `harness suite`, which checks that the testing tools can find known bugs.
 //!
-//! `bugs-raft` enables each of the deliberate bugs in `raft` in turn, and searches for it using the model checker,
-//! the simulator or real processes. As a control, it also runs a longer search with no bug enabled, which must find
-//! nothing. The results can be saved as a table that shows which method finds which bug.
+//! `bugs-raft` enables each of the deliberate bugs in `raft` in turn, and searches for it using the model
+//! checker, the simulator or real processes. As a control, it also runs a longer search with no bug enabled,
+//! which must find nothing. The results can be saved as a table that shows which method finds which bug.
 //!
-//! `bugs-kv`, `bugs-event-store` and `bugs-cache` do the same in the simulator. `bugs-kv` covers watches and leases,
-//! and the other two cover the event store and the cache.
+//! `bugs-kv`, `bugs-event-store` and `bugs-cache` do the same in the simulator. `bugs-kv` covers watches and
+//! leases, and the other two cover the event store and the cache.
 #![forbid(unsafe_code)]
 
 mod model_checker;
@@ -46,11 +46,12 @@ pub use terminal::simulated;
 /// bugs-raft searches for every bug that can be enabled in raft. Each search tries the same sequence of
 /// workloads, faults and seeds, until a run fails or the budget is spent. As a control, raft is then tested
 /// in the same way with no bug enabled, for many times as long as the longest successful search; no control
-/// run may fail. With real processes, each search is a `harness search`. The model checker explores the scenarios
-/// of `harness model --bounds ci` instead.
+/// run may fail. With real processes, each search is a `harness search`. The model checker explores the
+/// scenarios of `harness model --bounds ci` instead.
 ///
-/// bugs-kv, bugs-event-store and bugs-cache do the same for watches and leases, the event store and the cache,
-/// in the simulator only. Their control uses different seeds and lasts five times as long as the longest successful search.
+/// bugs-kv, bugs-event-store and bugs-cache do the same for watches and leases, the event store and the
+/// cache, in the simulator only. Their control uses different seeds and lasts five times as long as the
+/// longest successful search.
 #[derive(Args, Debug)]
 #[command(after_help = "Exit code: 0 every bug was found and the control passed, 1 the control failed,
            2 a bug was not found, 254 wrong arguments, 255 the harness itself failed.
@@ -94,8 +95,8 @@ pub struct SuiteArgs {
     #[arg(long, value_name = "DIR")]
     out: Option<PathBuf>,
 
-    /// Update the table in this Markdown file, and save the results in a directory next to it. Without --method,
-    /// no search is run and the table is built from earlier results
+    /// Update the table in this Markdown file, and save the results in a directory next to it. Without
+    /// --method, no search is run and the table is built from earlier results
     #[arg(long, value_name = "FILE", conflicts_with = "control_only")]
     table: Option<PathBuf>,
 

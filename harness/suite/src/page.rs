@@ -1,8 +1,8 @@
 //! The table in `docs/learning/bugs-raft.md`: which method finds which bug, and how fast.
 //!
-//! The results of each method are kept in a file beside the page, for example `bugs-raft/sim.json`, in the format of
-//! `--json`. So each method can be run alone, at another time or on another machine, and the table is made from all
-//! files. A method without a file has an empty column.
+//! The results of each method are kept in a file beside the page, for example `bugs-raft/sim.json`, in the
+//! format of `--json`. So each method can be run alone, at another time or on another machine, and the table
+//! is made from all files. A method without a file has an empty column.
 //!
 //! Scripts are listed as well. A script demonstrates a bug if its cluster has the bug switched on.
 
@@ -192,8 +192,8 @@ impl Page {
     }
 }
 
-/// Whether a control is long enough for these results: it was not stopped, and took at least as much virtual time as
-/// the longest successful search. The model checker has no virtual time.
+/// Whether a control is long enough for these results: it was not stopped, and took at least as much virtual
+/// time as the longest successful search. The model checker has no virtual time.
 fn is_long_enough(control: &Value, whole: &Value) -> bool {
     let lasted = |row: &Value| row["virtual_seconds"].as_f64();
     let found = rows(whole).into_values().filter(|row| !row["found"].is_null());

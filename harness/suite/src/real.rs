@@ -1,7 +1,8 @@
 //! `harness suite bugs-raft --method processes`.
 //!
-//! Each bug gets what a user would try: `harness search --system raft --bug NAME --fail-fast`, in a process of its own. The
-//! control is the same search without a bug. If it has a finding, the detections mean nothing.
+//! Each bug gets what a user would try: `harness search --system raft --bug NAME --fail-fast`, in a process
+//! of its own. The control is the same search without a bug. If it has a finding, the detections mean
+//! nothing.
 
 use std::ffi::OsString;
 use std::fmt::Write as _;
@@ -36,8 +37,9 @@ pub(super) const UNDETECTABLE: [(Bug, &str); 7] = [
     (Bug::KeepTransfer, "leadership is never transferred on request here"),
 ];
 
-/// Bugs that affect clients only by a rare coincidence: the black-box simulator does not find them in 2,000 s, as [a
-/// test](../../cli/tests/cli/commands/levels.rs) checks. They are searched for like all others, and counted separately.
+/// Bugs that affect clients only by a rare coincidence: the black-box simulator does not find them in 2,000
+/// s, as [a test](../../cli/tests/cli/commands/levels.rs) checks. They are searched for like all others, and
+/// counted separately.
 const RARE: [Bug; 9] = [
     Bug::ForgetVote,
     Bug::ForgetTerm,

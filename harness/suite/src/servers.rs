@@ -1,4 +1,5 @@
-//! `harness suite bugs-kv`, `bugs-event-store` and `bugs-cache`: search for the bugs of a server in the simulator.
+//! `harness suite bugs-kv`, `bugs-event-store` and `bugs-cache`: search for the bugs of a server in the
+//! simulator.
 
 use std::time::Duration;
 

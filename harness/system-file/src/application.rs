@@ -1,6 +1,7 @@
 //! A user's own application: its ops, how they are sent, and its invariants.
 //!
-//! The generator and the checker are in [`workload::application`]. `docs/testing/applications.md` is the reference.
+//! The generator and the checker are in [`workload::application`]. `docs/testing/applications.md` is the
+//! reference.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;

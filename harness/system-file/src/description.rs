@@ -110,7 +110,8 @@ pub struct ComposeSource {
     pub profiles: Vec<String>,
     /// The services that run once before the clients start.
     pub one_shot: Vec<String>,
-    /// The overridden bind mounts, as `SERVICE:TARGET`. Each has true if it is copied, and false if it starts empty.
+    /// The overridden bind mounts, as `SERVICE:TARGET`. Each has true if it is copied, and false if it starts
+    /// empty.
     pub mounts: BTreeMap<String, bool>,
 }
 

@@ -4,9 +4,10 @@
 //! text ─ parse ─▶ Description ─ the addresses of a cluster ─▶ Placeholders ─▶ commands and configuration files
 //! ```
 //!
-//! [`parse()`] reports the errors that can be detected without running the system, each with its line number. This
-//! crate doesn't know which clients and networks exist, so the caller lists them in a [`ParseContext`]. The crate reads
-//! only the system file, the templates that it refers to, and any files needed to resolve the URLs in the system file.
+//! [`parse()`] reports the errors that can be detected without running the system, each with its line number.
+//! This crate doesn't know which clients and networks exist, so the caller lists them in a [`ParseContext`].
+//! The crate reads only the system file, the templates that it refers to, and any files needed to resolve the
+//! URLs in the system file.
 //!
 //! The `runner` crate finds a system by name, handles includes and starts the nodes.
 #![forbid(unsafe_code)]

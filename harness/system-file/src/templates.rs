@@ -1,7 +1,7 @@
 //! Configuration files that are filled in for each node.
 //!
-//! A line with `{each.host}` or the like is repeated for each node of the role, and one with `{db.each.host}` for each
-//! node of the role `db`. That covers lists of members and backends without a template language.
+//! A line with `{each.host}` or the like is repeated for each node of the role, and one with `{db.each.host}`
+//! for each node of the role `db`. That covers lists of members and backends without a template language.
 
 use std::path::Path;
 

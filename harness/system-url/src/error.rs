@@ -109,7 +109,8 @@ pub(crate) enum Problem {
     RevocationList { file: PathBuf },
 }
 
-/// Why a parameter cannot have its value. The message continues a sentence that begins with the parameter's name.
+/// Why a parameter cannot have its value. The message continues a sentence that begins with the parameter's
+/// name.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum BadValue {
     #[error("must be one of {choices}")]

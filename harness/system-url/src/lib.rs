@@ -1,16 +1,16 @@
 //! Parses the URL of an external cluster: `SCHEME://USER:PASSWORD@HOST:PORT,HOST:PORT/DATABASE?NAME=VALUE`.
 //!
-//! A URL must select the same server, database and user here as it does in the system's own client, such as `psql`.
-//! Such clients fill in missing parts from their environment, so parsing has two steps. [`WrittenUrl`] holds the URL
-//! as the user wrote it. [`WrittenUrl::resolve`] then applies the environment variables, configuration files and
-//! defaults of [the system's client](clients), and returns a fully specified [`Url`]. If this crate can't interpret
-//! a URL the way that client would, it rejects the URL.
+//! A URL must select the same server, database and user here as it does in the system's own client, such as
+//! `psql`. Such clients fill in missing parts from their environment, so parsing has two steps.
+//! [`WrittenUrl`] holds the URL as the user wrote it. [`WrittenUrl::resolve`] then applies the environment
+//! variables, configuration files and defaults of [the system's client](clients), and returns a fully
+//! specified [`Url`]. If this crate can't interpret a URL the way that client would, it rejects the URL.
 //!
-//! Error messages never quote any part of the URL, because there is no way to tell which part of a malformed URL is
-//! the password.
+//! Error messages never quote any part of the URL, because there is no way to tell which part of a malformed
+//! URL is the password.
 //!
-//! This crate reads only the files that the URL or the caller's [`Environment`] refers to. The `connection` crate
-//! resolves host names and connects to the hosts.
+//! This crate reads only the files that the URL or the caller's [`Environment`] refers to. The `connection`
+//! crate resolves host names and connects to the hosts.
 #![forbid(unsafe_code)]
 #![warn(clippy::exhaustive_enums, clippy::exhaustive_structs)]
 

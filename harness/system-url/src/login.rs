@@ -58,7 +58,8 @@ pub struct Startup {
     pub options: String,
     /// The name under which the server lists the connection.
     pub application_name: String,
-    /// Whether the server must prove that it both knows the password and is the other end of the TLS connection.
+    /// Whether the server must prove that it both knows the password and is the other end of the TLS
+    /// connection.
     pub binds_channel: bool,
 }
 

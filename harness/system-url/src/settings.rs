@@ -218,7 +218,8 @@ impl Settings {
         Ok(())
     }
 
-    /// The same for a variable or a file. These may leave the choice of TLS to the client, as its default does.
+    /// The same for a variable or a file. These may leave the choice of TLS to the client, as its default
+    /// does.
     pub(crate) fn apply_default(&mut self, meaning: Meaning, value: &str) -> Result<(), BadValue> {
         let is_open = ["allow", "prefer", "preferred"].iter().any(|mode| is_same_word(mode, value));
         if is_open && matches!(meaning, Meaning::Chooses(Key::Mode, _)) {

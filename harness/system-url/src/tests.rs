@@ -1,4 +1,5 @@
-//! URLs in environments of the tests' own. The expectations are what `psql`, `mariadb`, `redis-cli` and `etcdctl` do.
+//! URLs in environments of the tests' own. The expectations are what `psql`, `mariadb`, `redis-cli` and
+//! `etcdctl` do.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;

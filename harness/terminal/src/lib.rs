@@ -1,5 +1,5 @@
-//! Input and output helpers for individual `harness` subcommands. The helpers that all test engines share are in the
-//! `frontend` crate.
+//! Input and output helpers for individual `harness` subcommands. The helpers that all test engines share are
+//! in the `frontend` crate.
 //!
 //! - [`source`] opens a history from a file, a run directory or standard input.
 //! - [`live`] shows the progress of a run with real processes.

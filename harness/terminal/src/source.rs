@@ -83,8 +83,8 @@ fn open_file(path: &Path) -> io::Result<Box<dyn BufRead>> {
     }
 }
 
-/// The model of a history at `store/WORKLOAD/TIME/`, if that workload of Maelstrom is eventually consistent. Its
-/// `history.txt` does not say which reads are final.
+/// The model of a history at `store/WORKLOAD/TIME/`, if that workload of Maelstrom is eventually consistent.
+/// Its `history.txt` does not say which reads are final.
 fn eventual_in_maelstrom(history: &Path) -> Option<&'static str> {
     let path = history.canonicalize().ok().filter(|path| path.with_file_name("results.edn").exists())?;
     match path.ancestors().nth(2)?.file_name()?.to_str()? {
@@ -276,8 +276,8 @@ impl Source {
         Source { unit, ..self }
     }
 
-    /// Finds out whether a set or a counter promises only eventual consistency. Final reads show that, and so does the
-    /// name of its workload in a store of Maelstrom. This may read the whole file.
+    /// Finds out whether a set or a counter promises only eventual consistency. Final reads show that, and so
+    /// does the name of its workload in a store of Maelstrom. This may read the whole file.
     pub fn look_for_final_reads(&mut self) -> Result<(), Refusal> {
         if self.run.is_some() {
             return Ok(());

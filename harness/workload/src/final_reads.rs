@@ -79,7 +79,8 @@ impl Progress {
         Progress { due, ..Progress::default() }
     }
 
-    /// Assigns the next read to a free process, if one is suitable. Returns the process and the read's position.
+    /// Assigns the next read to a free process, if one is suitable. Returns the process and the read's
+    /// position.
     fn start(&mut self, free: &[Process]) -> Option<(Process, usize)> {
         let is_retry = !self.due.front()?.failures.is_empty();
         let process = if is_retry { self.for_retry(free)? } else { in_turn(free, self.last)? };
@@ -98,7 +99,8 @@ impl Progress {
         if !served.is_empty() {
             return in_turn(&served, self.last);
         }
-        // A rejection is often quicker than a result, so the process at the only working node may still be busy.
+        // A rejection is often quicker than a result, so the process at the only working node may still be
+        // busy.
         let is_promising = |process: &Process| !self.failed.contains(process);
         if self.open.keys().any(is_promising) { None } else { in_turn(free, self.last) }
     }
@@ -132,7 +134,8 @@ pub(crate) fn in_turn(processes: &[Process], last: Option<Process>) -> Option<Pr
 mod tests {
     use super::*;
 
-    /// Reads the keys with one client per node, of which only `primary` succeeds. Returns how many reads were given up.
+    /// Reads the keys with one client per node, of which only `primary` succeeds. Returns how many reads were
+    /// given up.
     fn given_up(keys: u32, nodes: u16, primary: u16) -> usize {
         let mut reads = FinalReads::new((0..keys).map(|key| (None, key)));
         let mut free: Vec<Process> = (0..nodes).map(|node| Process(node.into())).collect();

@@ -101,8 +101,8 @@ pub trait Generator: Send {
     /// Notifies the generator that this process's login is no longer valid.
     fn end_login(&mut self, _process: Process) {}
 
-    /// Asks for ops with these names soon, in place of an earlier request. A run uses it to try rare ops after the last
-    /// fault. A generator that chooses all of its ops often can ignore it.
+    /// Asks for ops with these names soon, in place of an earlier request. A run uses it to try rare ops
+    /// after the last fault. A generator that chooses all of its ops often can ignore it.
     fn prefer(&mut self, _ops: &[String]) {}
 }
 
@@ -247,8 +247,8 @@ pub trait Workload: Send + Sync + 'static {
         None
     }
 
-    /// An op that reads everything under this key and changes nothing, with the key for its history line. A run uses it
-    /// to tell a lost write from a stale read. `None` if the workload has no such op.
+    /// An op that reads everything under this key and changes nothing, with the key for its history line. A
+    /// run uses it to tell a lost write from a stale read. `None` if the workload has no such op.
     fn read_of(&self, _key: &Key) -> Option<(Option<Key>, Self::Op)> {
         None
     }
@@ -263,8 +263,8 @@ pub trait Workload: Send + Sync + 'static {
         false
     }
 
-    /// True if the generator uses each key for a bounded number of ops, and the only checker looks at each key separately.
-    /// A long run then doesn't need to keep its history in memory.
+    /// True if the generator uses each key for a bounded number of ops, and the only checker looks at each
+    /// key separately. A long run then doesn't need to keep its history in memory.
     fn retires_keys(&self) -> bool {
         false
     }

@@ -1,20 +1,21 @@
 //! Workloads, which define the operations that clients perform and the checkers that verify the results.
 //!
-//! A workload consists of a [`Generator`], which chooses the next operation, and the checkers for the resulting
-//! history. It does no I/O and has no clock, so the runner and the simulator can share the same workloads. The
-//! [`registry`] finds a workload by name.
+//! A workload consists of a [`Generator`], which chooses the next operation, and the checkers for the
+//! resulting history. It does no I/O and has no clock, so the runner and the simulator can share the same
+//! workloads. The [`registry`] finds a workload by name.
 //!
-//! Generators are composed from smaller generators. Most are built on [`per_key`], which takes operations from a
-//! [`Subject`] and spreads them over a rotating set of [`Keys`]. [`FinalReads`] reads the data back at the end of a
-//! run. Combinators wrap other generators: [`stagger`] sets the rate, [`until`] sets the end time, and [`mix`],
-//! [`phases`] and [`reserve`] combine several generators. See each combinator for what it guarantees.
+//! Generators are composed from smaller generators. Most are built on [`per_key`], which takes operations
+//! from a [`Subject`] and spreads them over a rotating set of [`Keys`]. [`FinalReads`] reads the data back at
+//! the end of a run. Combinators wrap other generators: [`stagger`] sets the rate, [`until`] sets the end
+//! time, and [`mix`], [`phases`] and [`reserve`] combine several generators. See each combinator for what it
+//! guarantees.
 //!
-//! [`store`] and [`redis`] map each operation to server calls. The calls are plain values, which the runner and the
-//! simulator translate into their own messages.
+//! [`store`] and [`redis`] map each operation to server calls. The calls are plain values, which the runner
+//! and the simulator translate into their own messages.
 //!
-//! [`ClientSlots`] tracks the client processes of a run. It knows which processes are free, which node each process
-//! uses, and how long a process backs off after an error. It also replaces a process whose operation ended with
-//! `info`.
+//! [`ClientSlots`] tracks the client processes of a run. It knows which processes are free, which node each
+//! process uses, and how long a process backs off after an error. It also replaces a process whose operation
+//! ended with `info`.
 #![forbid(unsafe_code)]
 
 pub mod application;

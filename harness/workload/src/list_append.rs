@@ -1,7 +1,7 @@
 //! List-append: transactions that append to lists and read them.
 //!
-//! A list shows which appends it contains and in which order, so the order of transactions can be derived from
-//! their results. Every value is appended once in the whole run. Few keys get most of the steps
+//! A list shows which appends it contains and in which order, so the order of transactions can be derived
+//! from their results. Every value is appended once in the whole run. Few keys get most of the steps
 //! ([`Spread::Zipf`]), and a key is replaced after a number of appends; reads do not count.
 //!
 //! At the end, every list is read, with several lists per transaction.

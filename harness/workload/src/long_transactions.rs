@@ -1,21 +1,22 @@
-//! Generates transactions that stay open while many others commit. [`ListAppend`](crate::ListAppend) uses them to
-//! test SQL databases.
+//! Generates transactions that stay open while many others commit. [`ListAppend`](crate::ListAppend) uses
+//! them to test SQL databases.
 //!
-//! A serializable database must notice when two concurrent transactions each miss the other's write. To do so, it
-//! remembers what a committed transaction has read until all overlapping transactions have ended. Memory is limited,
-//! so the database merges or discards old read records, and a bug can make it discard too many. Two transactions on a
-//! pair of keys expose such a bug:
+//! A serializable database must notice when two concurrent transactions each miss the other's write. To do
+//! so, it remembers what a committed transaction has read until all overlapping transactions have ended.
+//! Memory is limited, so the database merges or discards old read records, and a bug can make it discard too
+//! many. Two transactions on a pair of keys expose such a bug:
 //!
 //! ```text
 //! long:   reads a ·················· many others commit ·················· appends to b
 //! short:           reads b, appends to a
 //! ```
 //!
-//! If both transactions commit, no serial order explains what they read, because each missed the other's append.
-//! The two keys are reserved for these transactions, so that conflicts with other clients can't abort the long
-//! transaction.
+//! If both transactions commit, no serial order explains what they read, because each missed the other's
+//! append. The two keys are reserved for these transactions, so that conflicts with other clients can't abort
+//! the long transaction.
 //!
-//! A long transaction can be recognized in the history, because the value that it appends is a multiple of [`MARK`].
+//! A long transaction can be recognized in the history, because the value that it appends is a multiple of
+//! [`MARK`].
 
 use std::time::Duration;
 
@@ -26,23 +27,24 @@ use rand_chacha::ChaCha8Rng;
 /// A transaction is long-running if it appends a multiple of this value.
 pub(crate) const MARK: i64 = 64;
 
-/// The delay between the start of the long transaction and the start of the short transaction on the same keys.
+/// The delay between the start of the long transaction and the start of the short transaction on the same
+/// keys.
 const SHORT_TXN_DELAY: std::ops::Range<Duration> = Duration::from_millis(2)..Duration::from_millis(20);
 
-/// The number of long transactions that use a pair of keys before the pair is retired. Each pair picks a random
-/// count from this range.
+/// The number of long transactions that use a pair of keys before the pair is retired. Each pair picks a
+/// random count from this range.
 const USES_PER_PAIR: std::ops::RangeInclusive<u32> = 1..=32;
 
-/// Returns the number of other transactions that should commit while `txn` is open. The result is 0 for an ordinary
-/// transaction. For a long transaction, it is between 1 and `longest`, and usually small.
+/// Returns the number of other transactions that should commit while `txn` is open. The result is 0 for an
+/// ordinary transaction. For a long transaction, it is between 1 and `longest`, and usually small.
 pub(crate) fn commits(txn: &Txn, longest: u32) -> u32 {
     let marked = txn.0.iter().find_map(|step| match step {
         MicroOp::Append(_, value) if value % MARK == 0 => u32::try_from(value / MARK).ok(),
         _ => None,
     });
-    // Derive the count from the appended value, so that no random number generator is needed. The fractional parts
-    // of multiples of the golden ratio are spread evenly between 0 and 1. Raising `longest` to such a fraction
-    // gives a log-uniform distribution.
+    // Derive the count from the appended value, so that no random number generator is needed. The fractional
+    // parts of multiples of the golden ratio are spread evenly between 0 and 1. Raising `longest` to such a
+    // fraction gives a log-uniform distribution.
     let share = |number: u32| (f64::from(number) * 0.618_033_988_749_895).fract();
     #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "from 1 to `longest`")]
     marked.filter(|_| longest > 0).map_or(0, |number| f64::from(longest).powf(share(number)).round() as u32)
@@ -72,9 +74,9 @@ struct Pair {
 impl LongTransactions {
     /// Returns the steps of the next transaction for this process, or `None` if no transaction is due.
     ///
-    /// At most `max_open` long transactions are open at a time. The `value` callback generates the value to append.
-    /// Its argument is true for a long transaction. It must return a multiple of [`MARK`] if and only if the argument
-    /// is true.
+    /// At most `max_open` long transactions are open at a time. The `value` callback generates the value to
+    /// append. Its argument is true for a long transaction. It must return a multiple of [`MARK`] if and only
+    /// if the argument is true.
     pub(crate) fn next(
         &mut self,
         (now, process): (u64, Process),
@@ -82,8 +84,8 @@ impl LongTransactions {
         rng: &mut ChaCha8Rng,
         mut value: impl FnMut(bool) -> i64,
     ) -> Option<Vec<MicroOp>> {
-        // Start a short transaction first if one is due, because it has to run while its long transaction is still
-        // open.
+        // Start a short transaction first if one is due, because it has to run while its long transaction is
+        // still open.
         let due = |pair: &&mut Pair| pair.other.is_some_and(|at| at <= now);
         if let Some(pair) = self.pairs.iter_mut().find(due) {
             pair.other = None;
@@ -91,8 +93,8 @@ impl LongTransactions {
             return Some(vec![MicroOp::Read(b), MicroOp::Append(a, value(false))]);
         }
 
-        // No short transaction is due, so start a long transaction if the limit allows. Use an idle pair of keys,
-        // or create a new pair.
+        // No short transaction is due, so start a long transaction if the limit allows. Use an idle pair of
+        // keys, or create a new pair.
         if self.pairs.iter().filter(|pair| pair.open.is_some()).count() >= max_open {
             return None;
         }
@@ -113,7 +115,8 @@ impl LongTransactions {
         Some(vec![MicroOp::Read(a), MicroOp::Append(b, value(true))])
     }
 
-    /// Records that this process's transaction has ended. If it was a long transaction, frees or retires its pair.
+    /// Records that this process's transaction has ended. If it was a long transaction, frees or retires its
+    /// pair.
     pub(crate) fn ended(&mut self, process: Process) {
         if let Some(index) = self.pairs.iter().position(|pair| pair.open == Some(process)) {
             let pair = &mut self.pairs[index];

@@ -6,9 +6,9 @@
 //!
 //! * There is one *client slot* per concurrent op. A slot holds one process at a time, with at most one open
 //!   op.
-//! * After an op with an unknown outcome (`info`), its process is *retired*. The op may still take effect, and
-//!   a later op of the same process would have to be ordered after it. The next process in the slot has the old
-//!   number plus the number of slots, or a multiple of that.
+//! * After an op with an unknown outcome (`info`), its process is *retired*. The op may still take effect,
+//!   and a later op of the same process would have to be ordered after it. The next process in the slot has
+//!   the old number plus the number of slots, or a multiple of that.
 //! * Process p talks to node p mod n, of the n nodes that clients talk to.
 //! * After `fail` or `info`, a slot *backs off* exponentially before its next op. Otherwise a dead node,
 //!   which fails thousands of ops a second, would flood the history. A replacement process backs off too,

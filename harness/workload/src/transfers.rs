@@ -1,5 +1,5 @@
-//! A projection of an event store: clients append transfers between accounts, and query balances that the store
-//! computes from them.
+//! A projection of an event store: clients append transfers between accounts, and query balances that the
+//! store computes from them.
 //!
 //! At the end, each node is queried for every account's balance and for all transfers. The queries are
 //! repeated after all nodes have been killed and restarted, which makes them recompute their balances.

@@ -1,5 +1,5 @@
-//! Formats of other tools: EDN (Jepsen, Knossos, Elle), Jepsen's logs, Porcupine's histories, and the lines of
-//! PolySI, Plume and IsoVista.
+//! Formats of other tools: EDN (Jepsen, Knossos, Elle), Jepsen's logs, Porcupine's histories, and the lines
+//! of PolySI, Plume and IsoVista.
 //!
 //! Each parser only extracts the fields of a line ([`line::LineFields`]). The history is then validated by
 //! the same [`rules`](crate::rules) as our own format.

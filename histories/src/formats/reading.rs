@@ -101,8 +101,8 @@ pub(crate) fn read_nil(found: LineFields, reading: Reading) -> LineFields {
     }
 }
 
-/// Restores the reads of `nil` in models other than registers. Knossos ignores those reads only for registers, and a
-/// Clojure client naturally returns `nil` for a set or counter that is gone.
+/// Restores the reads of `nil` in models other than registers. Knossos ignores those reads only for
+/// registers, and a Clojure client naturally returns `nil` for a set or counter that is gone.
 #[derive(Debug, Default)]
 pub(crate) struct NilReads {
     /// True once a non-register op has been seen. Probing the model is not enough, because some models accept

@@ -6,8 +6,8 @@
 //! r(2,0,1,1)
 //! ```
 //!
-//! The numbers are the key, the value, the session and the transaction. The transactions of a session are in the order of
-//! their first lines. There is [no real time](crate::untimed).
+//! The numbers are the key, the value, the session and the transaction. The transactions of a session are in
+//! the order of their first lines. There is [no real time](crate::untimed).
 //!
 //! - All aborted transactions have the ID -1. Only their writes matter.
 //! - Registers start at 0, so a read of 0 observes the initial state. Some files initialize them explicitly

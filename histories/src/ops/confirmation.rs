@@ -1,7 +1,7 @@
 //! Distinguishes results that only acknowledge an op from results that could change a verdict.
 //!
-//! Recorders often copy the reply of a server into `result`, such as `"OK"` or `{"revision":7}`. A model can ignore
-//! these. It must not ignore `false` or `{"error":"conflict"}`, since the op would count as done.
+//! Recorders often copy the reply of a server into `result`, such as `"OK"` or `{"revision":7}`. A model can
+//! ignore these. It must not ignore `false` or `{"error":"conflict"}`, since the op would count as done.
 
 use serde_json::Value;
 

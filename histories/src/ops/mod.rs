@@ -49,8 +49,8 @@ pub trait Operation: Sized + Clone {
 
     /// Encodes a result as the fields of an `ok` line.
     ///
-    /// If the op has an argument, repeat it in `value` and put the response in `result`. Diagrams then show both, as in
-    /// `withdraw 2 → 4`.
+    /// If the op has an argument, repeat it in `value` and put the response in `result`. Diagrams then show
+    /// both, as in `withdraw 2 → 4`.
     fn answer(&self, ret: &Self::Ret) -> Answered;
 
     /// Decodes this op's result from the fields of its `ok` line.

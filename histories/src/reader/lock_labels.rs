@@ -1,7 +1,7 @@
 //! Tracks the strings that `acquire` and `release` carry as their values, which the lock models ignore.
 //!
-//! Such a string is usually a request ID or the name of its client. But it may also name one of several locks, and then
-//! a violation that mixes those locks is not real.
+//! Such a string is usually a request ID or the name of its client. But it may also name one of several
+//! locks, and then a violation that mixes those locks is not real.
 
 use std::collections::HashMap;
 

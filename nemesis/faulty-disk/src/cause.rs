@@ -1,7 +1,8 @@
 //! The process and the system call behind an op.
 //!
-//! A request of FUSE names only its thread. That thread waits for the answer, so `/proc` still shows its call.
-//! Unlike the files about its memory, those that are read here take no lock that a waiting program can hold.
+//! A request of FUSE names only its thread. That thread waits for the answer, so `/proc` still shows its
+//! call. Unlike the files about its memory, those that are read here take no lock that a waiting program can
+//! hold.
 
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
@@ -83,7 +84,8 @@ pub struct Cause {
     pub call: Option<&'static str>,
     /// For a file with several names, the path by which the process has opened it.
     pub path: Option<String>,
-    /// Whether it is the next piece of the previous write: of a call that the kernel has split, or of mapped pages.
+    /// Whether it is the next piece of the previous write: of a call that the kernel has split, or of mapped
+    /// pages.
     pub is_continuation: bool,
 }
 
@@ -95,7 +97,8 @@ pub(crate) struct SystemCall {
 }
 
 impl SystemCall {
-    /// The call of the thread with this folder in `/proc`, which must have sent a request that is not answered yet.
+    /// The call of the thread with this folder in `/proc`, which must have sent a request that is not
+    /// answered yet.
     pub(crate) fn of(thread: &Path) -> Option<SystemCall> {
         let began = Instant::now();
         let line = loop {
@@ -178,7 +181,8 @@ impl Tracer {
         (found == Some(inode)).then(|| path.to_string_lossy().into_owned())
     }
 
-    /// Returns whether this op continues the previous one. The kernel splits a write only at the end of a page.
+    /// Returns whether this op continues the previous one. The kernel splits a write only at the end of a
+    /// page.
     fn follow_write(&mut self, op: &Op, caller: Option<u32>, call: Option<SystemCall>) -> bool {
         let previous = self.unfinished.take();
         let (Op::Write(inode, offset, data) | Op::Store(inode, offset, data)) = op else { return false };

@@ -29,7 +29,8 @@ pub struct Settings {
     pub capacity: u64,
     /// Whether old data becomes durable without a sync.
     pub writes_back: bool,
-    /// Whether `sync_file_range` becomes an op. A signal can then interrupt it, which looks like [`Op::LateSyncAll`].
+    /// Whether `sync_file_range` becomes an op. A signal can then interrupt it, which looks like
+    /// [`Op::LateSyncAll`].
     pub sees_writeback: bool,
 }
 
@@ -173,7 +174,8 @@ impl Disk {
         state.settled = state.now();
     }
 
-    /// The files that were written during the startup and never synced, but that a power failure would leave intact.
+    /// The files that were written during the startup and never synced, but that a power failure would leave
+    /// intact.
     pub fn spared_startup_files(&self) -> Vec<String> {
         let state = self.shared.lock();
         state.startup.spared_files(&state.files)

@@ -23,7 +23,8 @@ use crate::model::{Image, Inode, Kind};
 const CHUNK: u64 = 1 << 20;
 
 impl Image {
-    /// Reads a directory, without its sockets and devices. Fails if its files take more than `max_bytes` of memory.
+    /// Reads a directory, without its sockets and devices. Fails if its files take more than `max_bytes` of
+    /// memory.
     pub fn load(top: &Path, max_bytes: u64) -> io::Result<Image> {
         let mut entries = Vec::new();
         let mut inodes = BTreeMap::new();
@@ -106,7 +107,8 @@ pub(crate) fn permissions(mode: u32) -> u16 {
     (mode & 0o7777) as u16
 }
 
-/// Reads a file, and subtracts the memory that it takes from `remaining`. Also returns its pages of written zeros.
+/// Reads a file, and subtracts the memory that it takes from `remaining`. Also returns its pages of written
+/// zeros.
 fn read(path: &Path, remaining: &mut u64) -> io::Result<(Content, BTreeSet<u64>)> {
     let mut file = File::open(path)?;
     // Find the holes first, because preallocated space is reported as data once it has been read.

@@ -1,9 +1,9 @@
-//! A simulated disk that can lose power, return errors, fill up and hang. It works with any program. The caller
-//! starts the program and chooses the faults.
+//! A simulated disk that can lose power, return errors, fill up and hang. It works with any program. The
+//! caller starts the program and chooses the faults.
 //!
-//! Killing a process never exposes a missing `fsync`, because the kernel keeps the written data. This crate instead
-//! mounts a FUSE file system on the program's data directory, and tracks which data has been synced. This needs no
-//! privileges, and works with static binaries, memory-mapped files and `io_uring`.
+//! Killing a process never exposes a missing `fsync`, because the kernel keeps the written data. This crate
+//! instead mounts a FUSE file system on the program's data directory, and tracks which data has been synced.
+//! This needs no privileges, and works with static binaries, memory-mapped files and `io_uring`.
 //!
 //! ```text
 //! this process                          the program, in its own user and mount namespaces
@@ -12,13 +12,13 @@
 //!                      ◀─ mappings ◀─── stores into mapped files, read from its memory
 //! ```
 //!
-//! To use this crate, call [`helper`] at the start of `main` and open a [`Disk`]. To start a program on the disk, run
-//! your own executable again as [`HELPER`], and pass it [`Disk::helper_arguments`].
+//! To use this crate, call [`helper`] at the start of `main` and open a [`Disk`]. To start a program on the
+//! disk, run your own executable again as [`HELPER`], and pass it [`Disk::helper_arguments`].
 //!
 //! A caller that traces the program can use a [`Mirror`] instead, which needs no mount.
 //!
-//! Start reading at [`model`], which decides what survives a power failure and does no I/O. All `unsafe` code is in
-//! `sys`.
+//! Start reading at [`model`], which decides what survives a power failure and does no I/O. All `unsafe` code
+//! is in `sys`.
 //!
 //! Extended attributes, multiple file owners and the alignment rules of `O_DIRECT` aren't modeled.
 #![warn(clippy::exhaustive_enums, clippy::exhaustive_structs)]

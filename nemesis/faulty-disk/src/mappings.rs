@@ -1,11 +1,11 @@
 //! Finds the stores into mapped files that the kernel has not written yet.
 //!
-//! FUSE learns of a store only when its page is written back. So the pages are read from the memory of the processes, and
-//! compared with the model. Making the kernel write them would be simpler, but it would then wait for this process in a
-//! call that SIGKILL does not end.
+//! FUSE learns of a store only when its page is written back. So the pages are read from the memory of the
+//! processes, and compared with the model. Making the kernel write them would be simpler, but it would then
+//! wait for this process in a call that SIGKILL does not end.
 //!
-//! Nothing here may hold the state's lock while it reads `/proc`, or run on the thread of FUSE: a process can keep its
-//! memory locked while it waits for the disk.
+//! Nothing here may hold the state's lock while it reads `/proc`, or run on the thread of FUSE: a process can
+//! keep its memory locked while it waits for the disk.
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};
@@ -38,8 +38,8 @@ pub(crate) struct Processes {
     proc: OwnedFd,
     /// The minor number of the mount's device. The major number is 0.
     device: u32,
-    /// The processes that do not see the mount. They never will, since it is only inherited. Its lock also lets
-    /// only one thread collect stores at a time.
+    /// The processes that do not see the mount. They never will, since it is only inherited. Its lock also
+    /// lets only one thread collect stores at a time.
     strangers: Mutex<BTreeSet<Process>>,
 }
 
@@ -207,8 +207,8 @@ impl Mapping {
         let table = File::open(process.join("pagemap"))?;
         let mut pages = self.addresses.start / self.page_size..self.addresses.end / self.page_size;
         let mut resident = Vec::new();
-        // A database may map a terabyte, and use only its beginning. Its other threads may load pages meanwhile, so the
-        // count is only a hint, and the scan goes on for as long as it finds some.
+        // A database may map a terabyte, and use only its beginning. Its other threads may load pages
+        // meanwhile, so the count is only a hint, and the scan goes on for as long as it finds some.
         let mut has_found = true;
         while !pages.is_empty() && (has_found || (resident.len() as u64) < self.resident / self.page_size) {
             let count = CHUNK.min(pages.end - pages.start);

@@ -122,7 +122,8 @@ fn connect(socket: &Path, folder: &Path, with_ranges: bool) -> io::Result<()> {
     }
 }
 
-/// The minor number of the new mount's device. `stat` would wait for a server that does not know the mount yet.
+/// The minor number of the new mount's device. `stat` would wait for a server that does not know the mount
+/// yet.
 fn device_number() -> io::Result<u32> {
     let mounts = fs::read("/proc/self/mountinfo")?;
     let mounts = String::from_utf8_lossy(&mounts);

@@ -1,7 +1,7 @@
 //! Tracks the files that programs write during their startup, and never sync.
 //!
-//! The crash model can't tell: it forgets whether a file became durable through a sync, or because the harness or the
-//! kernel's timer wrote it.
+//! The crash model can't tell: it forgets whether a file became durable through a sync, or because the
+//! harness or the kernel's timer wrote it.
 
 use std::collections::BTreeSet;
 
@@ -29,7 +29,8 @@ impl Startup {
         }
     }
 
-    /// The paths of the files that were never synced, and whose content a power failure would still leave intact.
+    /// The paths of the files that were never synced, and whose content a power failure would still leave
+    /// intact.
     pub(crate) fn spared_files(&self, files: &FileSystem) -> Vec<String> {
         let never_synced = files.files().filter(|(inode, _)| self.unsynced.contains(inode));
         // A file that is still being written, such as a log, is tested by the power failure.

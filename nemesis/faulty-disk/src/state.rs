@@ -60,7 +60,8 @@ pub(crate) struct State {
     pub(crate) is_traced: bool,
     /// The thread that requested the ops being applied. Valid until the lock is released.
     pub(crate) caller: Option<u32>,
-    /// The files that the programs of the latest mount have changed through a mapping, with their paths at that time.
+    /// The files that the programs of the latest mount have changed through a mapping, with their paths at
+    /// that time.
     pub(crate) mapped: BTreeMap<Inode, String>,
     /// The ranges that the kernel has written or truncated during the current scan of mapped memory, if any.
     pub(crate) overtaken: Option<Vec<(Inode, Range<u64>)>>,

@@ -35,8 +35,8 @@ pub(crate) fn followers(proc: &Path, leader: u32) -> Vec<Running> {
     }
 }
 
-/// Returns the running children of a process without scanning all of `/proc`. The list may be incomplete while the
-/// process runs, and some kernels don't provide it.
+/// Returns the running children of a process without scanning all of `/proc`. The list may be incomplete
+/// while the process runs, and some kernels don't provide it.
 pub(crate) fn children(proc: &Path, pid: u32) -> Vec<Running> {
     let mut found = Vec::new();
     for thread in fs::read_dir(proc.join(format!("{pid}/task"))).into_iter().flatten().flatten() {

@@ -2,10 +2,11 @@
 //!
 //! When a parent dies, the kernel kills the node, but not the processes that the node has started. So each
 //! harness has a small helper process that reads from a pipe which groups exist. When the pipe closes, the
-//! harness has ended, and the helper kills the remaining groups. It also deletes the sockets that nodes leave behind.
+//! harness has ended, and the helper kills the remaining groups. It also deletes the sockets that nodes leave
+//! behind.
 //!
-//! A program can start others before the harness learns its process id. So each new process announces itself, before it
-//! executes its program.
+//! A program can start others before the harness learns its process id. So each new process announces itself,
+//! before it executes its program.
 
 use std::io::{self, Write as _};
 use std::os::fd::AsFd as _;
@@ -53,8 +54,8 @@ impl Guard {
         Ok(Guard(Arc::new(Mutex::new(Watcher(command.spawn()?)))))
     }
 
-    /// Makes the process of this command announce its group. One process starts at a time, and [`Guard::started`] must
-    /// follow.
+    /// Makes the process of this command announce its group. One process starts at a time, and
+    /// [`Guard::started`] must follow.
     #[expect(unsafe_code, reason = "only code that runs between fork and exec comes before the program")]
     pub(crate) fn announce(&self, command: &mut Command) -> io::Result<()> {
         let watcher = self.0.lock().unwrap_or_else(PoisonError::into_inner);
@@ -71,7 +72,8 @@ impl Guard {
             unsafe { signal(Signal::SIGPIPE, usual) }?;
             Ok(())
         };
-        // SAFETY: The closure neither allocates nor locks, and its calls getpid, signal and write are async-signal-safe.
+        // SAFETY: The closure neither allocates nor locks, and its calls getpid, signal and write are
+        // async-signal-safe.
         unsafe {
             command.pre_exec(announce);
         }

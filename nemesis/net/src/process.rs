@@ -111,7 +111,8 @@ struct SpawnRequest {
     launch: Launch,
     /// Whether standard input and output are pipes to the harness.
     piped: bool,
-    /// The thread keeps no guard of its own, so the guard has finished when the last supervisor or process is dropped.
+    /// The thread keeps no guard of its own, so the guard has finished when the last supervisor or process is
+    /// dropped.
     guard: Guard,
     reply: mpsc::SyncSender<Started>,
 }
@@ -289,7 +290,8 @@ fn enter_user_namespace(command: &mut Command, user: u32, group: u32) {
     }
 }
 
-/// Gives the child its own shared memory of both kinds: System V and POSIX. It must have entered a user namespace.
+/// Gives the child its own shared memory of both kinds: System V and POSIX. It must have entered a user
+/// namespace.
 #[expect(unsafe_code, reason = "only code that runs between fork and exec can change the namespace")]
 fn separate_shared_memory(command: &mut Command, launch: &Launch) {
     // Don't mount over `/dev/shm` if the run keeps its files there.
@@ -456,8 +458,9 @@ impl Process {
 
     /// Stops the node immediately, as the first step of a kill or a pause.
     ///
-    /// Finding all its processes takes a scan of `/proc`, during which a running node could finish many requests.
-    /// SIGKILL can't come before that scan, because orphans outside the group could no longer be traced to the node.
+    /// Finding all its processes takes a scan of `/proc`, during which a running node could finish many
+    /// requests. SIGKILL can't come before that scan, because orphans outside the group could no longer be
+    /// traced to the node.
     pub fn halt(&mut self) -> io::Result<()> {
         // A scan takes hardly any virtual time, and more system calls would change the runs of saved seeds.
         if is_in_virtual_time() || self.ended()?.is_some() {
@@ -622,7 +625,8 @@ impl Process {
         }
     }
 
-    /// Sends SIGSTOP to the descendants outside the group that are not known yet. Returns whether there were any.
+    /// Sends SIGSTOP to the descendants outside the group that are not known yet. Returns whether there were
+    /// any.
     fn stop_more_outside(&mut self) -> bool {
         let more: Vec<u32> = self.outside().filter(|pid| !self.outside.contains(pid)).collect();
         for pid in &more {
@@ -709,7 +713,8 @@ impl Process {
         Ok(all)
     }
 
-    /// Signals the whole group, and the known processes outside. Its number is valid until the leader is reaped.
+    /// Signals the whole group, and the known processes outside. Its number is valid until the leader is
+    /// reaped.
     fn signal(&self, signal: Signal) -> io::Result<()> {
         killpg(self.group()?, signal)?;
         if matches!(signal, Signal::SIGSTOP | Signal::SIGCONT) {

@@ -1,9 +1,9 @@
 //! Connects a container to the switch, without any privileges on the machine.
 //!
-//! An ordinary user can't enter the network namespace of a container. So a *holder* runs inside that namespace, as a
-//! container of its own. It creates a TAP device as `eth0`, and passes the other end to the harness over a Unix socket.
-//! The service then shares the holder's namespace, which therefore keeps its address and its faults while the service
-//! restarts. The holder exits when the harness closes the socket.
+//! An ordinary user can't enter the network namespace of a container. So a *holder* runs inside that
+//! namespace, as a container of its own. It creates a TAP device as `eth0`, and passes the other end to the
+//! harness over a Unix socket. The service then shares the holder's namespace, which therefore keeps its
+//! address and its faults while the service restarts. The holder exits when the harness closes the socket.
 
 use std::ffi::OsString;
 use std::fs::File;
@@ -39,13 +39,15 @@ impl HeldHost {
     /// The address at which programs on the host must look for their DNS server.
     pub const DNS: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 11);
 
-    /// Returns the arguments of the [`HOLDER`] for a host, which must find the harness's Unix socket at `socket`.
+    /// Returns the arguments of the [`HOLDER`] for a host, which must find the harness's Unix socket at
+    /// `socket`.
     pub fn arguments(socket: &str, id: NodeId, addresses: &[Ipv4Addr]) -> Vec<String> {
         let addresses = addresses.iter().map(ToString::to_string);
         [socket.to_owned(), id.0.to_string()].into_iter().chain(addresses).collect()
     }
 
-    /// Receives the interface from a holder that has connected. Also returns the socket of the host's DNS server.
+    /// Receives the interface from a holder that has connected. Also returns the socket of the host's DNS
+    /// server.
     ///
     /// The clients can reach the host by any of its `names`.
     pub fn receive(

@@ -33,8 +33,8 @@ use crate::{cannot, sys};
 /// The name under which this program [starts another one on a host](on_host).
 pub const HELPER: &str = "private-net-host";
 
-/// The name under which this program starts another one with only its own `/tmp` and shared memory. It takes the same
-/// arguments and variables as [`HELPER`].
+/// The name under which this program starts another one with only its own `/tmp` and shared memory. It takes
+/// the same arguments and variables as [`HELPER`].
 pub const FILES_HELPER: &str = "private-files";
 
 pub(crate) const HOSTS: &str = "/etc/hosts";
@@ -81,7 +81,8 @@ fn exec(program: &mut Command) -> ExitCode {
     NOT_STARTED.into()
 }
 
-/// Runs [`FILES_HELPER`]. The program keeps this process's ID, because a tracer must be able to find it by that ID.
+/// Runs [`FILES_HELPER`]. The program keeps this process's ID, because a tracer must be able to find it by
+/// that ID.
 pub(crate) fn run_with_own_files(words: &[OsString]) -> io::Result<ExitCode> {
     let [_, folder, program, name, arguments @ ..] = words else {
         return Err(io::Error::other("expected a host, a directory, a program and its name"));

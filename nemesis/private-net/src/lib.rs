@@ -1,5 +1,5 @@
-//! A private network in which each node has its own IP address, and all packets pass through a switch that injects
-//! faults.
+//! A private network in which each node has its own IP address, and all packets pass through a switch that
+//! injects faults.
 //!
 //! The network needs no privileges or external tools. The caller starts the nodes and chooses the faults.
 //!
@@ -10,14 +10,15 @@
 //!       └──────── the switch ────────┘            one thread, with a packet socket for each host
 //! ```
 //!
-//! To use this crate, call [`helper`] at the start of `main`, and call [`enter`] before spawning any threads. You
-//! can then open one [`Network`] at a time. The namespaces are anonymous, so the kernel cleans up everything when
-//! the last process that uses them exits.
+//! To use this crate, call [`helper`] at the start of `main`, and call [`enter`] before spawning any threads.
+//! You can then open one [`Network`] at a time. The namespaces are anonymous, so the kernel cleans up
+//! everything when the last process that uses them exits.
 //!
-//! To read the code, start with the `switch` and `wire` modules, which decide what happens to each Ethernet frame (see
-//! `frame`) and do no I/O. `forward` moves the frames, and `capture` records them. `namespaces` and `netlink` build the
-//! network, and `host` starts a program as if it had its own machine. `holder` connects a container instead. All
-//! `unsafe` code is in `sys`. For faults at single requests, `requests` follows connections and `naming` parses them.
+//! To read the code, start with the `switch` and `wire` modules, which decide what happens to each Ethernet
+//! frame (see `frame`) and do no I/O. `forward` moves the frames, and `capture` records them. `namespaces`
+//! and `netlink` build the network, and `host` starts a program as if it had its own machine. `holder`
+//! connects a container instead. All `unsafe` code is in `sys`. For faults at single requests, `requests`
+//! follows connections and `naming` parses them.
 //!
 //! IPv6 between hosts isn't supported, and there is no route to outside networks.
 

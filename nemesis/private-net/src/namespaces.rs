@@ -81,7 +81,8 @@ pub(crate) fn trial() -> io::Result<()> {
     host::trial()
 }
 
-/// Explains how to allow namespaces on this machine. If no setting forbids them, names the required `kernel_features`.
+/// Explains how to allow namespaces on this machine. If no setting forbids them, names the required
+/// `kernel_features`.
 pub fn namespace_hint(kernel_features: &str) -> String {
     let value = |name: &str| fs::read_to_string(Path::new("/proc/sys").join(name.replace('.', "/")));
     let in_container = ["/.dockerenv", "/run/.containerenv"].iter().any(|mark| Path::new(mark).exists());

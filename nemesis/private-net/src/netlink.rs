@@ -79,7 +79,8 @@ pub(crate) fn route_multicasts(index: u16) -> io::Result<()> {
     add_route(index, Ipv4Addr::new(224, 0, 0, 0), 4)
 }
 
-/// Treats every address as a neighbor on this interface. There is no gateway, so only other hosts can respond.
+/// Treats every address as a neighbor on this interface. There is no gateway, so only other hosts can
+/// respond.
 pub(crate) fn route_everything(index: u16) -> io::Result<()> {
     add_route(index, Ipv4Addr::UNSPECIFIED, 0)
 }

@@ -74,7 +74,8 @@ impl Network {
         Ok(Network { forwarder, hosts, holders: BTreeMap::new(), _own_host: own_host })
     }
 
-    /// Like [`Network::open`], for hosts that belong to containers. This process gets the address `own_address`.
+    /// Like [`Network::open`], for hosts that belong to containers. This process gets the address
+    /// `own_address`.
     pub fn open_held(
         held: Vec<HeldHost>,
         own_address: Ipv4Addr,
@@ -153,8 +154,8 @@ impl Network {
         self.forwarder.change(|switch, now| switch.traffic(now))
     }
 
-    /// Reports the requests on all new connections between roles to `traps`, and holds the connection of each hit.
-    /// `redact` removes secrets from the name of a request.
+    /// Reports the requests on all new connections between roles to `traps`, and holds the connection of each
+    /// hit. `redact` removes secrets from the name of a request.
     pub fn follow_requests(&self, traps: RequestTraps, redact: impl Fn(&str) -> String + Send + 'static) {
         self.forwarder.lock().switch.follower = Some(Follower::new(traps, Box::new(redact)));
     }

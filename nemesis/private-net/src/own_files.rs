@@ -11,8 +11,8 @@ use crate::host::bind;
 pub(crate) const TMP: &str = "/tmp";
 pub(crate) const SHARED_MEMORY: &str = "/dev/shm";
 
-/// The paths that the program must find even if they are in the machine's `/tmp`: its directories, the files that its
-/// command names, and the search paths of its environment.
+/// The paths that the program must find even if they are in the machine's `/tmp`: its directories, the files
+/// that its command names, and the search paths of its environment.
 pub(crate) fn needed(folder: &Path, program: &OsString, arguments: &[OsString]) -> Vec<PathBuf> {
     let mut paths = vec![folder.to_owned(), ".".into()];
     for word in arguments.iter().chain([program]) {
@@ -28,7 +28,8 @@ pub(crate) fn needed(folder: &Path, program: &OsString, arguments: &[OsString]) 
     paths.iter().flat_map(|path| [path::absolute(path), path.canonicalize()]).flatten().collect()
 }
 
-/// Shows the directory `own` in place of `shared`. The entries of `shared` that contain a needed path stay visible.
+/// Shows the directory `own` in place of `shared`. The entries of `shared` that contain a needed path stay
+/// visible.
 pub(crate) fn replace_directory(shared: &str, own: &Path, needed: &[PathBuf]) -> io::Result<()> {
     if !Path::new(shared).exists() {
         return Ok(());

@@ -1,10 +1,12 @@
 //! Follows the TCP connections between roles, and holds a connection when one of its requests gets a fault.
 //!
-//! Frames are inspected as their sender emits them, before any fault of the wire. Each byte is parsed once and in order,
-//! so a retransmission never counts as another request. No byte is forwarded before it is parsed.
+//! Frames are inspected as their sender emits them, before any fault of the wire. Each byte is parsed once
+//! and in order, so a retransmission never counts as another request. No byte is forwarded before it is
+//! parsed.
 //!
-//! A held connection forwards nothing in either direction. It is then either resumed, which delivers its frames in
-//! order, or reset. A connection that was reset keeps rejecting frames, so a retransmission can't undo the loss.
+//! A held connection forwards nothing in either direction. It is then either resumed, which delivers its
+//! frames in order, or reset. A connection that was reset keeps rejecting frames, so a retransmission can't
+//! undo the loss.
 
 mod excerpt;
 
@@ -179,7 +181,8 @@ impl Follower {
         let next = if how == Release::Resume { State::Open } else { State::Reset };
         let State::Held { frames, reset } = mem::replace(&mut connection.state, next) else { return None };
         if self.excerpts.len() < MAX_EXCERPTS {
-            // A body can follow its headers in a later frame. Use a copy, because resumed frames are inspected again.
+            // A body can follow its headers in a later frame. Use a copy, because resumed frames are
+            // inspected again.
             let mut exchanges = connection.exchanges.clone();
             let direction = reset.0;
             let later = frames.iter().skip(1).filter(|(link, _)| *link == direction);

@@ -155,14 +155,16 @@ impl Switch {
         let released = self.follower.as_mut().and_then(|follower| follower.release(now, hit, how));
         let Some((frames, (hit_link, reset))) = released else { return };
         self.advance(now, out);
-        // Resets bypass the wire's faults. They aren't retransmitted, so a lost one would leave its end waiting forever.
+        // Resets bypass the wire's faults. They aren't retransmitted, so a lost one would leave its end
+        // waiting forever.
         if how == Release::Reset {
             out.deliver(hit_link.to, &reset, Some("reset by the switch"));
         }
         for (link, frame) in frames {
             match how {
                 Release::Resume => self.admit(now, link, &frame, out),
-                // A kernel ignores a reset with an old sequence number, and any frame may have a newer number.
+                // A kernel ignores a reset with an old sequence number, and any frame may have a newer
+                // number.
                 Release::Reset => refuse(link, &frame, out),
             }
         }

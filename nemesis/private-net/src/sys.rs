@@ -57,14 +57,16 @@ pub(crate) fn wait() -> io::Result<(i32, i32)> {
     Ok((pid, status))
 }
 
-/// A socket that receives the frames which arrive at an interface, and sends frames out of it. It never blocks.
+/// A socket that receives the frames which arrive at an interface, and sends frames out of it. It never
+/// blocks.
 pub(crate) fn packet_socket(interface: u16) -> io::Result<Socket> {
     // With no protocol, the socket receives nothing until it is bound, so it can't pick up frames from other
     // interfaces.
     let socket = Socket::new(Domain::PACKET, Type::RAW.nonblocking(), None)?;
     socket.set_recv_buffer_size(BUFFER)?;
     let fd = socket.as_raw_fd();
-    // The queue of a new interface drops frames until the kernel has noticed, in the background, that it is up.
+    // The queue of a new interface drops frames until the kernel has noticed, in the background, that it is
+    // up.
     for option in [libc::PACKET_IGNORE_OUTGOING, libc::PACKET_QDISC_BYPASS] {
         let on: libc::c_int = 1;
         // SAFETY: the pointer and the length are those of `on`.
@@ -119,8 +121,8 @@ pub(crate) fn disable_offloads(interface: &CStr) -> io::Result<()> {
     Ok(())
 }
 
-/// Creates an interface whose frames are read from and written to the returned file, which never blocks. Also returns
-/// the interface's index.
+/// Creates an interface whose frames are read from and written to the returned file, which never blocks. Also
+/// returns the interface's index.
 pub(crate) fn create_tap(name: &CStr) -> io::Result<(OwnedFd, u16)> {
     let tap =
         fs::File::options().read(true).write(true).custom_flags(libc::O_NONBLOCK).open("/dev/net/tun")?;

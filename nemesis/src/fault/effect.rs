@@ -48,8 +48,9 @@ impl Effect {
 /// Decides whether a fault had an effect, from the evidence of its injection and its heal, and from the
 /// client activity in between.
 ///
-/// Most faults test nothing without an active client: a partition that only affected heartbeats does not count. A fault
-/// that replaces a process is different. Every later op goes to the new process, however short the outage was.
+/// Most faults test nothing without an active client: a partition that only affected heartbeats does not
+/// count. A fault that replaces a process is different. Every later op goes to the new process, however short
+/// the outage was.
 pub fn effect_of(fault: &Fault, injected: &Evidence, healed: &Evidence, met: Met) -> Effect {
     AnyFault::from(fault.clone()).effect(injected, healed, met).expect("the table has every built-in fault")
 }

@@ -41,7 +41,8 @@ pub struct CallGraph {
 }
 
 impl CallGraph {
-    /// Creates the graph from the nodes of each role, the nodes that clients use, and the calls between nodes.
+    /// Creates the graph from the nodes of each role, the nodes that clients use, and the calls between
+    /// nodes.
     pub fn new(roles: Vec<Nodes>, client_nodes: &Nodes, calls: &[Link]) -> CallGraph {
         let role_of = |node: &NodeId| roles.iter().position(|role| role.contains(node));
         let mut entries: BTreeSet<usize> = client_nodes.iter().filter_map(role_of).collect();
@@ -106,8 +107,8 @@ mod tests {
     use super::*;
     use crate::fault::{Grudge, Sever};
 
-    /// The API (n1) calls a service (n2), which calls a replicated store (n3 to n5). A worker (n6) calls the store
-    /// and a provider (n7). n8 is a bystander.
+    /// The API (n1) calls a service (n2), which calls a replicated store (n3 to n5). A worker (n6) calls the
+    /// store and a provider (n7). n8 is a bystander.
     const CALLS: &str = "n1->n2 n2->n3 n3->n4 n6->n3 n6->n7";
 
     fn nodes(text: &str) -> Nodes {

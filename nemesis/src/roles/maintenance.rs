@@ -1,7 +1,7 @@
 //! The maintenance commands of each role, such as a compaction or a checkpoint.
 //!
-//! The fault `maintenance` runs one of them. This crate only knows their names. A step that names no command gets the
-//! least used one of its role, and the saved schedule records which one that was.
+//! The fault `maintenance` runs one of them. This crate only knows their names. A step that names no command
+//! gets the least used one of its role, and the saved schedule records which one that was.
 
 use itertools::Itertools as _;
 use rand::Rng;
@@ -18,7 +18,8 @@ impl Roles {
         self.maintenance.push((role.to_owned(), command.to_owned()));
     }
 
-    /// True if this name means the built-in fault. A user-defined fault may have the same name, and takes precedence.
+    /// True if this name means the built-in fault. A user-defined fault may have the same name, and takes
+    /// precedence.
     pub(crate) fn is_maintenance(&self, name: &str) -> bool {
         name == MAINTENANCE && !self.is_user_defined(name)
     }

@@ -45,7 +45,8 @@ impl Roles {
         Ok(())
     }
 
-    /// The names of the faults that the system file adds: the user's own, and `maintenance` if there are commands for it.
+    /// The names of the faults that the system file adds: the user's own, and `maintenance` if there are
+    /// commands for it.
     pub fn own_faults(&self) -> impl Iterator<Item = &str> {
         let has_maintenance = !self.maintenance.is_empty() && self.is_maintenance(MAINTENANCE);
         self.own.iter().map(|fault| fault.name.as_str()).chain(has_maintenance.then_some(MAINTENANCE))

@@ -1,4 +1,5 @@
-//! Names of roles in flags and schedules: `db`, `db.leader`, `etcd.majority`, `all-roles`, and the links `app->db`.
+//! Names of roles in flags and schedules: `db`, `db.leader`, `etcd.majority`, `all-roles`, and the links
+//! `app->db`.
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;

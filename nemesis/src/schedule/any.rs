@@ -34,7 +34,8 @@ pub struct AnyStep {
     pub aim: AnyAim,
     /// The event inside a node that the step waits for once it is due.
     pub moment: Option<Moment>,
-    /// For a lost request or response: whether the connection is reset immediately, or is silent until the heal.
+    /// For a lost request or response: whether the connection is reset immediately, or is silent until the
+    /// heal.
     pub sever: Option<Sever>,
     /// A cue that starts the step, overriding `start`.
     pub start_cue: Option<StartCue>,
@@ -42,7 +43,8 @@ pub struct AnyStep {
     pub heal_cue: Option<HealCue>,
     /// For a partition that isolates the leader: the node that should win the election.
     pub favorite: Option<Favorite>,
-    /// True if a fault on one node hits the node that the previous fault stopped or isolated, provided that there is one.
+    /// True if a fault on one node hits the node that the previous fault stopped or isolated, provided that
+    /// there is one.
     pub hits_previous: bool,
     /// The role to target, or `None` for the fault's default role.
     pub(crate) scope: Option<Scope>,

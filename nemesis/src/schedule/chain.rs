@@ -1,10 +1,11 @@
 //! Generates a chain: a sequence of faults that [follow the system](super::cue).
 //!
-//! Replication bugs need many leader changes with operations in flight, so a chain has hardly any calm periods. It
-//! mostly leaves a majority running, because a cluster that is down can't return anything wrong.
+//! Replication bugs need many leader changes with operations in flight, so a chain has hardly any calm
+//! periods. It mostly leaves a majority running, because a cluster that is down can't return anything wrong.
 //!
-//! Each chain samples its own habits, such as how often it interrupts a recovery. If all chains had the average habits,
-//! they would rarely do the same thing five times in a row. A [`ChainStyle`] adapts the durations to the system.
+//! Each chain samples its own habits, such as how often it interrupts a recovery. If all chains had the
+//! average habits, they would rarely do the same thing five times in a row. A [`ChainStyle`] adapts the
+//! durations to the system.
 
 mod comebacks;
 mod interruptions;
@@ -44,7 +45,8 @@ struct Habits {
 }
 
 impl Faults {
-    /// Draws so many of these faults as a chain. `failover` is the longest wait for a new leader; none if a run cannot see one.
+    /// Draws so many of these faults as a chain. `failover` is the longest wait for a new leader; none if a
+    /// run cannot see one.
     pub fn draw_chain(
         &self,
         length: u32,
@@ -165,7 +167,8 @@ impl Habits {
             Aim::Harm { harm, .. } if ends_all => Aim::Harm { who: Who::All, harm },
             Aim::Packets { .. } => Aim::random_on_connections(rng),
             Aim::Partition { shape, .. } if is_at_leader => {
-                // A leader that keeps a follower, or that still hears the others, collects more ops that it cannot commit.
+                // A leader that keeps a follower, or that still hears the others, collects more ops that it
+                // cannot commit.
                 let shape = pick(rng, &[shape, shape, shape, Shape::Majority, Shape::OneWay]);
                 Aim::Partition { shape, sever: pick(rng, &[Sever::Hold, Sever::Cut]) }
             }
@@ -200,7 +203,8 @@ fn set_end(step: &mut AnyStep, failover: Option<Duration>, style: ChainStyle, rn
     let is_blackout = matches!(step.aim.built_in(), Some(Aim::Harm { who: Who::All | Who::Majority, .. }));
     let takes_leader_away = step.aim.follows_leader() && !is_background && !is_replacement;
 
-    // Some faults end by the clock even so: a leader that returns in the middle of an election is a case of its own.
+    // Some faults end by the clock even so: a leader that returns in the middle of an election is a case of
+    // its own.
     if let Some(limit) = failover.filter(|_| takes_leader_away && rng.random_ratio(5, 6)) {
         let (reaction, linger) = if rng.random_ratio(2, 3) {
             (Reaction::Failover, magnitude(50, 1_500, rng))

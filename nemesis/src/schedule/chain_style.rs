@@ -10,12 +10,15 @@ const MIN_FAILOVER_WAIT: Duration = Duration::from_secs(4);
 const MIN_RECOVERY_WAIT: Duration = Duration::from_secs(10);
 /// The upper limit for a fault that was stretched to match a slow failover.
 const MAX_STRETCHED: Duration = Duration::from_mins(1);
-/// The extra time for a steered chain, which has additional steps and may wait for an election that has stalled.
+/// The extra time for a steered chain, which has additional steps and may wait for an election that has
+/// stalled.
 const STEERING_TIME: Duration = Duration::from_secs(35);
-/// Waits last this many times as long as the typical duration, because that duration varies from one fault to the next.
+/// Waits last this many times as long as the typical duration, because that duration varies from one fault to
+/// the next.
 const MARGIN: u32 = 2;
 
-/// How a chain fits the system. The default suits a system that fails over and recovers within a second or two.
+/// How a chain fits the system. The default suits a system that fails over and recovers within a second or
+/// two.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 #[non_exhaustive]
 pub struct ChainStyle {
@@ -25,11 +28,11 @@ pub struct ChainStyle {
     pub recovery: Option<Duration>,
     /// If set, the first partition, kill or pause hits the leader and lasts this long.
     pub long_fault: Option<Duration>,
-    /// True if some partitions [favor](crate::Favorite) one node in the next election, and the chain has other patterns that
-    /// test the return of a deposed leader.
+    /// True if some partitions [favor](crate::Favorite) one node in the next election, and the chain has
+    /// other patterns that test the return of a deposed leader.
     pub steers_elections: bool,
-    /// True if the chain gets no extra steps that crash a recovering node or stagger restarts. Crashes during maintenance
-    /// and the patterns of `steers_elections` remain.
+    /// True if the chain gets no extra steps that crash a recovering node or stagger restarts. Crashes during
+    /// maintenance and the patterns of `steers_elections` remain.
     pub omits_recovery_crashes: bool,
 }
 

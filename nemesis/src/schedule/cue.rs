@@ -1,8 +1,8 @@
 //! Steps that follow the system instead of the clock.
 //!
-//! An election takes 100 ms in one system and 20 s in another, and longer on a busy machine. A fault of a fixed length
-//! either ends before the failover, or wastes the rest of its time. So a step can begin in relation to the previous one,
-//! and end when the system has reacted.
+//! An election takes 100 ms in one system and 20 s in another, and longer on a busy machine. A fault of a
+//! fixed length either ends before the failover, or wastes the rest of its time. So a step can begin in
+//! relation to the previous one, and end when the system has reacted.
 
 use std::fmt;
 
@@ -15,7 +15,8 @@ use crate::span::Span;
 pub enum Trigger {
     /// The previous step has begun, so the two overlap.
     PreviousBegan,
-    /// The system has reacted to the previous step, so this one hits the new leader while the old one is still away.
+    /// The system has reacted to the previous step, so this one hits the new leader while the old one is
+    /// still away.
     PreviousReacted,
     /// The previous step was healed, so this one hits the recovery.
     PreviousHealed,

@@ -43,13 +43,16 @@
 //! nodes = "leader"                   # or one, or a list of one node
 //! ```
 //!
-//! With `on = { sync = "*.wal", nth = 3 }`, a step that is due waits for a [moment](crate::Moment) inside a node.
-//! With `on = { response = "COMMIT *", peer = "db" }`, it injects a [fault at a request](crate::RequestFault).
+//! With `on = { sync = "*.wal", nth = 3 }`, a step that is due waits for a [moment](crate::Moment) inside a
+//! node. With `on = { response = "COMMIT *", peer = "db" }`, it injects a [fault at a
+//! request](crate::RequestFault).
 //!
-//! With `when = "serving"` and `heal-when = "failover"`, it [follows the system](crate::StartCue) instead of the clock.
+//! With `when = "serving"` and `heal-when = "failover"`, it [follows the system](crate::StartCue) instead of
+//! the clock.
 //!
-//! In a cluster with [roles](Roles), `nodes`, `shape` and `links` can name one: `"etcd.majority"`, `"etcd.halves"`,
-//! `["app->db"]`. In lists, a role stands for all of its nodes, and `"db.2"` for its second node.
+//! In a cluster with [roles](Roles), `nodes`, `shape` and `links` can name one: `"etcd.majority"`,
+//! `"etcd.halves"`, `["app->db"]`. In lists, a role stands for all of its nodes, and `"db.2"` for its second
+//! node.
 //!
 //! Random faults, in alternating calm and fault phases:
 //!

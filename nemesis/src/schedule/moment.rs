@@ -90,7 +90,8 @@ impl Moment {
         matches!(self.activity, Activity::Request | Activity::Response)
     }
 
-    /// True if a line, path or request matches. A pattern without a slash also matches the last part of a path.
+    /// True if a line, path or request matches. A pattern without a slash also matches the last part of a
+    /// path.
     pub fn matches(&self, text: &str) -> bool {
         if self.is_at_request() {
             // Names never contain control characters, so NUL can represent a literal `*`.

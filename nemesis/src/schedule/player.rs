@@ -261,7 +261,8 @@ impl Nemesis {
         self.writes = writes;
     }
 
-    /// Records that a heal is still in progress, such as a slow restart. [`Trigger::Serving`] waits for a later write.
+    /// Records that a heal is still in progress, such as a slow restart. [`Trigger::Serving`] waits for a
+    /// later write.
     pub fn observe_unfinished_heal(&mut self, now: Time) {
         self.latest_heal = (now, self.writes);
     }
@@ -305,8 +306,8 @@ impl Nemesis {
         }
     }
 
-    /// Adds the [awaited moments](Nemesis::awaited_moments) of the steps that the latest turn has unblocked. Call this
-    /// before executing the turn, so that a moment can't pass before it is watched.
+    /// Adds the [awaited moments](Nemesis::awaited_moments) of the steps that the latest turn has unblocked.
+    /// Call this before executing the turn, so that a moment can't pass before it is watched.
     pub fn await_due_moments(&mut self, now: Time, seen: &Seen) {
         self.follow_cues(now, seen);
         let ready: Vec<_> = self.timed.range(..=(now, usize::MAX)).copied().collect();
@@ -517,7 +518,8 @@ impl Nemesis {
                 }
             };
             let earlier = self.due.iter().position(|due| due.index == index);
-            // A step that is still waiting for its request keeps waiting, and only its repetition is scheduled.
+            // A step that is still waiting for its request keeps waiting, and only its repetition is
+            // scheduled.
             if earlier.is_some() && self.is_request_step(index) {
                 self.repeat(index, at, now);
                 continue;

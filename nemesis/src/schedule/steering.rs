@@ -1,13 +1,15 @@
 //! Steers an election toward a chosen node, using only a partition.
 //!
-//! Some bugs only show if the wrong node wins: one whose log is behind, or an earlier leader with entries that were
-//! never committed. Left alone, a cluster rarely elects such a node, because another candidate is usually faster.
+//! Some bugs only show if the wrong node wins: one whose log is behind, or an earlier leader with entries
+//! that were never committed. Left alone, a cluster rarely elects such a node, because another candidate is
+//! usually faster.
 //!
-//! A steering partition isolates the leader, and also cuts the followers off from each other. Only the favorite can
-//! still reach all of them, so no other node can collect a majority. A correct system may still deny it the votes.
+//! A steering partition isolates the leader, and also cuts the followers off from each other. Only the
+//! favorite can still reach all of them, so no other node can collect a majority. A correct system may still
+//! deny it the votes.
 //!
-//! This takes at least four nodes. With three, any two connected nodes are a majority, so the partition only isolates
-//! the leader. The two followers then compete, and their logs usually decide the election.
+//! This takes at least four nodes. With three, any two connected nodes are a majority, so the partition only
+//! isolates the leader. The two followers then compete, and their logs usually decide the election.
 
 use itertools::iproduct;
 use rand::Rng;
@@ -23,14 +25,15 @@ const MIN_NODES: usize = 4;
 #[strum(serialize_all = "kebab-case")]
 #[non_exhaustive]
 pub enum Favorite {
-    /// The node that the previous fault stopped or isolated. It is behind the others, and may have been the leader.
+    /// The node that the previous fault stopped or isolated. It is behind the others, and may have been the
+    /// leader.
     Previous,
     /// A random follower.
     One,
 }
 
-/// Turns a partition that isolates the leader into one that favors a follower. It picks a random follower if `favorite`
-/// is not one.
+/// Turns a partition that isolates the leader into one that favors a follower. It picks a random follower if
+/// `favorite` is not one.
 pub(super) fn steer(isolation: &Fault, favorite: Option<NodeId>, rng: &mut impl Rng) -> Option<Fault> {
     let Fault::Partition { grudge: grudge @ Grudge::Blocks(blocks), sever } = isolation else { return None };
     let followers: &Nodes = blocks.get(1)?;

@@ -1,7 +1,8 @@
 //! Tracks the distinct requests of a run, and the faults that were injected at each.
 //!
-//! A name can still contain a value that looks like a word, as in `GET /users/alice`. Once too many different words
-//! have followed the same prefix, they are merged into `GET /users/*`, so that they don't crowd out other requests.
+//! A name can still contain a value that looks like a word, as in `GET /users/alice`. Once too many different
+//! words have followed the same prefix, they are merged into `GET /users/*`, so that they don't crowd out
+//! other requests.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem;
@@ -87,7 +88,8 @@ impl Row {
         *self.injected.entry(fault).or_default() += 1;
     }
 
-    /// Returns each wanted fault that is possible at this request, with its count in this run and earlier ones.
+    /// Returns each wanted fault that is possible at this request, with its count in this run and earlier
+    /// ones.
     pub(super) fn tries(&self) -> impl Iterator<Item = (RequestFault, u64)> {
         let possible = self
             .wanted
@@ -142,7 +144,8 @@ impl Catalog {
         key
     }
 
-    /// Adds a row if the key is new and there is room. Returns the row's key, which differs if it starts a family.
+    /// Adds a row if the key is new and there is room. Returns the row's key, which differs if it starts a
+    /// family.
     pub(super) fn learn(&mut self, key: Key) -> Key {
         if self.rows.contains_key(&key) {
             return key;

@@ -1,15 +1,16 @@
 //! Works through every pair of request and fault, for `--nemesis requests`.
 //!
-//! In round *n*, every pair with fewer than *n* tries is armed, and the first request to arrive gets its fault. A round
-//! ends when nothing has fired for a while, which also gives the system a calm period. So the planner never waits for
-//! a particular request. Rare requests go first, because they may fire in the gaps that common ones must leave.
+//! In round *n*, every pair with fewer than *n* tries is armed, and the first request to arrive gets its
+//! fault. A round ends when nothing has fired for a while, which also gives the system a calm period. So the
+//! planner never waits for a particular request. Rare requests go first, because they may fire in the gaps
+//! that common ones must leave.
 //!
-//! A kill is slow, and would hide a wrong reaction to the previous fault. Kills therefore have their own rounds, which
-//! alternate with the rounds of network faults. A run ends with network faults, because a restart repairs some of their
-//! damage, such as a job that is stuck with a worker.
+//! A kill is slow, and would hide a wrong reaction to the previous fault. Kills therefore have their own
+//! rounds, which alternate with the rounds of network faults. A run ends with network faults, because a
+//! restart repairs some of their damage, such as a job that is stuck with a worker.
 //!
-//! An error handler's requests only occur after a fault. The planner remembers which faults preceded such a request,
-//! and repeats the likeliest one to *provoke* it.
+//! An error handler's requests only occur after a fault. The planner remembers which faults preceded such a
+//! request, and repeats the likeliest one to *provoke* it.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -203,7 +204,8 @@ impl Planner {
     ) -> Option<Plan> {
         let waits_for_other = self.provoked.as_ref().is_some_and(|(provoked, _)| provoked != key);
         // Let a retry succeed, because a duplicate only shows if it does.
-        // Unnamed traffic is an exception while a connection is held, because that would block the whole link.
+        // Unnamed traffic is an exception while a connection is held, because that would block the whole
+        // link.
         let is_named = key.pattern != RequestCounts::UNNAMED;
         let may_cause_retry = |fault: &RecentFault| fault.key == *key && (is_named || fault.ended.is_some());
         let may_be_retry = self.provoked.is_none() && self.recent.iter().any(may_cause_retry);
@@ -347,7 +349,8 @@ impl Planner {
         }
     }
 
-    /// Returns the number of rounds that all recent requests have had, or `None` if none wants a fault of this class.
+    /// Returns the number of rounds that all recent requests have had, or `None` if none wants a fault of
+    /// this class.
     fn completed_rounds(&self, class: Class, catalog: &Catalog) -> Option<u64> {
         let recent = catalog.rows.iter().filter(|(_, row)| self.now.since(row.last_seen) <= RECENT);
         let rounds = recent.filter_map(|(key, row)| {

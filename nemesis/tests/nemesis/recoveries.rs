@@ -8,7 +8,8 @@ use nemesis::{
     Turn, cluster,
 };
 
-/// Returns a nemesis that has just asked to restart the only node at 2 s. Its next step is a kill with these keys.
+/// Returns a nemesis that has just asked to restart the only node at 2 s. Its next step is a kill with these
+/// keys.
 fn at_restart(keys: &str) -> Nemesis {
     let kill = "[[step]]\nfault = 'kill'\nlasting = '1s'";
     let text = format!("{kill}\nat = '1s'\nnodes = 'all'\n{kill}\n{keys}");

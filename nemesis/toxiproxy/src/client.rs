@@ -99,7 +99,8 @@ pub struct Client {
 }
 
 impl Client {
-    /// A client of the server at this address: `http://127.0.0.1:8474`, or without `http://`. Does not connect yet.
+    /// A client of the server at this address: `http://127.0.0.1:8474`, or without `http://`. Does not
+    /// connect yet.
     pub fn new(address: &str) -> Result<Client, Error> {
         let url = if address.contains("://") { address.to_owned() } else { format!("http://{address}") };
         let url = url.trim_end_matches('/').to_owned();

@@ -15,7 +15,8 @@ use nix::mount::{MsFlags, mount};
 use nix::sched::{CloneFlags, unshare};
 use nix::unistd::{getegid, geteuid};
 
-/// A program that is executed with this variable runs on the host with that address, and so do its descendants.
+/// A program that is executed with this variable runs on the host with that address, and so do its
+/// descendants.
 pub const HOST_VARIABLE: &str = "VIRTUAL_TIME_HOST";
 /// An initially empty tmpfs that lasts as long as the cluster. Only files in it have virtual timestamps.
 pub const FILES: &str = "/dev/shm";
@@ -46,8 +47,9 @@ impl Cluster {
         }
     }
 
-    /// Continues as process 1 of new namespaces, where [`Process::start_cluster`](crate::Process::start_cluster) can be
-    /// called once. The original process only waits, and exits with the same code. It must have a single thread.
+    /// Continues as process 1 of new namespaces, where
+    /// [`Process::start_cluster`](crate::Process::start_cluster) can be called once. The original process
+    /// only waits, and exits with the same code. It must have a single thread.
     pub fn enter(&self) -> io::Result<()> {
         self.try_to_enter().map_err(|error| {
             io::Error::new(io::ErrorKind::Unsupported, format!("cannot create namespaces ({error})"))

@@ -1,7 +1,7 @@
 //! Keeps a tracer and its programs on one core.
 //!
-//! They never run at the same time, and hand over twice for each traced call. On one core that is a context switch.
-//! On two it wakes an idle core, which costs several times as much.
+//! They never run at the same time, and hand over twice for each traced call. On one core that is a context
+//! switch. On two it wakes an idle core, which costs several times as much.
 
 use std::marker::PhantomData;
 use std::os::linux::net::SocketAddrExt as _;

@@ -96,7 +96,8 @@ pub(crate) struct Record {
 
 /// A program and its descendants, which run only during [`Process::run`]. To pause them, do not call it.
 ///
-/// Times count from an origin that the caller chooses. Processes with the same origin have the same wall clock.
+/// Times count from an origin that the caller chooses. Processes with the same origin have the same wall
+/// clock.
 pub struct Process {
     tracer: Tracer,
     /// The kernel accepts requests only from the thread that began to trace.
@@ -104,10 +105,12 @@ pub struct Process {
 }
 
 impl Process {
-    /// Starts a program, and stops it before its first instruction. If it cannot be executed, it exits as in a shell.
+    /// Starts a program, and stops it before its first instruction. If it cannot be executed, it exits as in
+    /// a shell.
     ///
-    /// Several threads can start and run programs concurrently. While they do, don't spawn child processes by other
-    /// means: until its `exec`, such a child keeps the programs' pipes open, so a program can miss the end of a pipe.
+    /// Several threads can start and run programs concurrently. While they do, don't spawn child processes by
+    /// other means: until its `exec`, such a child keeps the programs' pipes open, so a program can miss the
+    /// end of a pipe.
     pub fn start(program: &Program, seed: u64, now: Duration) -> io::Result<Process> {
         Ok(Process {
             tracer: Tracer::start(program, seed, nanoseconds(now), None)?,
@@ -130,8 +133,8 @@ impl Process {
         self.tracer.disks()
     }
 
-    /// Sets the wall clock of a cluster's host this many nanoseconds ahead of the true time. Returns how often the host
-    /// has read a wrong time since the last call.
+    /// Sets the wall clock of a cluster's host this many nanoseconds ahead of the true time. Returns how
+    /// often the host has read a wrong time since the last call.
     pub fn shift_clock(&mut self, host: Ipv4Addr, offset: i64) -> u64 {
         self.tracer.shift_clock(host, offset)
     }
@@ -149,7 +152,8 @@ impl Process {
         self.tracer.record().obstacle.as_deref()
     }
 
-    /// Describes a process of a cluster that has been silent ever since it used an [unsupported feature](Self::gaps).
+    /// Describes a process of a cluster that has been silent ever since it used an [unsupported
+    /// feature](Self::gaps).
     pub fn suspected_hang(&self) -> Option<String> {
         self.tracer.suspected_hang()
     }

@@ -1,7 +1,8 @@
-//! Decides which thread of a program runs, and what time it is. It is a pure function of the seed and of its inputs.
+//! Decides which thread of a program runs, and what time it is. It is a pure function of the seed and of its
+//! inputs.
 //!
-//! A thread runs until it waits, or until it has made a random number of calls. Each call costs about a microsecond.
-//! Beyond that, time passes only when the caller [advances](Scheduler::advance_to) it.
+//! A thread runs until it waits, or until it has made a random number of calls. Each call costs about a
+//! microsecond. Beyond that, time passes only when the caller [advances](Scheduler::advance_to) it.
 //!
 //! A thread that spins on a clock or an empty input would make a million calls per virtual second. The
 //! scheduler therefore forces it to sleep (a *nap*), with exponential backoff, until it gets input or blocks.
@@ -58,8 +59,9 @@ pub(crate) struct Futex {
 }
 
 impl Futex {
-    /// A word that several processes may share. Each can map it at a different address, so only its offset within the
-    /// page identifies it. Unrelated words can have the same offset, but a waiter must expect spurious wakeups anyway.
+    /// A word that several processes may share. Each can map it at a different address, so only its offset
+    /// within the page identifies it. Unrelated words can have the same offset, but a waiter must expect
+    /// spurious wakeups anyway.
     pub(crate) fn shared(address: u64) -> Futex {
         Futex { process: None, address: address % PAGE_SIZE }
     }
@@ -95,7 +97,8 @@ pub(crate) struct Scheduler {
     threads: Vec<Thread>,
     /// The position of the thread whose turn it is, which most lookups ask for.
     current: usize,
-    /// The sorted positions of the threads that can run. With this index and the next, a turn scans no idle threads.
+    /// The sorted positions of the threads that can run. With this index and the next, a turn scans no idle
+    /// threads.
     runnable: Vec<usize>,
     /// The sorted deadlines of the waiting threads, each with the thread's position.
     deadlines: Vec<(Time, usize)>,

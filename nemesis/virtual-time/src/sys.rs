@@ -30,8 +30,10 @@ pub(crate) fn trace_child(command: &mut Command, mut filter: Vec<libc::sock_filt
         // detects later.
         // SAFETY: the call takes no pointer.
         unsafe { libc::personality(libc::ADDR_NO_RANDOMIZE.unsigned_abs().into()) };
-        // A descriptor that the user's shell or `make` has left open would shift the numbers of the program's own.
-        // SAFETY: the call takes no pointer. It fails before Linux 5.11, which leaves the descriptors as they are.
+        // A descriptor that the user's shell or `make` has left open would shift the numbers of the program's
+        // own.
+        // SAFETY: the call takes no pointer. It fails before Linux 5.11, which leaves the descriptors as they
+        // are.
         unsafe { libc::syscall(libc::SYS_close_range, 3, libc::c_uint::MAX, libc::CLOSE_RANGE_CLOEXEC) };
         prctl::set_no_new_privs()?;
         ptrace::traceme()?;
@@ -51,14 +53,15 @@ pub(crate) fn trace_child(command: &mut Command, mut filter: Vec<libc::sock_filt
 
 /// Forks, and returns only in the child. The parent waits for the child and exits with the same code.
 pub(crate) fn continue_in_child() -> io::Result<()> {
-    // SAFETY: the caller has just created a user namespace, which the kernel allows only to a process with one thread.
+    // SAFETY: the caller has just created a user namespace, which the kernel allows only to a process with
+    // one thread.
     let ForkResult::Parent { child } = (unsafe { fork() })? else { return Ok(()) };
     let code = if let WaitStatus::Exited(_, code) = waitpid(child, None)? { code } else { 255 };
     std::process::exit(code)
 }
 
-/// Waits until a thread of this process group stops or ends, and returns its id and wait status. The group 1 stands for
-/// all threads. Unlike `nix`, it accepts real-time signals.
+/// Waits until a thread of this process group stops or ends, and returns its id and wait status. The group 1
+/// stands for all threads. Unlike `nix`, it accepts real-time signals.
 pub(crate) fn wait(group: i32) -> Result<(i32, i32), Errno> {
     let mut status = 0;
     loop {
@@ -71,8 +74,8 @@ pub(crate) fn wait(group: i32) -> Result<(i32, i32), Errno> {
     }
 }
 
-/// Lets a traced thread continue, and delivers this signal unless it is 0. It can be made to stop again at the end of its
-/// current system call.
+/// Lets a traced thread continue, and delivers this signal unless it is 0. It can be made to stop again at
+/// the end of its current system call.
 pub(crate) fn resume(thread: i32, signal: i32, stops_at_return: bool) -> Result<(), Errno> {
     let request = if stops_at_return { libc::PTRACE_SYSCALL } else { libc::PTRACE_CONT };
     // SAFETY: this request takes no pointer.
@@ -130,7 +133,8 @@ pub(crate) fn configure_interface(
     let mut argument = [0_u8; size_of::<libc::ifreq>()];
     argument[..name.len()].copy_from_slice(name.as_bytes());
     argument[libc::IFNAMSIZ..][..value.len()].copy_from_slice(value);
-    // SAFETY: the callers' requests access one `ifreq` that contains no pointer, and `argument` has that size.
+    // SAFETY: the callers' requests access one `ifreq` that contains no pointer, and `argument` has that
+    // size.
     Errno::result(unsafe { libc::ioctl(file.as_raw_fd(), request, argument.as_mut_ptr()) }).map(drop)
 }
 
@@ -191,7 +195,8 @@ pub(crate) fn clock_code() -> &'static [u8; CLOCK_CODE_SIZE] {
     &VIRTUAL_TIME_CLOCK_CODE
 }
 
-// Both functions put the clock's origin into r8, the unit of the fraction into r9, and the result's address into r10.
+// Both functions put the clock's origin into r8, the unit of the fraction into r9, and the result's address
+// into r10.
 std::arch::global_asm!(
     r#"
     .pushsection .rodata.virtual_time_clock_code, "a"

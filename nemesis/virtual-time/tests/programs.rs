@@ -180,7 +180,8 @@ fn timer_file_and_cycle_counter_follow_virtual_time() {
     let folder = tempfile::tempdir().unwrap();
     let executable = folder.path().join("timers");
     let source = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/timers.c");
-    // The compiler is traced too, because a child spawned by `Command` would briefly hold the pipes of other tests.
+    // The compiler is traced too, because a child spawned by `Command` would briefly hold the pipes of other
+    // tests.
     Run::whole(&Program::new("cc", [source, "-pthread", "-o", executable.to_str().unwrap()]), 0);
 
     let run = Run::whole(&Program::new(executable, [""; 0]), 0);
@@ -226,7 +227,8 @@ fn crash_of_one_thread_ends_the_program() {
     assert!(has_aborted, "{end:?} at {:?}, with {:?}", run.now, run.process.leaks());
 }
 
-/// Between `fork` and `exec`, a program that is being started holds the write end of every other program's input.
+/// Between `fork` and `exec`, a program that is being started holds the write end of every other program's
+/// input.
 #[test]
 #[expect(clippy::disallowed_methods, reason = "the race needs a second thread")]
 fn end_of_input_arrives_while_another_thread_starts_programs() {

@@ -81,7 +81,8 @@ impl Mapping {
     }
 
     pub(crate) fn get(&self) -> &Shared {
-        // SAFETY: the mapping is aligned to a page and lasts as long as `self`. All bytes are valid for atomics.
+        // SAFETY: the mapping is aligned to a page and lasts as long as `self`. All bytes are valid for
+        // atomics.
         unsafe { &*self.0 }
     }
 }

@@ -1,12 +1,13 @@
-//! Runs Redis Lua scripts in a sandbox. Scripts send their commands to a [`Host`], so this crate doesn't deal with
-//! keys or connections.
+//! Runs Redis Lua scripts in a sandbox. Scripts send their commands to a [`Host`], so this crate doesn't deal
+//! with keys or connections.
 //!
-//! `sandbox.lua` builds the environment that a script sees. A script can't access files or the operating system,
-//! and can't leave state behind for the next script. `library` implements the Rust parts of the `redis` table,
-//! `json` implements `cjson`, and `bits` implements `bit`. `values` converts between Lua values and replies.
+//! `sandbox.lua` builds the environment that a script sees. A script can't access files or the operating
+//! system, and can't leave state behind for the next script. `library` implements the Rust parts of the
+//! `redis` table, `json` implements `cjson`, and `bits` implements `bit`. `values` converts between Lua
+//! values and replies.
 //!
-//! `hook` enforces the time limit. It can't interrupt some of Lua's built-in functions, so `interruptible.lua`,
-//! `strings` and `pattern` provide interruptible replacements.
+//! `hook` enforces the time limit. It can't interrupt some of Lua's built-in functions, so
+//! `interruptible.lua`, `strings` and `pattern` provide interruptible replacements.
 //!
 //! The `cmsgpack` and `struct` libraries and the debugger aren't supported.
 
@@ -44,8 +45,8 @@ pub trait Host {
     /// Executes a command, and adds its reply to `out`.
     fn call(&mut self, words: &[&[u8]], speaks_resp3: bool, out: &mut Vec<u8>);
 
-    /// True if the script's user may run this command, as `redis.acl_check_cmd` reports it. [`Host::call`] has to
-    /// enforce the permissions itself.
+    /// True if the script's user may run this command, as `redis.acl_check_cmd` reports it. [`Host::call`]
+    /// has to enforce the permissions itself.
     fn is_allowed(&self, _words: &[&[u8]]) -> bool {
         true
     }

@@ -19,7 +19,8 @@ impl Host for Counting {
     fn log(&mut self, _: &str) {}
 }
 
-/// Makes `t` a small table whose length is 2^28. Its hash part has free slots, so that Lua builds no array part.
+/// Makes `t` a small table whose length is 2^28. Its hash part has free slots, so that Lua builds no array
+/// part.
 const HOLES: &str =
     "local t = {} for i = 1, 60 do t['k' .. i] = 1 end t.k0, t.k61, t.k62, t.k63, t.k64 = 1, 1, 1, 1, 1
     for i = 0, 28 do t[2 ^ i] = 1 end assert(#t == 2 ^ 28)";

@@ -28,8 +28,8 @@ pub(crate) const DEFAULT_SENTINEL_NAME: &str = "mymaster";
 
 /// An in-memory cache that speaks the Redis protocol.
 ///
-/// Without --initial-cluster, it runs as a single node and writes no files. The most common directives of Redis are
-/// also accepted as flags, such as --save "", --appendonly no and --notify-keyspace-events KEA. Use
+/// Without --initial-cluster, it runs as a single node and writes no files. The most common directives of
+/// Redis are also accepted as flags, such as --save "", --appendonly no and --notify-keyspace-events KEA. Use
 /// --pubsub-buffer-limit SIZE to limit the unsent messages of each subscriber.
 #[derive(Parser, Clone, Debug)]
 #[command(
@@ -52,16 +52,18 @@ pub(crate) struct Flags {
     #[arg(long)]
     port: Option<u16>,
 
-    /// Address to listen on. Without a password or client certificates, anyone who can connect can read and write
+    /// Address to listen on. Without a password or client certificates, anyone who can connect can read and
+    /// write
     #[arg(long, default_value = "127.0.0.1")]
     bind: IpAddr,
 
-    /// Password of the user `default`, and between nodes unless there is a --peer-password-file; empty means no
-    /// password. Must be the same on all nodes
+    /// Password of the user `default`, and between nodes unless there is a --peer-password-file; empty means
+    /// no password. Must be the same on all nodes
     #[arg(long, value_name = "PASSWORD", env = PASSWORD, hide_env_values = true, allow_hyphen_values = true)]
     requirepass: Option<Secret>,
 
-    /// File with the users and their permissions, in the ACL format of Redis; `ACL LOAD` and SIGHUP read it again
+    /// File with the users and their permissions, in the ACL format of Redis; `ACL LOAD` and SIGHUP read it
+    /// again
     #[arg(long, value_name = "FILE")]
     aclfile: Option<PathBuf>,
 
@@ -106,14 +108,14 @@ pub(crate) struct Flags {
     #[arg(long, value_name = "STATE", default_value = "new", requires = "initial_cluster")]
     initial_cluster_state: ClusterState,
 
-    /// How a new cluster assigns shards to nodes: balanced evens out the load exactly, and ring uses consistent
-    /// hashing with virtual nodes. It can't be changed later [default: the cluster's placement; balanced for a new
-    /// cluster]
+    /// How a new cluster assigns shards to nodes: balanced evens out the load exactly, and ring uses
+    /// consistent hashing with virtual nodes. It can't be changed later [default: the cluster's placement;
+    /// balanced for a new cluster]
     #[arg(long, value_name = "STRATEGY", value_parser = strategy(), requires = "initial_cluster")]
     placement: Option<Strategy>,
 
-    /// Create a cluster that keeps all keys in one shard, for clients that don't support Redis Cluster. It can't be
-    /// changed later [default: the cluster's mode; sharded for a new cluster]
+    /// Create a cluster that keeps all keys in one shard, for clients that don't support Redis Cluster. It
+    /// can't be changed later [default: the cluster's mode; sharded for a new cluster]
     #[arg(long, value_name = "BOOL", num_args = 0..=1, default_missing_value = "true", hide_possible_values = true)]
     #[arg(value_parser = clap::builder::BoolishValueParser::new(), requires = "initial_cluster")]
     unsharded: Option<bool>,
@@ -164,8 +166,8 @@ pub(crate) struct Flags {
 pub(crate) enum Action {
     /// Run a cluster on this machine, and kill, pause, add or remove its nodes
     Cluster {
-        /// Keep all keys in one shard and open a Sentinel port on each node, for clients that don't support Redis
-        /// Cluster
+        /// Keep all keys in one shard and open a Sentinel port on each node, for clients that don't support
+        /// Redis Cluster
         #[arg(long)]
         unsharded: bool,
 

@@ -1,8 +1,9 @@
 //! The requests of a client that is still sending while its replies wait.
 //!
-//! Many clients send a whole pipeline before they read a reply. If the server stopped reading until they take their replies,
-//! both would wait for ever. So it reads on, and keeps the requests here. All clients share one limit. At that limit the
-//! server stops reading, which only slows a client that reads, too. One that does not is disconnected.
+//! Many clients send a whole pipeline before they read a reply. If the server stopped reading until they take
+//! their replies, both would wait for ever. So it reads on, and keeps the requests here. All clients share
+//! one limit. At that limit the server stops reading, which only slows a client that reads, too. One that
+//! does not is disconnected.
 
 use std::collections::VecDeque;
 use std::io::Read as _;

@@ -38,16 +38,18 @@ use crate::topology::first_slot;
 /// The first `mio` token of outgoing streams. Those of incoming streams follow behind them.
 pub(crate) const STREAMS: usize = 1 << 32;
 const INCOMING: usize = STREAMS + (1 << 16);
-/// No client is read from while more than this many bytes wait for acknowledgement by nodes that replies depend on.
+/// No client is read from while more than this many bytes wait for acknowledgement by nodes that replies
+/// depend on.
 const UNACKNOWLEDGED: usize = 64 << 20;
 /// How many pieces are read from one stream in a pass.
 const PIECES: usize = 16;
-/// How long one pass may process the messages of one stream. Acknowledgments are only sent at the end of a pass.
+/// How long one pass may process the messages of one stream. Acknowledgments are only sent at the end of a
+/// pass.
 const STREAM_BUDGET: Duration = Duration::from_millis(20);
 /// How long commands about keys wait in a process that has just started, until it knows the cluster.
 const UNKNOWN: Duration = Duration::from_secs(5);
-/// How long a node that has handed over everything is still listed for clients, with one slot. It [ends](cache::timers) a
-/// little later.
+/// How long a node that has handed over everything is still listed for clients, with one slot. It
+/// [ends](cache::timers) a little later.
 const LISTED: Duration = Duration::from_secs(1);
 /// How long a new stream may take to send its handshake.
 const SILENCE: Duration = Duration::from_secs(10);
@@ -62,7 +64,8 @@ pub(crate) struct Cluster {
     pub(crate) security: Security,
     /// Whether the port to which clients are sent has TLS.
     pub(crate) announces_tls: bool,
-    /// Whether the log already says that a stream had a wrong password. Its sender tries again ten times a second.
+    /// Whether the log already says that a stream had a wrong password. Its sender tries again ten times a
+    /// second.
     has_refused_password: bool,
     clock: Clock,
     started: Mono,
@@ -86,7 +89,8 @@ pub(crate) struct Cluster {
     /// The log of a shutdown, once it has begun.
     shutdown_log: Option<ProgressLog>,
     activations: [Activation; Feature::ALL.len()],
-    /// The nodes that have handed over everything, each with the last shard that it served, and when that was.
+    /// The nodes that have handed over everything, each with the last shard that it served, and when that
+    /// was.
     drained: BTreeMap<NodeId, (usize, Duration)>,
 }
 
@@ -251,7 +255,8 @@ impl Cluster {
         self.policy.stalled(self.now())
     }
 
-    /// The running nodes that have handed over everything a moment ago, by the last shard that each of them served.
+    /// The running nodes that have handed over everything a moment ago, by the last shard that each of them
+    /// served.
     pub(crate) fn drained(&self) -> BTreeMap<usize, NodeId> {
         let is_recent = |since: Duration| self.now().saturating_sub(since) < LISTED;
         let is_there = |node: NodeId| node == self.node.id() || self.hears(node);
@@ -259,8 +264,9 @@ impl Cluster {
         listed.map(|(node, (shard, _))| (*shard, *node)).collect()
     }
 
-    /// Changes the reply at `from` if it sends the client to another node for good (`MOVED`), for the slot with which this
-    /// node is still listed: the client would look up the slots, and come back. `ASK` concerns one command.
+    /// Changes the reply at `from` if it sends the client to another node for good (`MOVED`), for the slot
+    /// with which this node is still listed: the client would look up the slots, and come back. `ASK`
+    /// concerns one command.
     pub(crate) fn redirect(&self, replies: &mut Vec<u8>, from: usize) {
         if !self.drained.contains_key(&self.node.id()) {
             return;
@@ -327,8 +333,8 @@ impl Cluster {
         }
     }
 
-    /// Begins a pass: handles the events of the Raft thread, and then the messages of other processes. Returns whether
-    /// more messages are left.
+    /// Begins a pass: handles the events of the Raft thread, and then the messages of other processes.
+    /// Returns whether more messages are left.
     pub(crate) fn listen(&mut self, registry: &Registry, news: &mut News) -> Result<bool, Stop> {
         let mut newest = None;
         let mut events = mem::take(&mut self.early);
@@ -383,8 +389,8 @@ impl Cluster {
         Ok(is_left)
     }
 
-    /// Closes streams that are superseded, or that sent no handshake in time. Each process has one stream to this one:
-    /// when it opens another, the one before is closed.
+    /// Closes streams that are superseded, or that sent no handshake in time. Each process has one stream to
+    /// this one: when it opens another, the one before is closed.
     fn tidy(&mut self, place: usize) {
         let now = self.now();
         let Some(incoming) = &mut self.incoming[place] else { return };
@@ -622,7 +628,8 @@ impl Cluster {
     }
 }
 
-/// The address to which clients are sent. As in Redis, an IPv6 address has no brackets: clients look for the last colon.
+/// The address to which clients are sent. As in Redis, an IPv6 address has no brackets: clients look for the
+/// last colon.
 fn announced(plan: &ClusterPlan, clients: SocketAddr) -> String {
     let (host, port) = &plan.announced;
     // If this node listens at every address, it is the host at which the peers reach it.

@@ -102,8 +102,8 @@ pub(crate) struct Connection {
 /// Why a request is not executed yet.
 #[derive(Debug)]
 pub(crate) enum Blocked {
-    /// The shard of this command is being handed over, or its primary can't be reached yet. The time is when the
-    /// command began to wait.
+    /// The shard of this command is being handed over, or its primary can't be reached yet. The time is when
+    /// the command began to wait.
     Handover(Duration),
     /// `WAIT` is waiting for replicas to acknowledge the client's earlier commands.
     Replicas(Waiting),
@@ -454,7 +454,8 @@ mod tests {
         }
     }
 
-    /// The first of two replies is sent, and the other still waits. The client must not keep the value in the first.
+    /// The first of two replies is sent, and the other still waits. The client must not keep the value in the
+    /// first.
     #[test]
     fn notice_is_sent_before_waiting_replies_and_behind_each() {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();

@@ -1,5 +1,5 @@
-//! The Raft node of a process, on a thread of its own. It replicates the cluster map, and sends every change to the
-//! event loop.
+//! The Raft node of a process, on a thread of its own. It replicates the cluster map, and sends every change
+//! to the event loop.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -183,7 +183,8 @@ async fn run(
         match request {
             None | Some(Request::Stop) => return Ok(handle.stop().await),
             Some(Request::Propose(proposal)) => {
-                // The result is ignored: an accepted proposal shows in the map, and any other is proposed again.
+                // The result is ignored: an accepted proposal shows in the map, and any other is proposed
+                // again.
                 let command = map.borrow().encode(&proposal);
                 tokio::spawn(async move { drop(handle.write(command, None).await) });
             }
@@ -261,7 +262,8 @@ async fn forget(
     decide(handle, &if is_gone { Proposal::Leave { node } } else { Proposal::Remove { node } }).await
 }
 
-/// Removes a Raft member that has never registered in the map, such as a node that was rejected while it joined.
+/// Removes a Raft member that has never registered in the map, such as a node that was rejected while it
+/// joined.
 async fn forget_unregistered(members: &Members, name: &str, map: &Map) -> Result<String, String> {
     let Some(node) = members.unregistered(map).into_iter().find(|node| members.name(*node) == name) else {
         return Err(format!("ERR Unknown node {name}"));
@@ -269,7 +271,8 @@ async fn forget_unregistered(members: &Members, name: &str, map: &Map) -> Result
     if !map.is_founded() {
         return Err("ERR the cluster is still waiting for its initial nodes".to_owned());
     }
-    // If the node registers meanwhile, housekeeping notices that Raft has removed it, and removes it from the map.
+    // If the node registers meanwhile, housekeeping notices that Raft has removed it, and removes it from the
+    // map.
     let removal = |known: &Membership| known.contains(node).then_some(Change::Remove(node)).ok_or(());
     match tokio::time::timeout(DECISION_TIMEOUT, members.0.change(removal)).await {
         Ok(Ok(Outcome::Failed(why))) => Err(format!("CLUSTERDOWN {why}")),

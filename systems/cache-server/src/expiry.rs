@@ -1,7 +1,8 @@
 //! Removes expired keys in the background, under a time budget.
 //!
-//! Clients could outrun any fixed number of keys per pass. Instead, expiry may take as long as the rest of the pass
-//! took. Removing a key is no slower than writing it, so expiry keeps up, and clients keep half of a busy node's time.
+//! Clients could outrun any fixed number of keys per pass. Instead, expiry may take as long as the rest of
+//! the pass took. Removing a key is no slower than writing it, so expiry keeps up, and clients keep half of a
+//! busy node's time.
 
 use std::time::{Duration, Instant};
 

@@ -1,8 +1,8 @@
 //! Enables a [`Feature`] in a cluster when a client first uses it.
 //!
-//! Older nodes can't decode the messages for a feature, so the cluster map has to enable it first, which Raft allows
-//! only once every member is upgraded. The first request that needs the feature waits for that decision. Until such a
-//! request arrives, the cluster can still be rolled back.
+//! Older nodes can't decode the messages for a feature, so the cluster map has to enable it first, which Raft
+//! allows only once every member is upgraded. The first request that needs the feature waits for that
+//! decision. Until such a request arrives, the cluster can still be rolled back.
 
 use std::time::Duration;
 
@@ -72,8 +72,8 @@ impl Feature {
         self.includes(spec) && !(spec.name == "subscribe" && words[1..].iter().all(is_tracking))
     }
 
-    /// True if a request contains a script that names a command which needs this feature. A script can't wait halfway,
-    /// so the feature should be enabled before it runs.
+    /// True if a request contains a script that names a command which needs this feature. A script can't wait
+    /// halfway, so the feature should be enabled before it runs.
     pub(crate) fn is_named_in_script(self, spec: &Spec, words: &[&[u8]]) -> bool {
         let (("eval", [_, source, ..]) | ("script", [_, _, source])) = (spec.name, words) else {
             return false;
@@ -99,8 +99,8 @@ pub(crate) enum Activation {
 }
 
 impl Activation {
-    /// Returns the refusal for a request that needs the feature. Calls `propose` if a new attempt is due, which
-    /// returns true if the attempt has started.
+    /// Returns the refusal for a request that needs the feature. Calls `propose` if a new attempt is due,
+    /// which returns true if the attempt has started.
     pub(crate) fn refusal(&mut self, now: Duration, propose: impl FnOnce() -> bool) -> Refusal {
         match self {
             Activation::Failed { error, at } if now.saturating_sub(*at) < ERROR_LIFETIME => {

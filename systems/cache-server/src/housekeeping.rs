@@ -35,7 +35,8 @@ pub(crate) async fn run(handle: Handle<Machine>, own: NodeId, map: watch::Receiv
                 drop(handle.change(removes).await);
             }
         }
-        // A node that exits while it joins, for example because of a wrong `--placement`, must not count for the quorum.
+        // A node that exits while it joins, for example because of a wrong `--placement`, must not count for
+        // the quorum.
         let is_registered = map.borrow().nodes.contains_key(&own);
         if is_registered && may_vote(&members, own) {
             let votes =
@@ -45,8 +46,8 @@ pub(crate) async fn run(handle: Handle<Machine>, own: NodeId, map: watch::Receiv
     }
 }
 
-/// Logs a warning if another member has a peer port through which clients could bypass this node's users. That member
-/// has no users itself, or it would not have started.
+/// Logs a warning if another member has a peer port through which clients could bypass this node's users.
+/// That member has no users itself, or it would not have started.
 pub(crate) async fn warn_of_open_peer_ports(handle: Handle<Machine>) {
     loop {
         sleep(PAUSE).await;

@@ -4,8 +4,8 @@
 //! replies may contain stale values, so the invalidation is [repeated](cache::tracking::Repeats) after each
 //! of them.
 //!
-//! As in Redis, a message has a single key, except in broadcast mode: there, the keys that changed together are sorted into
-//! one message per prefix.
+//! As in Redis, a message has a single key, except in broadcast mode: there, the keys that changed together
+//! are sorted into one message per prefix.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -98,7 +98,8 @@ fn add(connection: &mut Connection, notices: &[Notice], prefixes: &[Bytes], upto
     connection.insert(&message, notices.contains(&Notice::Everything), upto);
 }
 
-/// Encodes notices for a connection. `prefixes` are those of a client in broadcast mode, and empty in any other mode.
+/// Encodes notices for a connection. `prefixes` are those of a client in broadcast mode, and empty in any
+/// other mode.
 fn messages(connection: &Connection, notices: &[Notice], prefixes: &[Bytes]) -> Vec<u8> {
     let mut out = Vec::new();
     // In RESP2, only a client that has subscribed to the channel can receive invalidations.
@@ -116,8 +117,8 @@ fn messages(connection: &Connection, notices: &[Notice], prefixes: &[Bytes]) -> 
                 }
             }
             Notice::Key(key) if connection.login.may_read(key) => write(connection, Some(&[key]), &mut out),
-            // The notice may date from before the client changed its user or left broadcast mode. It must not reveal
-            // the key, but the client may have cached the value.
+            // The notice may date from before the client changed its user or left broadcast mode. It must not
+            // reveal the key, but the client may have cached the value.
             Notice::Key(_) | Notice::Everything => write(connection, None, &mut out),
         }
     }

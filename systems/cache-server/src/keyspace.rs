@@ -1,4 +1,5 @@
-//! Turns the store's keyspace events into notifications, and wakes the clients that are blocked on their keys.
+//! Turns the store's keyspace events into notifications, and wakes the clients that are blocked on their
+//! keys.
 
 use std::mem;
 use std::time::Duration;
@@ -56,8 +57,8 @@ impl Server {
 }
 
 impl Turn<'_> {
-    /// Handles the events and the published messages of a request. A transaction or a script is a single request, so
-    /// blocked clients never see its intermediate states.
+    /// Handles the events and the published messages of a request. A transaction or a script is a single
+    /// request, so blocked clients never see its intermediate states.
     #[cold]
     pub(crate) fn dispatch(&mut self) {
         // This request has run in the middle of a slow script, whose events aren't complete.
@@ -73,8 +74,8 @@ impl Turn<'_> {
         self.server.select_events();
     }
 
-    /// Moves the request's messages to the outbox. A message may announce any earlier write of its publisher, so it
-    /// waits for all of them.
+    /// Moves the request's messages to the outbox. A message may announce any earlier write of its publisher,
+    /// so it waits for all of them.
     fn post_published(&mut self) {
         let published = mem::take(&mut self.server.published);
         self.server.published_bytes = 0;

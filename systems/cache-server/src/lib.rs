@@ -1,13 +1,13 @@
 //! The `cache-server` program, which serves [`cache`] over the Redis protocol.
 //!
-//! [`server`] is a single-threaded event loop. It polls the sockets, reads requests, executes them with [`cache`]
-//! and writes the replies. A standalone server needs no configuration and writes no files, so its data is lost when
-//! it exits.
+//! [`server`] is a single-threaded event loop. It polls the sockets, reads requests, executes them with
+//! [`cache`] and writes the replies. A standalone server needs no configuration and writes no files, so its
+//! data is lost when it exits.
 //!
 //! In a cluster, a second thread runs a Raft node that replicates the cluster map (`control`). Raft and data
 //! replication share one peer port. The first bytes of a connection tell them apart: Raft uses HTTP/2, and a
-//! replication stream starts with its own greeting. If TLS is enabled, client handshakes run on another thread
-//! (`tls`).
+//! replication stream starts with its own greeting. If TLS is enabled, client handshakes run on another
+//! thread (`tls`).
 #![forbid(unsafe_code)]
 
 mod acl;
@@ -74,8 +74,8 @@ const FENCED: u8 = 3;
 /// The exit code for any other error.
 const ELSE: u8 = 1;
 
-/// Runs the program with these arguments, of which the first is the program's name. Blocks until it ends, and returns
-/// its exit code.
+/// Runs the program with these arguments, of which the first is the program's name. Blocks until it ends, and
+/// returns its exit code.
 pub fn main_from(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
     // Not generic, or the whole server would be compiled again in the crate that calls this.
     start(arguments.into_iter().collect())
@@ -90,8 +90,8 @@ fn start(arguments: Vec<OsString>) -> ExitCode {
     let flags = match Flags::try_parse_from(&configuration.arguments) {
         Ok(flags) => flags,
         Err(said) => {
-            // Help goes to standard output, and errors to standard error. If that fails, the exit code still tells the
-            // result.
+            // Help goes to standard output, and errors to standard error. If that fails, the exit code still
+            // tells the result.
             let _ = said.print();
             return ExitCode::from(if said.use_stderr() { WRONG } else { 0 });
         }
@@ -162,8 +162,8 @@ fn start(arguments: Vec<OsString>) -> ExitCode {
     }
 }
 
-/// Loads the users, and checks that no port lets clients bypass them. `protected_mode` is the error to report if other
-/// hosts could connect without a password.
+/// Loads the users, and checks that no port lets clients bypass them. `protected_mode` is the error to report
+/// if other hosts could connect without a password.
 fn load_users(plan: &Plan, users: Users, protected_mode: Option<ConfigError>) -> Result<Acl, Box<dyn Error>> {
     let has_users = users.iter().len() > 1 || plan.acl_file.is_some();
     let options = acl::Options {
@@ -213,7 +213,8 @@ fn listen(plan: &Plan) -> Result<Server, String> {
     Ok(server)
 }
 
-/// Logs each port that is open to other hosts, or at which a node with a certificate admits callers that have none.
+/// Logs each port that is open to other hosts, or at which a node with a certificate admits callers that have
+/// none.
 fn warn_of_open_ports(plan: &Plan, acl: &Acl) {
     let has_peer_tls = plan.cluster.as_ref().is_some_and(|cluster| cluster.security.peers.is_some());
     if plan.tls.is_none() && !has_peer_tls {

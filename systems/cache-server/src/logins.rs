@@ -1,7 +1,7 @@
 //! Applies changes of the users to open connections, and slows down clients that fail to log in.
 //!
-//! A request is checked when it is executed, so most revocations need no further action. This module handles the access
-//! that outlasts a request: the login itself, subscriptions, blocked commands and key tracking.
+//! A request is checked when it is executed, so most revocations need no further action. This module handles
+//! the access that outlasts a request: the login itself, subscriptions, blocked commands and key tracking.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -18,8 +18,8 @@ use crate::connection::{Blocked, Connection};
 use crate::pubsub::Kind;
 use crate::server::Server;
 
-/// How long a connection's next request waits after a failed login. Without this pause, a client that pipelines wrong
-/// passwords would take most of the event loop's time.
+/// How long a connection's next request waits after a failed login. Without this pause, a client that
+/// pipelines wrong passwords would take most of the event loop's time.
 const FAILED_LOGIN_PAUSE: Duration = Duration::from_millis(10);
 
 /// A connection that is paused after a failed login.
@@ -58,8 +58,8 @@ impl Turn<'_> {
 }
 
 impl Server {
-    /// Makes SIGHUP load the ACL file, so that an operator who has lost the admin's password can set a new one without a
-    /// restart, which would lose the data. The signal must be blocked in all threads.
+    /// Makes SIGHUP load the ACL file, so that an operator who has lost the admin's password can set a new
+    /// one without a restart, which would lose the data. The signal must be blocked in all threads.
     pub(crate) fn load_users_on_hangup(&self) {
         let is_requested = Arc::clone(&self.is_load_requested);
         let waker = self.waker();
@@ -79,8 +79,8 @@ impl Server {
         }
     }
 
-    /// Reads the ACL file again. Gives every connection the new permissions of its user, and closes the connections that
-    /// can't continue with them.
+    /// Reads the ACL file again. Gives every connection the new permissions of its user, and closes the
+    /// connections that can't continue with them.
     fn load_users(&mut self, requested_by: &str) -> Result<(), LoadError> {
         if let Err(error) = self.acl.reload() {
             tracing::warn!(requested_by, "failed to load the ACL file, so the users are unchanged: {error}");
@@ -112,14 +112,16 @@ impl Server {
     fn renewed_login(&self, connection: &Connection) -> Option<Login> {
         let login = connection.login.renew(self.acl.users())?;
 
-        // The client may have cached keys whose invalidations it may no longer see. A disconnect makes it drop its cache.
+        // The client may have cached keys whose invalidations it may no longer see. A disconnect makes it
+        // drop its cache.
         if self.tracking.client(connection.number).is_some() && !login.has_same_permissions(&connection.login)
         {
             return None;
         }
 
-        // The protocol can't report that a subscription was revoked, so Redis disconnects such clients too. This
-        // check also applies if the user is unchanged, because the client may have subscribed as a different user.
+        // The protocol can't report that a subscription was revoked, so Redis disconnects such clients too.
+        // This check also applies if the user is unchanged, because the client may have subscribed as a
+        // different user.
         let commands =
             [(Kind::Channel, "subscribe"), (Kind::Pattern, "psubscribe"), (Kind::Shard, "ssubscribe")];
         for (kind, command) in commands {

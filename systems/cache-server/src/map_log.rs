@@ -1,4 +1,5 @@
-//! Logs the changes of the cluster map that an operator needs to know about: failovers, lost shards and rebalancing.
+//! Logs the changes of the cluster map that an operator needs to know about: failovers, lost shards and
+//! rebalancing.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,7 +19,8 @@ pub(crate) struct MapLog {
 }
 
 impl MapLog {
-    /// Logs the differences between this process's map and a new map. `down` are the peers that this process doesn't hear.
+    /// Logs the differences between this process's map and a new map. `down` are the peers that this process
+    /// doesn't hear.
     pub(crate) fn record(&mut self, own: &Node, new: &Map, members: &Members, down: &BTreeSet<NodeId>) {
         let old = own.map();
         let name = |node| members.name(node).escape_debug().to_string();
@@ -58,7 +60,8 @@ impl MapLog {
 /// Logs the shards that a new map has reset to empty.
 pub(crate) fn log_losses(own: &Node, new: &Map) {
     let old = own.map();
-    // Earlier losses are only being replayed from the Raft log. The registration itself can reveal a loss, though.
+    // Earlier losses are only being replayed from the Raft log. The registration itself can reveal a loss,
+    // though.
     let Some(process) = new.nodes.get(&own.id()) else { return };
     if process.incarnation != own.incarnation() || new.losses == old.losses {
         return;
@@ -74,13 +77,15 @@ pub(crate) fn log_losses(own: &Node, new: &Map) {
     }
 }
 
-/// Returns each primary that was replaced without a handover, with the number of shards that each successor took.
+/// Returns each primary that was replaced without a handover, with the number of shards that each successor
+/// took.
 fn failovers(old: &Map, new: &Map, down: &BTreeSet<NodeId>) -> BTreeMap<NodeId, BTreeMap<NodeId, usize>> {
     let mut failovers: BTreeMap<NodeId, BTreeMap<NodeId, usize>> = BTreeMap::new();
     for (before, after) in old.shards.iter().zip(&new.shards) {
         let (Some(from), Some(to)) = (before.primary, after.primary) else { continue };
-        // A failover removes the primary in the log entry that replaces it (rule C4). A stopping node needs two entries:
-        // it hands the shard over, and then leaves. If this process has skipped a map, only the node's silence tells.
+        // A failover removes the primary in the log entry that replaces it (rule C4). A stopping node needs
+        // two entries: it hands the shard over, and then leaves. If this process has skipped a map, only the
+        // node's silence tells.
         let is_removed =
             !after.members.contains(&from) && (after.since == after.epoch || down.contains(&from));
         let has_restarted = new.nodes.get(&from).is_some_and(|process| process.since == after.since);

@@ -15,7 +15,8 @@ impl Members {
         self.0.name(node).unwrap_or_else(|| node.to_string())
     }
 
-    /// Returns the members that have never registered in the map. Such a node is starting, or it exited while joining.
+    /// Returns the members that have never registered in the map. Such a node is starting, or it exited while
+    /// joining.
     pub(crate) fn unregistered(&self, map: &Map) -> Vec<NodeId> {
         let is_in_map = |node: &NodeId| map.nodes.contains_key(node) || map.forgotten.contains(node);
         self.0.known_members().nodes().into_iter().filter(|node| !is_in_map(node)).collect()

@@ -24,8 +24,8 @@ pub(crate) const GREETING_WITH_PASSWORD: &[u8; GREETING.len()] = b"cache/1+";
 const MAX_SLICES: usize = 32;
 /// The time between two attempts to connect.
 const RETRY: Duration = Duration::from_millis(100);
-/// A connection is replaced when nothing was acknowledged over it for this long: after a partition, the kernel may wait
-/// for minutes before it retransmits.
+/// A connection is replaced when nothing was acknowledged over it for this long: after a partition, the
+/// kernel may wait for minutes before it retransmits.
 const STALL_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A peer's address.
@@ -75,8 +75,8 @@ pub(crate) struct Outgoing {
     /// The latest acknowledgement, if it was not written yet.
     ack: Option<Vec<u8>>,
     dialled: Duration,
-    /// The oldest batch, and when it became the oldest, or when the kernel last accepted more of a batch that was
-    /// partly written.
+    /// The oldest batch, and when it became the oldest, or when the kernel last accepted more of a batch that
+    /// was partly written.
     oldest: Option<(u64, Duration)>,
     /// True if the kernel accepted more of a partly written batch. This shows that the peer is still
     /// receiving, because the send buffer of a broken connection stays full.
@@ -154,7 +154,8 @@ impl Outgoing {
             self.oldest = oldest.map(|number| (number, now));
         }
         let waits_since = self.oldest.map_or(now, |(_, since)| since.max(self.dialled));
-        // A proxy may have accepted a large batch that it is still delivering. Sending it again would never help.
+        // A proxy may have accepted a large batch that it is still delivering. Sending it again would never
+        // help.
         let size = self.batches.front().map_or(0, |(_, bytes)| bytes.len());
         if now.saturating_sub(waits_since) > STALL_TIMEOUT + transfer_allowance(size) {
             self.connection = None;
@@ -214,7 +215,8 @@ impl Outgoing {
             }
             let mut slices = [IoSlice::new(&[]); MAX_SLICES];
             slices[0] = IoSlice::new(&connection.first);
-            // A waiting acknowledgement is sent right after the batch that is partly written, and before all others.
+            // A waiting acknowledgement is sent right after the batch that is partly written, and before all
+            // others.
             let most = if self.ack.is_some() { 1 } else { MAX_SLICES };
             for (slice, (_, batch)) in slices[1..].iter_mut().zip(self.batches.range(self.given..)).take(most)
             {

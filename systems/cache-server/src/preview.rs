@@ -1,4 +1,5 @@
-//! The reply to `CACHE PLAN`, which `cache-server plan` prints: which data would move if nodes were added or removed.
+//! The reply to `CACHE PLAN`, which `cache-server plan` prints: which data would move if nodes were added or
+//! removed.
 
 use std::fmt::Write as _;
 

@@ -62,8 +62,8 @@ const PARTS: usize = 256;
 const SPARE: usize = 64;
 /// When a pass has changed this many bytes, the remaining requests wait for the next pass.
 const FULL: usize = 64 << 20;
-/// The connection of a client is closed when its oldest reply has waited for this long: the acknowledgement may never
-/// come.
+/// The connection of a client is closed when its oldest reply has waited for this long: the acknowledgement
+/// may never come.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(5);
 /// The largest number of unfinished TLS handshakes.
 const MAX_HANDSHAKES: usize = 2048;
@@ -140,8 +140,8 @@ pub struct Server {
     pub(crate) clock: Clock,
     /// Empty buffers for replies. An idle connection has none.
     spare: Vec<Vec<u8>>,
-    /// The buffer for reading, shared by all connections. `words` has the positions of the words of the current
-    /// request.
+    /// The buffer for reading, shared by all connections. `words` has the positions of the words of the
+    /// current request.
     piece: Option<Box<[u8]>>,
     pub(crate) words: Vec<Range<usize>>,
 }
@@ -345,7 +345,8 @@ impl Server {
             } else if !self.deferred.is_empty() {
                 self.busy.append(&mut self.deferred);
             }
-            // Continue where a full pass stopped, so that a series of full passes can't starve the last connections.
+            // Continue where a full pass stopped, so that a series of full passes can't starve the last
+            // connections.
             if let Some(first) = first_skipped.take() {
                 let start = turns.partition_point(|place| *place < first);
                 turns.rotate_left(start);
@@ -540,8 +541,8 @@ impl Server {
         Ok(is_left)
     }
 
-    /// Ends a pass. It removes expired keys. In a cluster, it also sends the messages of the pass, and the held replies
-    /// that may be sent now.
+    /// Ends a pass. It removes expired keys. In a cluster, it also sends the messages of the pass, and the
+    /// held replies that may be sent now.
     fn finish(&mut self, started: Instant, now: Millis) -> Result<(), End> {
         self.expire_keys(started, now);
         let Engine::Cluster(cluster) = &mut self.engine else { return Ok(()) };

@@ -16,8 +16,8 @@ const LOG_INTERVAL: Duration = Duration::from_secs(2);
 /// How long a forced exit waits for the event loop, which may be running a slow script.
 const FORCE_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Starts the thread that waits for the signals. A standalone server exits immediately, because it can't save anything.
-/// In a cluster, the first signal starts a handover, and the second signal forces the exit.
+/// Starts the thread that waits for the signals. A standalone server exits immediately, because it can't save
+/// anything. In a cluster, the first signal starts a handover, and the second signal forces the exit.
 pub(crate) fn handle_signals(signals: SigSet, cluster: Option<Notify>) {
     let wait = move || signals.wait().expect("the signals are valid");
     thread::spawn(move || {

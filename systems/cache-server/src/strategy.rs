@@ -1,4 +1,5 @@
-//! Applies `--placement` and `--unsharded` to a new cluster, and detects a flag that contradicts an existing cluster.
+//! Applies `--placement` and `--unsharded` to a new cluster, and detects a flag that contradicts an existing
+//! cluster.
 
 use std::time::Duration;
 
@@ -60,8 +61,8 @@ pub(crate) async fn select(handle: Handle<Machine>, strategy: Option<Strategy>, 
     };
     let mut last_advice = None;
     loop {
-        // The read must be linearizable. In the log of an existing cluster the entry would have no effect, but it
-        // would lock out earlier releases.
+        // The read must be linearizable. In the log of an existing cluster the entry would have no effect,
+        // but it would lock out earlier releases.
         if let Outcome::Done(Reply::Map(map)) = handle.read(()).await {
             if is_decided(&map) {
                 return;
@@ -78,8 +79,8 @@ pub(crate) async fn select(handle: Handle<Machine>, strategy: Option<Strategy>, 
     }
 }
 
-/// Returns true if every member has published its client address, and with it its feature level. Until then, a member
-/// that is still starting would be reported as outdated.
+/// Returns true if every member has published its client address, and with it its feature level. Until then,
+/// a member that is still starting would be reported as outdated.
 pub(crate) fn have_all_started(handle: &Handle<Machine>) -> bool {
     let members = handle.known_members();
     members.nodes().into_iter().all(|node| {

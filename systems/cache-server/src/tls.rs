@@ -1,8 +1,8 @@
 //! Redis's flags for TLS, and the port for clients with TLS.
 //!
-//! Unlike Redis, a node with a certificate closes its plain port and uses TLS between nodes, unless a flag says
-//! otherwise. Handshakes run on a thread of their own, so that strangers cost the event loop nothing. After that, the
-//! event loop encrypts and decrypts by itself.
+//! Unlike Redis, a node with a certificate closes its plain port and uses TLS between nodes, unless a flag
+//! says otherwise. Handshakes run on a thread of their own, so that strangers cost the event loop nothing.
+//! After that, the event loop encrypts and decrypts by itself.
 
 use std::io;
 use std::net::{TcpListener, TcpStream};
@@ -171,8 +171,8 @@ impl TlsFlags {
 /// Connections of clients whose handshake has succeeded.
 pub(crate) type Admitted = mpsc::Receiver<Stream<TcpStream>>;
 
-/// Starts the thread that accepts connections and carries out up to `handshakes` handshakes at a time. It wakes the
-/// event loop for each client that it admits.
+/// Starts the thread that accepts connections and carries out up to `handshakes` handshakes at a time. It
+/// wakes the event loop for each client that it admits.
 pub(crate) fn admit(
     listener: TcpListener,
     tls: &Tls,

@@ -63,7 +63,8 @@ pub(crate) fn host_and_port(map: &Map, node: NodeId) -> (String, i64) {
     (host.trim_matches(['[', ']']).to_owned(), port.parse().unwrap_or(0))
 }
 
-/// Writes the reply to `CACHE LOCATE`: the key's slot and shard, and the name, address and role of each of its nodes.
+/// Writes the reply to `CACHE LOCATE`: the key's slot and shard, and the name, address and role of each of
+/// its nodes.
 pub(crate) fn locate(key: &[u8], cluster: &Cluster, out: &mut dyn Sink) {
     let map = cluster.node.map();
     let slot = slots::slot(key);
@@ -92,8 +93,9 @@ pub(crate) fn locate(key: &[u8], cluster: &Cluster, out: &mut dyn Sink) {
 
 /// Writes the reply to a subcommand of `CLUSTER`.
 ///
-/// Replicas are not listed. Clients keep one role per address, so a client that first saw a node as the replica of one
-/// shard would leave it out of `SCAN` and `FLUSHALL`, although it is the primary of other shards.
+/// Replicas are not listed. Clients keep one role per address, so a client that first saw a node as the
+/// replica of one shard would leave it out of `SCAN` and `FLUSHALL`, although it is the primary of other
+/// shards.
 pub(crate) fn topology(asked: &command::Cluster, cluster: &Cluster, out: &mut dyn Sink) {
     let (node, map) = (&cluster.node, cluster.node.map());
     let place = |node: NodeId| host_and_port(map, node);

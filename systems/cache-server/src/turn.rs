@@ -27,7 +27,8 @@ const MAX_UNAUTHENTICATED: usize = 16 << 10;
 struct Progress {
     /// The length of the requests that were executed.
     done: usize,
-    /// Whether there may be more to execute: the client may be behind with its replies, or a command may have to wait.
+    /// Whether there may be more to execute: the client may be behind with its replies, or a command may have
+    /// to wait.
     has_more: bool,
 }
 

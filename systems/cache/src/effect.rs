@@ -1,4 +1,5 @@
-//! The effects of commands on strings, hashes and whole keys. Replicas receive them as [mutations](crate::mutation).
+//! The effects of commands on strings, hashes and whole keys. Replicas receive them as
+//! [mutations](crate::mutation).
 //!
 //! An effect records a command's result, such as the value after an increment or an absolute expiry time. It
 //! therefore has the same outcome on every replica, no matter when it arrives.

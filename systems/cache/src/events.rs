@@ -1,7 +1,7 @@
 //! Keyspace events, which name what a command did to a key, such as `lpush` or `expired`.
 //!
-//! A store records only the classes of events that its owner has asked for. The server publishes them as keyspace
-//! notifications, and uses them to wake clients that are blocked on a key.
+//! A store records only the classes of events that its owner has asked for. The server publishes them as
+//! keyspace notifications, and uses them to wake clients that are blocked on a key.
 
 use std::fmt;
 

@@ -1,29 +1,32 @@
 //! The cluster map, which records the primary and the replicas of each shard. It is replicated with Raft.
 //!
-//! Data is only kept in memory, so a process loses its copies when it exits. The map therefore tracks processes as
-//! well as nodes: each process has a unique *incarnation* number. A shard's *members* are its in-sync nodes, which
-//! have every acknowledged write. One member is the primary.
+//! Data is only kept in memory, so a process loses its copies when it exits. The map therefore tracks
+//! processes as well as nodes: each process has a unique *incarnation* number. A shard's *members* are its
+//! in-sync nodes, which have every acknowledged write. One member is the primary.
 //!
-//! Any node can propose a change at any time, and proposals may be delayed or duplicated. Each proposal therefore
-//! identifies the state that it was based on, and is ignored if that state has changed. These rules apply:
+//! Any node can propose a change at any time, and proposals may be delayed or duplicated. Each proposal
+//! therefore identifies the state that it was based on, and is ignored if that state has changed. These rules
+//! apply:
 //!
-//! * **C1** A change must be based on the shard's current *epoch* (version), and come from a process that is still
-//!   registered.
-//! * **C2** The new members must include the primary. A change may only remove members if at least `min_in_sync`
-//!   remain. Without this rule, a shard could be left with one member, and a single restart would lose its data.
-//! * **C3** The new primary must already be a member. Only the current primary can add a member, because only the
-//!   primary knows which process has received a complete copy. A change adds at most one node, and names the
-//!   incarnation that received the copy.
-//! * **C4** In a failover, the old primary loses its membership, because it may have executed commands that no
-//!   other node has received. In a planned handover, the old primary can remain a member.
-//! * **C5** A *forced* change may leave fewer members than C2 allows. No acknowledged write is lost, since every
-//!   remaining member has them all. However, one more restart could now lose the shard, so the map counts forced
-//!   changes.
-//! * **C6** Unless it is forced, a change must not reduce a shard to a single member that is leaving the cluster.
+//! * **C1** A change must be based on the shard's current *epoch* (version), and come from a process that is
+//!   still registered.
+//! * **C2** The new members must include the primary. A change may only remove members if at least
+//!   `min_in_sync` remain. Without this rule, a shard could be left with one member, and a single restart
+//!   would lose its data.
+//! * **C3** The new primary must already be a member. Only the current primary can add a member, because only
+//!   the primary knows which process has received a complete copy. A change adds at most one node, and names
+//!   the incarnation that received the copy.
+//! * **C4** In a failover, the old primary loses its membership, because it may have executed commands that
+//!   no other node has received. In a planned handover, the old primary can remain a member.
+//! * **C5** A *forced* change may leave fewer members than C2 allows. No acknowledged write is lost, since
+//!   every remaining member has them all. However, one more restart could now lose the shard, so the map
+//!   counts forced changes.
+//! * **C6** Unless it is forced, a change must not reduce a shard to a single member that is leaving the
+//!   cluster.
 //!
-//! A new node can register at any time. Removing a node takes two steps. First, [`Proposal::Remove`] marks the node
-//! as *leaving*, and its shards move to other nodes. Once the node holds no shards, [`Proposal::Forget`] removes it
-//! from the map, and it can never rejoin.
+//! A new node can register at any time. Removing a node takes two steps. First, [`Proposal::Remove`] marks
+//! the node as *leaving*, and its shards move to other nodes. Once the node holds no shards,
+//! [`Proposal::Forget`] removes it from the map, and it can never rejoin.
 //!
 //! [`policy`](crate::policy) decides when to propose changes. Safety doesn't depend on those decisions.
 
@@ -70,7 +73,8 @@ pub struct Map {
     pub min_in_sync: usize,
     /// The number of times that a shard lost its last copy and was reset to empty.
     pub losses: u64,
-    /// The number of nodes that must register before shards are assigned. `None` until the first node registers.
+    /// The number of nodes that must register before shards are assigned. `None` until the first node
+    /// registers.
     founders: Option<usize>,
     /// The nodes that have registered.
     pub nodes: BTreeMap<NodeId, Registered>,
@@ -88,8 +92,9 @@ pub struct Map {
     pub placement: Placement,
     /// The state of async mode, in which a primary acknowledges writes without waiting for its replicas.
     pub async_mode: AsyncMode,
-    /// The placement algorithm. It isn't serialized as a field. Instead, a snapshot has a different format version if
-    /// the algorithm is the hash ring, so that releases without hash ring support reject the snapshot.
+    /// The placement algorithm. It isn't serialized as a field. Instead, a snapshot has a different format
+    /// version if the algorithm is the hash ring, so that releases without hash ring support reject the
+    /// snapshot.
     #[serde(skip)]
     strategy: Strategy,
     /// The amount of shard movement in the latest rebalance. It is only used for reporting.
@@ -172,16 +177,17 @@ pub enum Proposal {
         node: NodeId,
         /// The incarnation of the process.
         incarnation: Incarnation,
-        /// The incarnation of the node's previous process, which this process replaces. The proposal is ignored
-        /// unless the map still lists that incarnation, so a delayed proposal from a dead process can't replace the
-        /// running process.
+        /// The incarnation of the node's previous process, which this process replaces. The proposal is
+        /// ignored unless the map still lists that incarnation, so a delayed proposal from a dead process
+        /// can't replace the running process.
         replaces: Option<Incarnation>,
         /// The address on which the process serves clients.
         address: String,
         /// The number of nodes that must register before shards are assigned.
         founders: usize,
     },
-    /// Changes the members or the primary of some shards. Each shard's change is accepted or ignored independently.
+    /// Changes the members or the primary of some shards. Each shard's change is accepted or ignored
+    /// independently.
     Change {
         /// The proposing process.
         by: Incarnation,
@@ -202,8 +208,8 @@ pub enum Proposal {
         /// The node's new traits.
         traits: Traits,
     },
-    /// Starts to remove a node that is down, or that is no longer a Raft member. Unlike `Remove`, this skips the
-    /// check in [`Map::may_remove`].
+    /// Starts to remove a node that is down, or that is no longer a Raft member. Unlike `Remove`, this skips
+    /// the check in [`Map::may_remove`].
     Leave {
         /// The node.
         node: NodeId,
@@ -232,7 +238,8 @@ pub enum Proposal {
         /// The node.
         node: NodeId,
     },
-    /// Records whether a node wants asynchronous replication. This has no effect once shards have been assigned.
+    /// Records whether a node wants asynchronous replication. This has no effect once shards have been
+    /// assigned.
     WantAsync {
         /// The node.
         node: NodeId,
@@ -240,8 +247,8 @@ pub enum Proposal {
         /// replicas.
         window: Option<Duration>,
     },
-    /// In async mode, reports the last replication record that a new primary had received when it took over. Any
-    /// later writes by the old primary are lost.
+    /// In async mode, reports the last replication record that a new primary had received when it took over.
+    /// Any later writes by the old primary are lost.
     Report {
         /// The process that has become the primary of the shards.
         by: Incarnation,
@@ -310,7 +317,8 @@ impl Map {
         self.nodes.get(&node).map(|known| known.incarnation)
     }
 
-    /// Returns a shard's *home* nodes, which hold it when all nodes are healthy. The preferred primary comes first.
+    /// Returns a shard's *home* nodes, which hold it when all nodes are healthy. The preferred primary comes
+    /// first.
     pub fn homes(&self, shard: usize) -> impl Iterator<Item = NodeId> {
         self.placement.homes.get(shard).into_iter().flatten().copied()
     }
@@ -323,7 +331,8 @@ impl Map {
             return placement::ring::place(&nodes, self.shards.len(), self.copies, virtual_nodes);
         }
         if self.placement.is_first && !self.traits.is_empty() {
-            // A new cluster has little data to move, so start from scratch to get the best spread across zones.
+            // A new cluster has little data to move, so start from scratch to get the best spread across
+            // zones.
             return placement::place(&nodes, &vec![Vec::new(); self.shards.len()], self.copies);
         }
         placement::place(&nodes, &self.placement.homes, self.copies)
@@ -344,8 +353,8 @@ impl Map {
         self.shards.iter().any(|shard| shard.primary.is_some())
     }
 
-    /// Applies the proposal in the log entry at `index`, ignoring any part that breaks the rules. Returns true if
-    /// the map changed.
+    /// Applies the proposal in the log entry at `index`, ignoring any part that breaks the rules. Returns
+    /// true if the map changed.
     pub fn apply(&mut self, index: Index, proposal: &Proposal) -> bool {
         self.apply_with(index, proposal, Bugs::none())
     }
@@ -464,18 +473,18 @@ impl Map {
         leaves
     }
 
-    /// True if `node`, which is running, may start to leave now. A removal that would leave only one node must wait
-    /// until all earlier removals have finished.
+    /// True if `node`, which is running, may start to leave now. A removal that would leave only one node
+    /// must wait until all earlier removals have finished.
     ///
-    /// The wait is needed because the map lowers the required number of copies as soon as a node starts to leave. If
-    /// two of three nodes started to leave together, the map would accept a single copy of each shard, even though all
-    /// three nodes were still running.
+    /// The wait is needed because the map lowers the required number of copies as soon as a node starts to
+    /// leave. If two of three nodes started to leave together, the map would accept a single copy of each
+    /// shard, even though all three nodes were still running.
     pub fn may_remove(&self, node: NodeId) -> bool {
         self.leaving.is_empty() || self.staying().filter(|other| *other != node).count() >= 2
     }
 
-    /// Discards the data of a shard whose members are all leaving the cluster, and reassigns the shard to a node that
-    /// is staying. Returns true if the shard was reassigned.
+    /// Discards the data of a shard whose members are all leaving the cluster, and reassigns the shard to a
+    /// node that is staying. Returns true if the shard was reassigned.
     fn abandon(&mut self, index: Index, shard: usize) -> bool {
         let next = self.homes(shard).chain(self.staying()).find(|home| !self.leaving.contains(home));
         let (Some(next), Some(known)) = (next, self.shards.get_mut(shard)) else { return false };
@@ -512,9 +521,9 @@ impl Map {
 
     /// Adjusts `copies` and `min_in_sync` to the number of nodes.
     ///
-    /// When a cluster grows from one node to two, each shard still has only one member. Raising `min_in_sync` right
-    /// away would block writes until the shards had been copied, so it is only raised once every shard has enough
-    /// members.
+    /// When a cluster grows from one node to two, each shard still has only one member. Raising `min_in_sync`
+    /// right away would block writes until the shards had been copied, so it is only raised once every shard
+    /// has enough members.
     fn count_copies(&mut self) {
         if !self.is_founded() {
             return;
@@ -577,8 +586,8 @@ impl Map {
         let Some(shard) = self.shards.get(change.shard) else { return false };
         let Some(old) = shard.primary else { return false };
         let Change { epoch, primary, members, added, .. } = change;
-        // Only the primary can add a member, and only if the process that received the copy is still registered
-        // (C3).
+        // Only the primary can add a member, and only if the process that received the copy is still
+        // registered (C3).
         let new: Vec<&NodeId> = members.difference(&shard.members).collect();
         let is_complete = match (added, new.as_slice()) {
             (None, []) => true,
@@ -611,8 +620,8 @@ impl Map {
         if *primary != old {
             let term = (change.shard, shard.since);
             (shard.since, shard.primary) = (index, Some(*primary));
-            // In async mode, a failover can lose acknowledged writes. Remember the old primary's process, so that
-            // it can report how many writes were lost.
+            // In async mode, a failover can lose acknowledged writes. Remember the old primary's process, so
+            // that it can report how many writes were lost.
             if by != old && self.async_mode.replace(change.shard) {
                 let replaced = process.map(|process| (term, Replaced { process, last: None }));
                 self.async_mode.replaced.extend(replaced);
@@ -623,8 +632,8 @@ impl Map {
     }
 }
 
-/// Assigns the initial homes round-robin. The nodes take turns as primary, and a shard's replicas are the nodes that
-/// come after its primary in `nodes`.
+/// Assigns the initial homes round-robin. The nodes take turns as primary, and a shard's replicas are the
+/// nodes that come after its primary in `nodes`.
 fn in_turns(nodes: &[NodeId], shards: usize, copies: usize) -> Vec<Vec<NodeId>> {
     let of =
         |shard: usize| nodes.iter().copied().cycle().skip(shard % nodes.len().max(1)).take(copies).collect();
@@ -632,8 +641,8 @@ fn in_turns(nodes: &[NodeId], shards: usize, copies: usize) -> Vec<Vec<NodeId>> 
 }
 
 impl Shard {
-    /// Removes a member whose process has exited. If that member had the last copy, the shard is reset to empty and
-    /// keeps the node as its only member. Returns true if the shard's data was lost in this way.
+    /// Removes a member whose process has exited. If that member had the last copy, the shard is reset to
+    /// empty and keeps the node as its only member. Returns true if the shard's data was lost in this way.
     fn forget(&mut self, node: NodeId, index: Index) -> bool {
         self.epoch = index;
         if self.members.len() == 1 {

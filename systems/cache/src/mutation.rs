@@ -1,7 +1,8 @@
 //! The changes that a primary sends to its replicas.
 //!
-//! A mutation describes the result of a command, so applying it involves no choice. For example, `SPOP` sends the
-//! members that it removed. A change to a collection contains only the affected members, not the whole collection.
+//! A mutation describes the result of a command, so applying it involves no choice. For example, `SPOP` sends
+//! the members that it removed. A change to a collection contains only the affected members, not the whole
+//! collection.
 //!
 //! A [`Mutation::Key`] is encoded exactly like its [`Effect`], so nodes at feature level 0 can decode it.
 
@@ -19,7 +20,8 @@ use crate::effect::{Changes, Effect, Journal};
 pub use databases::DatabaseEffect;
 pub(crate) use databases::DatabaseOp;
 
-/// The variant number of [`Mutation::Collection`] on the wire. The variants of [`Effect`] have the lower numbers.
+/// The variant number of [`Mutation::Collection`] on the wire. The variants of [`Effect`] have the lower
+/// numbers.
 const COLLECTION_TAG: u32 = 10;
 /// The variant number of [`Mutation::Database`].
 const DATABASE_TAG: u32 = 12;
@@ -151,8 +153,8 @@ impl Mutation {
         }
     }
 
-    /// Estimates the work of sending and applying this mutation, as the size of a string that takes equally long. For
-    /// example, a megabyte of short set members costs far more than a single value of that size.
+    /// Estimates the work of sending and applying this mutation, as the size of a string that takes equally
+    /// long. For example, a megabyte of short set members costs far more than a single value of that size.
     pub(crate) fn cost(&self) -> usize {
         let items = match self {
             Mutation::Key(Effect::Fields { fields, .. }) => fields.len() * KEY_COST,

@@ -2,22 +2,22 @@
 //!
 //! [`place`] is deterministic, so all nodes compute the same result. Its goals, in order of priority, are:
 //!
-//! 1. **Balance.** No node holds more than its *quota*, which is its share of all copies by weight, rounded up. A node
-//!    holds at most one copy of a shard, so what a heavy node cannot hold is shared by the others. Each node leads its
-//!    share of the shards, rounded up or down.
+//! 1. **Balance.** No node holds more than its *quota*, which is its share of all copies by weight, rounded
+//!    up. A node holds at most one copy of a shard, so what a heavy node cannot hold is shared by the others.
+//!    Each node leads its share of the shards, rounded up or down.
 //! 2. **Few moves.** As few copies as possible go to nodes that did not hold them.
 //! 3. **Zones.** The copies of a shard are in different zones. No copy is moved only for that.
-//! 4. **Few slot ranges.** A range is a run of neighbouring shards with the same primary. A change of the primary moves
-//!    no copy, but interrupts the shard for a moment. So two changes count as much as one range, and while the
-//!    primaries are balanced, none of them changes.
+//! 4. **Few slot ranges.** A range is a run of neighbouring shards with the same primary. A change of the
+//!    primary moves no copy, but interrupts the shard for a moment. So two changes count as much as one
+//!    range, and while the primaries are balanced, none of them changes.
 //!
 //! The first three goals are solved exactly, as a min-cost [`flow`]. The last is approximated
 //! ([`primaries`]). A hash breaks ties, as in rendezvous hashing: it gives each node a position among the
 //! shards, and the node prefers nearby shards. This keeps a node's shards adjacent, without favouring low or
 //! high node IDs.
 //!
-//! A cluster can use consistent hashing instead: see [`Strategy`] and [`ring`]. The [`policy`](crate::policy) decides
-//! when and in which order the copies are made.
+//! A cluster can use consistent hashing instead: see [`Strategy`] and [`ring`]. The [`policy`](crate::policy)
+//! decides when and in which order the copies are made.
 
 mod flow;
 mod moves;

@@ -1,35 +1,38 @@
 //! Failure detection, failover and load balancing.
 //!
-//! This module decides when to copy a shard, remove a member or replace a primary. Safety doesn't depend on these
-//! decisions: the rules in [`map`](crate::map) and [`replication`](crate::replication) hold no matter what is
-//! proposed.
+//! This module decides when to copy a shard, remove a member or replace a primary. Safety doesn't depend on
+//! these decisions: the rules in [`map`](crate::map) and [`replication`](crate::replication) hold no matter
+//! what is proposed.
 //!
-//! * **A1** A peer is *silent* if it takes too long to acknowledge a replication batch, and *responsive* otherwise.
-//!   This single check detects message loss in either direction, a lagging peer, and a peer whose cluster map has
-//!   stopped updating.
-//! * **A2** A primary proposes to remove silent members. If the primary is silent, each member proposes a successor:
-//!   either itself or another responsive member. Successors are chosen to balance the load (`primaries.rs`).
-//! * **A3** A node that can send but not receive sees all of its peers go silent. Such a node must not make itself
-//!   primary, because it would never learn of the change. A node therefore only proposes a member set if at least
-//!   `min_in_sync` of those members are responsive, counting itself. See also `SILENCE_MARGIN`.
-//! * **A4** A node resets its timers after its own event loop stalls, because its peers didn't cause that delay.
-//! * **A5** Each shard is assigned a list of *home* nodes ([`Map::homes`](crate::map::Map::homes)). It is copied to
-//!   those nodes, or to other nodes if too few of them are available. A newly registered node gets its copies
-//!   immediately. A node that was removed from a shard for being silent may go silent again, so it is added back with
-//!   exponential backoff.
-//! * **A6** Leadership of each shard returns to the shard's first home node, so that every node leads its share of
-//!   the shards. While that node is down, its shards are spread evenly over the surviving nodes. In an unsharded
-//!   cluster, any home node that becomes the primary also becomes the first home node, so leadership stays there.
-//! * **A7** Before a node shuts down gracefully, it waits until its shards have enough copies on other nodes. It
-//!   also hands over the shards that it leads. Its peers give it no new copies or shards (`shutdown.rs`).
-//! * **A8** If all other members of a shard have been silent for 30 seconds, they may never return. The surviving
-//!   member then takes over the shard by removing them with a forced change (rule C5 in `map`). Like any change, the
-//!   takeover needs a Raft quorum. The wait is shorter if the silent members are leaving the cluster, or if an
-//!   operator requests the takeover.
+//! * **A1** A peer is *silent* if it takes too long to acknowledge a replication batch, and *responsive*
+//!   otherwise. This single check detects message loss in either direction, a lagging peer, and a peer whose
+//!   cluster map has stopped updating.
+//! * **A2** A primary proposes to remove silent members. If the primary is silent, each member proposes a
+//!   successor: either itself or another responsive member. Successors are chosen to balance the load
+//!   (`primaries.rs`).
+//! * **A3** A node that can send but not receive sees all of its peers go silent. Such a node must not make
+//!   itself primary, because it would never learn of the change. A node therefore only proposes a member set
+//!   if at least `min_in_sync` of those members are responsive, counting itself. See also `SILENCE_MARGIN`.
+//! * **A4** A node resets its timers after its own event loop stalls, because its peers didn't cause that
+//!   delay.
+//! * **A5** Each shard is assigned a list of *home* nodes ([`Map::homes`](crate::map::Map::homes)). It is
+//!   copied to those nodes, or to other nodes if too few of them are available. A newly registered node gets
+//!   its copies immediately. A node that was removed from a shard for being silent may go silent again, so it
+//!   is added back with exponential backoff.
+//! * **A6** Leadership of each shard returns to the shard's first home node, so that every node leads its
+//!   share of the shards. While that node is down, its shards are spread evenly over the surviving nodes. In
+//!   an unsharded cluster, any home node that becomes the primary also becomes the first home node, so
+//!   leadership stays there.
+//! * **A7** Before a node shuts down gracefully, it waits until its shards have enough copies on other nodes.
+//!   It also hands over the shards that it leads. Its peers give it no new copies or shards (`shutdown.rs`).
+//! * **A8** If all other members of a shard have been silent for 30 seconds, they may never return. The
+//!   surviving member then takes over the shard by removing them with a forced change (rule C5 in `map`).
+//!   Like any change, the takeover needs a Raft quorum. The wait is shorter if the silent members are leaving
+//!   the cluster, or if an operator requests the takeover.
 //! * **A9** When nodes join or leave, the responsive node with the lowest ID proposes new homes
 //!   ([`placement`]). To move a shard, its primary copies it to the new home, removes the old
-//!   member, and hands over the shard if necessary. A primary moves one shard at a time. After each copy, it pauses
-//!   for as long as the copy took, up to one second.
+//!   member, and hands over the shard if necessary. A primary moves one shard at a time. After each copy, it
+//!   pauses for as long as the copy took, up to one second.
 
 mod primaries;
 mod shutdown;
@@ -46,26 +49,26 @@ use crate::replication::Node;
 
 /// A peer is silent once it has left a batch unacknowledged for longer than this (A1).
 const SILENCE_TIMEOUT: Duration = Duration::from_millis(400);
-/// How long a primary waits for an acknowledgment before it suspects that it is cut off and about to be replaced.
-/// This is shorter than `SILENCE_TIMEOUT`, so that the node can warn clients about stale cached values before a
-/// failover happens.
+/// How long a primary waits for an acknowledgment before it suspects that it is cut off and about to be
+/// replaced. This is shorter than `SILENCE_TIMEOUT`, so that the node can warn clients about stale cached
+/// values before a failover happens.
 const DOUBT_TIMEOUT: Duration = Duration::from_millis(300);
 /// A safety margin that helps a node tell a peer's failure from a failure of its own network connection (A3).
 ///
-/// If this node stops receiving messages, all of its peers seem to stop responding at about the same time. They time
-/// out one by one, though, so at first only one peer appears to have failed. Before this node proposes to remove that
-/// peer, it therefore checks that it can still hear the other members. They must have acknowledged a batch that was
-/// sent at least this long after the silent peer stopped responding.
+/// If this node stops receiving messages, all of its peers seem to stop responding at about the same time.
+/// They time out one by one, though, so at first only one peer appears to have failed. Before this node
+/// proposes to remove that peer, it therefore checks that it can still hear the other members. They must have
+/// acknowledged a batch that was sent at least this long after the silent peer stopped responding.
 const SILENCE_MARGIN: Duration = Duration::from_millis(200);
 /// How long a peer can leave a batch unacknowledged before new commands that depend on the peer are rejected.
 const STALL_TIMEOUT: Duration = Duration::from_secs(1);
-/// How long the receiver of a large copy can be silent before the copy is cancelled. Replies don't wait for that node
-/// yet, and starting over is expensive.
+/// How long the receiver of a large copy can be silent before the copy is cancelled. Replies don't wait for
+/// that node yet, and starting over is expensive.
 const COPY_TIMEOUT: Duration = Duration::from_secs(2);
 /// The longest normal gap between ticks. A longer gap means that the node's own event loop has stalled (A4).
 const MAX_TICK_GAP: Duration = Duration::from_millis(100);
-/// The minimum and maximum delay before an uncommitted proposal is retried. The delay doubles on each retry and
-/// halves when the map changes, so that retries don't flood a slow Raft log.
+/// The minimum and maximum delay before an uncommitted proposal is retried. The delay doubles on each retry
+/// and halves when the map changes, so that retries don't flood a slow Raft log.
 const RETRY_BACKOFF: [Duration; 2] = [Duration::from_millis(200), Duration::from_secs(5)];
 /// The minimum and maximum delay before a peer is added back to a shard after being removed for silence (A5).
 const REJOIN_BACKOFF: [Duration; 2] = [Duration::from_secs(1), Duration::from_secs(10)];
@@ -77,18 +80,19 @@ const HANDOVER_DELAY: Duration = Duration::from_secs(5);
 const MAX_CONCURRENT_COPIES: usize = 32;
 /// How long all other members must be silent before a node takes over a shard by force (A8).
 const TAKEOVER_TIMEOUT: Duration = Duration::from_secs(30);
-/// The timeout to use instead of `TAKEOVER_TIMEOUT` if the silent members are leaving the cluster. It is shorter, but
-/// still gives a slow member time to hand over its shards.
+/// The timeout to use instead of `TAKEOVER_TIMEOUT` if the silent members are leaving the cluster. It is
+/// shorter, but still gives a slow member time to hand over its shards.
 const LEAVING_TAKEOVER_TIMEOUT: Duration = Duration::from_secs(5);
-/// The extra time that silent members get to respond after Raft has resumed committing, before a forced takeover
-/// (A8). See `Policy::may_force`.
+/// The extra time that silent members get to respond after Raft has resumed committing, before a forced
+/// takeover (A8). See `Policy::may_force`.
 const TAKEOVER_GRACE: Duration = Duration::from_secs(3);
-/// How long the cluster's nodes, weights and zones must stay unchanged before shards are assigned new home nodes.
+/// How long the cluster's nodes, weights and zones must stay unchanged before shards are assigned new home
+/// nodes.
 const REBALANCE_DELAY: Duration = Duration::from_secs(1);
 /// How long an operator's takeover request stays in effect.
 const TAKEOVER_REQUEST_TTL: Duration = Duration::from_secs(2);
-/// The minimum and maximum pause between shard moves (A9). The pause lasts as long as the previous copy took, so
-/// without a maximum, one slow copy could hold up the whole rebalance.
+/// The minimum and maximum pause between shard moves (A9). The pause lasts as long as the previous copy took,
+/// so without a maximum, one slow copy could hold up the whole rebalance.
 const MOVE_PAUSE: [Duration; 2] = [Duration::from_millis(20), Duration::from_secs(1)];
 
 /// The failure detector and timers that one node uses to decide what to propose.
@@ -105,8 +109,8 @@ pub struct Policy {
     members: BTreeMap<usize, (Index, BTreeSet<NodeId>)>,
     /// The preferred primary of each shard, recomputed on every tick.
     preferred: Vec<Option<NodeId>>,
-    /// The node that will receive each shard in an upcoming handover, and the time at which that node became the
-    /// shard's preferred primary.
+    /// The node that will receive each shard in an upcoming handover, and the time at which that node became
+    /// the shard's preferred primary.
     handovers: BTreeMap<usize, (NodeId, Duration)>,
     /// The changes that this node has proposed in each shard's current epoch, and when it last proposed each
     /// change. The key is the shard number and a flag that is true for forced changes.
@@ -123,8 +127,8 @@ pub struct Policy {
     /// True if Raft has a leader, as far as this node knows.
     has_leader: bool,
     traits: Traits,
-    /// The maximum replication lag that this node requests for a new cluster in async mode, or `None` for synchronous
-    /// replication.
+    /// The maximum replication lag that this node requests for a new cluster in async mode, or `None` for
+    /// synchronous replication.
     window: Option<Duration>,
     /// The placement strategy that this node requires, if any.
     strategy: Option<Strategy>,
@@ -134,10 +138,11 @@ pub struct Policy {
     reported: Option<([Vec<TermCount>; 2], Duration)>,
     /// The time of the last proposal about nodes or shard placement.
     placed: Option<Duration>,
-    /// The log index of the latest change to the cluster's nodes, and the time at which this node saw that change.
+    /// The log index of the latest change to the cluster's nodes, and the time at which this node saw that
+    /// change.
     changed: (Index, Duration),
-    /// The shards whose other members are all silent. Each entry holds the shard's epoch when this node noticed the
-    /// silence, and the time at which it first saw a newer epoch, if any. See `may_force`.
+    /// The shards whose other members are all silent. Each entry holds the shard's epoch when this node
+    /// noticed the silence, and the time at which it first saw a newer epoch, if any. See `may_force`.
     alone: BTreeMap<usize, (Index, Option<Duration>)>,
     /// The time at which an operator's request for immediate takeovers expires.
     takes_over: Duration,
@@ -174,8 +179,8 @@ impl Sight {
 }
 
 impl Policy {
-    /// Creates the policy for a node that serves clients on `address`, in a cluster that starts with `founders`
-    /// nodes.
+    /// Creates the policy for a node that serves clients on `address`, in a cluster that starts with
+    /// `founders` nodes.
     pub fn new(address: String, founders: usize) -> Policy {
         Policy {
             address,
@@ -212,7 +217,8 @@ impl Policy {
         Policy { traits, ..self }
     }
 
-    /// Sets the maximum replication lag for async mode. The setting only takes effect when a new cluster is created.
+    /// Sets the maximum replication lag for async mode. The setting only takes effect when a new cluster is
+    /// created.
     #[must_use]
     pub fn with_window(self, window: Option<Duration>) -> Policy {
         Policy { window, ..self }
@@ -220,16 +226,18 @@ impl Policy {
 
     /// Makes the node wait until the map uses this placement strategy before it registers.
     ///
-    /// A new cluster doesn't assign shards until all of its initial nodes have registered. If even one of them
-    /// requires the hash ring, the cluster therefore can't start with the default strategy. This method doesn't
-    /// switch the map to the ring. To do that, propose [`Machine::select_ring`](crate::map::Machine::select_ring).
+    /// A new cluster doesn't assign shards until all of its initial nodes have registered. If even one of
+    /// them requires the hash ring, the cluster therefore can't start with the default strategy. This method
+    /// doesn't switch the map to the ring. To do that, propose
+    /// [`Machine::select_ring`](crate::map::Machine::select_ring).
     #[must_use]
     pub fn with_strategy(self, strategy: Option<Strategy>) -> Policy {
         Policy { strategy, ..self }
     }
 
-    /// Makes the node wait until the map is unsharded before it registers, like [`with_strategy`](Policy::with_strategy).
-    /// The caller has to propose [`Machine::select_unsharded`](crate::map::Machine::select_unsharded).
+    /// Makes the node wait until the map is unsharded before it registers, like
+    /// [`with_strategy`](Policy::with_strategy). The caller has to propose
+    /// [`Machine::select_unsharded`](crate::map::Machine::select_unsharded).
     #[must_use]
     pub fn with_unsharded(self, requires_unsharded: bool) -> Policy {
         Policy { requires_unsharded, ..self }
@@ -245,8 +253,8 @@ impl Policy {
         self.peers.keys().any(|peer| self.hears(*peer, now))
     }
 
-    /// Checks all peers and shards, and starts any copies and handovers that are due. Returns the proposals to
-    /// submit.
+    /// Checks all peers and shards, and starts any copies and handovers that are due. Returns the proposals
+    /// to submit.
     pub fn tick(&mut self, node: &mut Node, now: Duration) -> Vec<Proposal> {
         self.update_peers(node, now);
         self.tick_shutdown(node, now);
@@ -259,7 +267,8 @@ impl Policy {
         if !node.is_registered() {
             return self.register(node, now).into_iter().collect();
         }
-        // Reject commands whose replies would have to wait for a stalled peer, instead of letting them pile up.
+        // Reject commands whose replies would have to wait for a stalled peer, instead of letting them pile
+        // up.
         let stalled = self.stalled(now);
         node.stall(|peer| stalled.contains(&peer));
         self.end_move(node, now);
@@ -277,8 +286,8 @@ impl Policy {
                     let members = [own].into();
                     forced.push(Change { shard, epoch, primary: own, members, added: None });
                 } else if let Some(primary) = known.primary {
-                    // Before forcing a takeover, check that Raft is working by proposing a no-op change. If the
-                    // shard's epoch then advances, Raft is committing entries (A8).
+                    // Before forcing a takeover, check that Raft is working by proposing a no-op change. If
+                    // the shard's epoch then advances, Raft is committing entries (A8).
                     changes.push(Change { shard, epoch, primary, members: known.members, added: None });
                 }
                 continue;
@@ -290,8 +299,8 @@ impl Policy {
                 changes.extend(self.follow(node, shard, &known, now));
             }
         }
-        // Each tick produces the same changes again until they are committed. Only submit a change if it is new or
-        // due for a retry.
+        // Each tick produces the same changes again until they are committed. Only submit a change if it is
+        // new or due for a retry.
         changes.extend(node.proposals().cloned());
         changes.retain(|change| self.is_due(change, false, now));
         forced.retain(|change| self.is_due(change, true, now));
@@ -311,7 +320,8 @@ impl Policy {
         proposals
     }
 
-    /// Returns the nodes that can lead shards: this node and all responsive peers, unless they are shutting down.
+    /// Returns the nodes that can lead shards: this node and all responsive peers, unless they are shutting
+    /// down.
     fn available(&self, node: &Node, now: Duration) -> BTreeSet<NodeId> {
         let mut available: BTreeSet<NodeId> =
             self.peers.keys().copied().filter(|peer| self.is_available(node, *peer, now)).collect();
@@ -326,8 +336,8 @@ impl Policy {
         self.hears(peer, now) && !node.is_stopping(peer)
     }
 
-    /// True if this node is a member of the shard, and all other members have been silent long enough for a forced
-    /// takeover (A8).
+    /// True if this node is a member of the shard, and all other members have been silent long enough for a
+    /// forced takeover (A8).
     fn is_alone(&self, node: &Node, known: &Shard, now: Duration) -> bool {
         let is_silent = |peer: &NodeId| {
             let timeout = if now < self.takes_over {
@@ -344,9 +354,10 @@ impl Policy {
 
     /// True if this node may now take over the shard by force.
     ///
-    /// After a network outage, Raft may recover before replication between the members does. A takeover at that
-    /// moment would remove healthy members. The node therefore waits for a new epoch, which shows that Raft is
-    /// committing, and then gives the members `TAKEOVER_GRACE` to respond. An operator's request skips both waits.
+    /// After a network outage, Raft may recover before replication between the members does. A takeover at
+    /// that moment would remove healthy members. The node therefore waits for a new epoch, which shows that
+    /// Raft is committing, and then gives the members `TAKEOVER_GRACE` to respond. An operator's request
+    /// skips both waits.
     fn may_force(&mut self, shard: usize, epoch: Index, now: Duration) -> bool {
         let (noticed, proved) = self.alone.entry(shard).or_insert((epoch, None));
         if *noticed != epoch {
@@ -375,13 +386,15 @@ impl Policy {
         if map.traits_of(node.id()) != self.traits {
             proposals.push(Proposal::Describe { by: node.incarnation(), traits: self.traits.clone() });
         }
-        // To avoid duplicates, only the responsive node with the lowest ID makes proposals for the whole cluster.
+        // To avoid duplicates, only the responsive node with the lowest ID makes proposals for the whole
+        // cluster.
         if map.staying().find(|peer| self.hears_or_is(node, *peer, now)) == Some(node.id()) {
             if map.placement.changed != map.placement.of && is_stable {
                 let (of, homes) = (map.placement.changed, map.next_homes());
                 proposals.push(Proposal::Place { of, homes });
             }
-            // Abandon a shard whose members are all leaving and unreachable, because there is no copy left to move.
+            // Abandon a shard whose members are all leaving and unreachable, because there is no copy left to
+            // move.
             let is_lost = |known: &Shard| {
                 known.members.iter().all(|member| {
                     map.leaving.contains(member) && self.is_silent(*member, TAKEOVER_TIMEOUT, now)
@@ -403,9 +416,9 @@ impl Policy {
         proposals
     }
 
-    /// Returns the reports to propose after a failover in async mode. A new primary reports the last record that all
-    /// members have, and the old primary reports how many acknowledged writes were lost. Each report is retried until
-    /// it appears in the map.
+    /// Returns the reports to propose after a failover in async mode. A new primary reports the last record
+    /// that all members have, and the old primary reports how many acknowledged writes were lost. Each report
+    /// is retried until it appears in the map.
     fn async_reports(&mut self, node: &Node, now: Duration) -> Vec<Proposal> {
         let found = [node.reports(), node.lost_writes()];
         if found.iter().all(Vec::is_empty) {
@@ -433,8 +446,8 @@ impl Policy {
         }
     }
 
-    /// Returns the next proposal to send in order to register this process. Returns `None` if the node can't join the
-    /// cluster, or if it is too early to retry.
+    /// Returns the next proposal to send in order to register this process. Returns `None` if the node can't
+    /// join the cluster, or if it is too early to retry.
     fn register(&mut self, node: &Node, now: Duration) -> Option<Proposal> {
         let map = node.map();
         if self.strategy.is_some_and(|required| required != map.strategy())
@@ -442,8 +455,8 @@ impl Policy {
         {
             return None;
         }
-        // Propose this node's async setting before registering. A new cluster decides whether to use async mode when
-        // its last initial node registers, and this node may be the last.
+        // Propose this node's async setting before registering. A new cluster decides whether to use async
+        // mode when its last initial node registers, and this node may be the last.
         let wants = !map.is_founded() && map.async_mode.wanted_by(node.id()) != self.window;
         let last = if wants { &mut self.placed } else { &mut self.registered };
         // A removed node can't rejoin. Any other node retries with backoff.
@@ -490,19 +503,20 @@ impl Policy {
     /// Updates the failure detector (A1, A4) and the backoff of peers that were removed from a shard (A5).
     fn update_peers(&mut self, node: &Node, now: Duration) {
         let last = self.last.replace(now).unwrap_or(now);
-        // Restart the silence timers after this node's own event loop stalls, because the peers didn't cause the
-        // delay (A4).
+        // Restart the silence timers after this node's own event loop stalls, because the peers didn't cause
+        // the delay (A4).
         if now.saturating_sub(last) > MAX_TICK_GAP {
             for sight in self.peers.values_mut() {
                 sight.waiting = sight.waiting.map(|(batch, _)| (batch, now));
             }
-            // Extend the handover timers by the length of the stall. If every stall reset them, a busy machine
-            // would never hand shards back.
+            // Extend the handover timers by the length of the stall. If every stall reset them, a busy
+            // machine would never hand shards back.
             for (_, since) in self.handovers.values_mut() {
                 *since += now.saturating_sub(last);
             }
         }
-        // Track one unacknowledged batch per peer. The age of that batch decides whether the peer is silent (A1).
+        // Track one unacknowledged batch per peer. The age of that batch decides whether the peer is silent
+        // (A1).
         for (peer, sent, acked) in node.peers() {
             let Some(incarnation) = node.map().incarnation(peer) else { continue };
             let new = Sight {
@@ -531,15 +545,15 @@ impl Policy {
             sight.sent = sent;
         }
         self.peers.retain(|peer, _| node.map().nodes.contains_key(peer));
-        // Delay new copies to a peer that was removed from a shard while its process kept running. Such a peer may
-        // be flaky, so it shouldn't be added straight back (A5).
+        // Delay new copies to a peer that was removed from a shard while its process kept running. Such a
+        // peer may be flaky, so it shouldn't be added straight back (A5).
         for (shard, known) in node.map().shards.iter().enumerate() {
             let (epoch, members) = self.members.entry(shard).or_default();
             if *epoch == known.epoch {
                 continue;
             }
-            // Only delay home nodes. The removal of any other node doesn't suggest a failure, because a rebalance
-            // also removes such nodes when they are healthy.
+            // Only delay home nodes. The removal of any other node doesn't suggest a failure, because a
+            // rebalance also removes such nodes when they are healthy.
             let homes: BTreeSet<NodeId> = node.map().homes(shard).collect();
             for left in members.difference(&known.members).filter(|left| homes.contains(left)) {
                 if let Some(sight) = self.peers.get_mut(left)
@@ -561,7 +575,8 @@ impl Policy {
         })
     }
 
-    /// True if a peer has been silent for so long that it is presumably down or cut off from the whole cluster.
+    /// True if a peer has been silent for so long that it is presumably down or cut off from the whole
+    /// cluster.
     pub fn is_gone(&self, peer: NodeId, now: Duration) -> bool {
         self.is_silent(peer, LEAVING_TAKEOVER_TIMEOUT, now)
     }
@@ -571,14 +586,14 @@ impl Policy {
         self.silent_for(STALL_TIMEOUT, now).collect()
     }
 
-    /// Returns the peers whose overdue acknowledgments are holding up replies to clients. These peers may be about to
-    /// replace this node as primary, or may have done so already.
+    /// Returns the peers whose overdue acknowledgments are holding up replies to clients. These peers may be
+    /// about to replace this node as primary, or may have done so already.
     pub fn doubts(&self, node: &Node, now: Duration) -> BTreeSet<NodeId> {
         self.silent_for(DOUBT_TIMEOUT, now).filter(|peer| node.waits_for(*peer)).collect()
     }
 
-    /// True if `peer` has acknowledged a batch that was sent at least `SILENCE_MARGIN` after every node in `silent`
-    /// stopped responding (A3).
+    /// True if `peer` has acknowledged a batch that was sent at least `SILENCE_MARGIN` after every node in
+    /// `silent` stopped responding (A3).
     fn outlasts(&self, peer: NodeId, silent: &[NodeId]) -> bool {
         let answered = self.peers.get(&peer).map_or(Duration::ZERO, |sight| sight.answered);
         let stopped = silent.iter().filter_map(|peer| self.peers.get(peer)?.waiting);
@@ -591,8 +606,8 @@ impl Policy {
         self.peers.iter().filter(move |(_, sight)| is_silent(sight)).map(|(peer, _)| *peer)
     }
 
-    /// Takes the next step for a shard that this node leads. It may start a copy or a handover, or return a change to
-    /// propose.
+    /// Takes the next step for a shard that this node leads. It may start a copy or a handover, or return a
+    /// change to propose.
     fn lead(
         &mut self,
         node: &mut Node,
@@ -605,8 +620,8 @@ impl Policy {
             known.members.iter().copied().filter(|peer| !self.hears_or_is(node, *peer, now)).collect();
         let heard = known.members.len() - silent.len();
         let can_remove_silent = !silent.is_empty() && heard >= node.map().min_in_sync;
-        // Finish or cancel a copy that is in progress before starting anything else. But a long copy must not delay
-        // the removal of a member that blocks replies.
+        // Finish or cancel a copy that is in progress before starting anything else. But a long copy must not
+        // delay the removal of a member that blocks replies.
         if let Some((joining, is_proposed)) = node.joining(shard)
             && !(can_remove_silent && node.is_mid_copy(shard))
         {
@@ -625,8 +640,8 @@ impl Policy {
             return None;
         }
         if let Some((to, is_proposed)) = node.handover(shard) {
-            // A handover needs acknowledgments from all members, so cancel it if a silent member must be removed
-            // first.
+            // A handover needs acknowledgments from all members, so cancel it if a silent member must be
+            // removed first.
             if !is_proposed && (!silent.is_empty() || !self.hears(to, now)) {
                 node.keep_lead(shard);
             } else {
@@ -634,8 +649,8 @@ impl Policy {
             }
             return None;
         }
-        // Remove silent members, because they block replies (A2). If too few members would remain, a replacement
-        // has to be added first.
+        // Remove silent members, because they block replies (A2). If too few members would remain, a
+        // replacement has to be added first.
         if can_remove_silent {
             let mut members = known.members.clone();
             members.retain(|member| !silent.contains(member));
@@ -648,8 +663,9 @@ impl Policy {
             }
             return None;
         }
-        // Copy the shard to another node if it is under-replicated or missing from a home node (A5). This also
-        // applies during a shutdown, because this node can't exit until other nodes hold enough copies of the shard.
+        // Copy the shard to another node if it is under-replicated or missing from a home node (A5). This
+        // also applies during a shutdown, because this node can't exit until other nodes hold enough copies
+        // of the shard.
         let homes: Vec<NodeId> = node.map().homes(shard).collect();
         let is_under_replicated = heard < node.map().copies;
         // Shards move off a leaving node even while rebalancing is paused.
@@ -691,8 +707,9 @@ impl Policy {
         None
     }
 
-    /// Cancels the copy to a silent node, unless the copy is large and can wait a little longer. It can't wait if a
-    /// silent member is blocking replies, because that member is only removed once the copy has ended.
+    /// Cancels the copy to a silent node, unless the copy is large and can wait a little longer. It can't
+    /// wait if a silent member is blocking replies, because that member is only removed once the copy has
+    /// ended.
     fn on_silent_receiver(
         &mut self,
         node: &mut Node,
@@ -717,7 +734,8 @@ impl Policy {
         peer == node.id() || self.hears(peer, now)
     }
 
-    /// Hands a shard over to its preferred primary, once the same node has been preferred for `HANDOVER_DELAY` (A6).
+    /// Hands a shard over to its preferred primary, once the same node has been preferred for
+    /// `HANDOVER_DELAY` (A6).
     fn hand_to_preferred(&mut self, node: &mut Node, shard: usize, now: Duration) {
         let Some(preferred) = self.preferred[shard].filter(|preferred| *preferred != node.id()) else {
             self.handovers.remove(&shard);
@@ -737,8 +755,8 @@ impl Policy {
     /// Returns the change, if any, that this node should propose for a shard in which it is a replica.
     fn follow(&self, node: &Node, shard: usize, known: &Shard, now: Duration) -> Option<Change> {
         let primary = known.primary?;
-        // Propose a successor for a silent primary (A2). The old primary is also removed from the shard's members
-        // (C4).
+        // Propose a successor for a silent primary (A2). The old primary is also removed from the shard's
+        // members (C4).
         if !self.hears(primary, now) {
             // If all other members are shutting down too, one of them still has to copy the shard to safety.
             let next = self.preferred[shard].unwrap_or(node.id());
@@ -755,8 +773,8 @@ impl Policy {
         None
     }
 
-    /// Builds a change that gives the shard this primary and these members. Returns `None` if too few of those
-    /// members are responsive (A3).
+    /// Builds a change that gives the shard this primary and these members. Returns `None` if too few of
+    /// those members are responsive (A3).
     fn proposal(
         &self,
         node: &Node,
@@ -766,8 +784,8 @@ impl Policy {
         members: BTreeSet<NodeId>,
         now: Duration,
     ) -> Option<Change> {
-        // Find the silent nodes among the members that this change removes. A change can also remove a healthy
-        // member, such as one that is shutting down.
+        // Find the silent nodes among the members that this change removes. A change can also remove a
+        // healthy member, such as one that is shutting down.
         let silent: Vec<NodeId> = known
             .members
             .difference(&members)
@@ -783,8 +801,8 @@ impl Policy {
     }
 }
 
-/// Returns the nodes that can hold a shard while a home node is down. The nodes are ordered differently for each
-/// shard, so that the extra copies are spread over the cluster.
+/// Returns the nodes that can hold a shard while a home node is down. The nodes are ordered differently for
+/// each shard, so that the extra copies are spread over the cluster.
 fn spare_nodes(map: &Map, shard: usize) -> Vec<NodeId> {
     let mut nodes: Vec<NodeId> = map.staying().collect();
     nodes.sort_by_key(|node| placement::hash_pair(*node, shard as u64));

@@ -1,8 +1,9 @@
 //! Keeps the API of earlier releases working.
 //!
-//! These types can't represent changes to lists, sets and sorted sets, or pub/sub messages. A [`Node`] produces neither
-//! until its map [enables them](crate::map::Map::has_collections), which a program of an earlier release never asks for.
-//! The fields of [`Message`] and its parts mean the same as the fields of [`Frame`].
+//! These types can't represent changes to lists, sets and sorted sets, or pub/sub messages. A [`Node`]
+//! produces neither until its map [enables them](crate::map::Map::has_collections), which a program of an
+//! earlier release never asks for. The fields of [`Message`] and its parts mean the same as the fields of
+//! [`Frame`].
 
 use std::time::Duration;
 
@@ -30,12 +31,13 @@ pub struct Known {
     pub arity: i64,
     /// `readonly`, `write`, or `fast` if it does neither.
     pub flag: &'static str,
-    /// The positions of the first and the last key (counted from the end if negative), and the distance between
-    /// keys.
+    /// The positions of the first and the last key (counted from the end if negative), and the distance
+    /// between keys.
     pub keys: [i64; 3],
 }
 
-/// The first 100 commands of [`TABLE`]. The length is part of this constant's type, so later commands are missing.
+/// The first 100 commands of [`TABLE`]. The length is part of this constant's type, so later commands are
+/// missing.
 pub const COMMANDS: [Known; 100] = {
     let mut all = [Known { name: "", arity: 0, flag: "", keys: [0; 3] }; 100];
     let mut line = 0;
@@ -54,7 +56,8 @@ pub const COMMANDS: [Known; 100] = {
     all
 };
 
-/// Finds a lowercase name in [`COMMANDS`]. Use [`named`](crate::command::table::named) to search all commands.
+/// Finds a lowercase name in [`COMMANDS`]. Use [`named`](crate::command::table::named) to search all
+/// commands.
 pub fn known(name: &[u8]) -> Option<&'static Known> {
     COMMANDS.iter().find(|known| known.name.as_bytes() == name)
 }

@@ -48,8 +48,8 @@ pub struct Requests {
 }
 
 impl Requests {
-    /// The next request: the command and its arguments, or an empty list for an empty line. `None` until more bytes
-    /// arrive.
+    /// The next request: the command and its arguments, or an empty list for an empty line. `None` until more
+    /// bytes arrive.
     ///
     /// # Errors
     /// The bytes are not a valid request.
@@ -95,8 +95,8 @@ pub enum Found {
     Part(usize),
 }
 
-/// Finds the request at the beginning of `bytes`, and the positions of its words. No word may be longer than `longest`,
-/// and the whole request no longer than two such words. Nothing is copied.
+/// Finds the request at the beginning of `bytes`, and the positions of its words. No word may be longer than
+/// `longest`, and the whole request no longer than two such words. Nothing is copied.
 ///
 /// `words` must be empty on the first call. When more bytes arrive, pass the same `words` to resume parsing.
 ///
@@ -145,7 +145,8 @@ fn list(bytes: &[u8], longest: usize, words: &mut Vec<Range<usize>>) -> Result<F
     Ok(Found::Whole(at))
 }
 
-/// The number in the line that begins at `from`, and the start of the next line. `None` if the line is incomplete.
+/// The number in the line that begins at `from`, and the start of the next line. `None` if the line is
+/// incomplete.
 fn number(bytes: &[u8], from: usize, what: &'static str) -> Result<Option<(i64, usize)>, Malformed> {
     let rest = &bytes[from.min(bytes.len())..];
     match rest {

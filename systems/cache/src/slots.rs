@@ -1,18 +1,18 @@
 //! Maps keys to hash slots and shards.
 //!
-//! As in Redis Cluster, a checksum of the key selects one of 16,384 slots. If the key has a *hash tag* in braces,
-//! only the tag is hashed. For example, `{user1}.name` and `{user1}.email` share a slot.
+//! As in Redis Cluster, a checksum of the key selects one of 16,384 slots. If the key has a *hash tag* in
+//! braces, only the tag is hashed. For example, `{user1}.name` and `{user1}.email` share a slot.
 //!
-//! Each range of 64 consecutive slots forms a shard. A shard has one primary, and is replicated and moved as a
-//! unit.
+//! Each range of 64 consecutive slots forms a shard. A shard has one primary, and is replicated and moved as
+//! a unit.
 
 /// The number of hash slots.
 pub const SLOTS: u16 = 16_384;
 /// The number of shards.
 pub const SHARDS: u16 = 256;
 
-/// Returns the slot of a key. If there are any bytes between the first `{` and the next `}`, only those bytes are
-/// hashed.
+/// Returns the slot of a key. If there are any bytes between the first `{` and the next `}`, only those bytes
+/// are hashed.
 pub fn slot(key: &[u8]) -> u16 {
     let tag = key.iter().position(|byte| *byte == b'{').and_then(|open| {
         let rest = &key[open + 1..];

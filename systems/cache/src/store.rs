@@ -1,7 +1,7 @@
 //! Keys, their values, and their expiry times.
 //!
-//! An expired key is removed by the next command that reads it, or by [`Store::expire`], which a server calls from time
-//! to time. Clients see no difference.
+//! An expired key is removed by the next command that reads it, or by [`Store::expire`], which a server calls
+//! from time to time. Clients see no difference.
 
 mod changes;
 mod collections;
@@ -42,8 +42,8 @@ pub const FULL: &str = "OOM command not allowed when used memory > 'maxmemory'."
 /// The number of databases in a single node or an unsharded cluster.
 pub const DATABASES: usize = 16;
 
-/// The number of parts of each hash table in an unsharded cluster. Growing a table and `SCAN` both process a whole
-/// part in one step, which is a few thousand keys if there are five million.
+/// The number of parts of each hash table in an unsharded cluster. Growing a table and `SCAN` both process a
+/// whole part in one step, which is a few thousand keys if there are five million.
 const UNSHARDED_PARTS: usize = 1024;
 
 /// Milliseconds since 1970.
@@ -79,8 +79,8 @@ impl Default for Store {
 const EVICTED: usize = 10_000;
 
 impl Store {
-    /// An empty store with a random hash seed, so that clients cannot choose keys that collide (hash flooding). Its
-    /// table has `parts` parts that grow separately, so each pause is shorter.
+    /// An empty store with a random hash seed, so that clients cannot choose keys that collide (hash
+    /// flooding). Its table has `parts` parts that grow separately, so each pause is shorter.
     pub fn with_random_seed(parts: usize) -> Store {
         let hasher = SeedableRandomState::random();
         let eviction = Eviction::with_seed(hasher.hash_one(0));
@@ -179,7 +179,8 @@ impl Store {
         Some(self.keys.get(self.keys.find(key)?).value())
     }
 
-    /// A digest of the content: equal for two stores with the same content, and almost always different otherwise.
+    /// A digest of the content: equal for two stores with the same content, and almost always different
+    /// otherwise.
     pub fn digest(&self) -> u64 {
         let entries = self
             .tables()
@@ -219,7 +220,8 @@ impl Store {
         self.tables().filter_map(Table::next_due).any(|at| at <= now)
     }
 
-    /// Executes a parsed command, and writes its reply. Commands about the server or the connection do not belong here.
+    /// Executes a parsed command, and writes its reply. Commands about the server or the connection do not
+    /// belong here.
     #[expect(clippy::needless_pass_by_value, reason = "programs of earlier releases pass it so")]
     pub fn execute(&mut self, command: Command, now: Millis, out: &mut Vec<u8>) {
         command.as_call(now, out, |spec, words, context| self.run(spec, words, context, None));

@@ -40,7 +40,8 @@ const EXPIRED: usize = 20;
 #[derive(Clone, Debug, Default)]
 pub struct Timers {
     began: Duration,
-    /// The nodes that may have replaced this process, or may do it soon, and the last batch that each has acknowledged.
+    /// The nodes that may have replaced this process, or may do it soon, and the last batch that each has
+    /// acknowledged.
     doubtful: BTreeMap<NodeId, u64>,
     ticked: Duration,
     has_ticked: bool,
@@ -74,9 +75,10 @@ impl Timers {
         mem::take(&mut self.has_ticked)
     }
 
-    /// Begins a pass. Returns true if there is a new reason to doubt that this process still serves its shards, so that
-    /// clients must discard the values that they have cached. That is the case if the process stood still, if a peer's
-    /// acknowledgment has become overdue, or if an overdue acknowledgment has arrived.
+    /// Begins a pass. Returns true if there is a new reason to doubt that this process still serves its
+    /// shards, so that clients must discard the values that they have cached. That is the case if the process
+    /// stood still, if a peer's acknowledgment has become overdue, or if an overdue acknowledgment has
+    /// arrived.
     pub fn begin_pass(&mut self, node: &mut Node, policy: &Policy, now: Duration) -> bool {
         let stood_still = now.saturating_sub(mem::replace(&mut self.began, now)) > STILL;
         if stood_still {
@@ -86,8 +88,9 @@ impl Timers {
             policy.doubts(node, now).into_iter().map(|peer| (peer, node.acked_by_peer(peer))).collect();
         let before = mem::replace(&mut self.doubtful, doubtful);
         let has_new_peer = self.doubtful.keys().any(|peer| !before.contains_key(peer));
-        // A late acknowledgment releases the replies to reads that were executed after the last doubt. The peer may have
-        // replaced this process since it sent that acknowledgment, so those values can be outdated too.
+        // A late acknowledgment releases the replies to reads that were executed after the last doubt. The
+        // peer may have replaced this process since it sent that acknowledgment, so those values can be
+        // outdated too.
         let has_late_ack = before.iter().any(|(peer, acked)| node.acked_by_peer(*peer) > *acked);
         (stood_still || has_new_peer || has_late_ack) && !node.has(Bug::IgnoreDoubt)
     }

@@ -235,7 +235,8 @@ impl Tracking {
         }
     }
 
-    /// Makes an exception for the next command of a client: its keys are tracked with `OPTIN`, and not with `OPTOUT`.
+    /// Makes an exception for the next command of a client: its keys are tracked with `OPTIN`, and not with
+    /// `OPTOUT`.
     ///
     /// # Errors
     /// Fails with Redis's error message if the client isn't in the matching mode.

@@ -56,8 +56,8 @@ impl<T> List<T> {
         self.chunks.iter().flat_map(|chunk| chunk.iter()).skip(self.gone)
     }
 
-    /// The number of items for which `is_before` is true. The list must be partitioned: after an item for which it is
-    /// false, it must be false for all others.
+    /// The number of items for which `is_before` is true. The list must be partitioned: after an item for
+    /// which it is false, it must be false for all others.
     pub fn partition_point(&self, is_before: impl Fn(&T) -> bool) -> usize {
         let full = self.chunks.partition_point(|chunk| chunk.last().is_some_and(&is_before));
         let Some(chunk) = self.chunks.get(full) else { return self.len() };
@@ -73,7 +73,8 @@ impl<T> List<T> {
         rest.skip_while(move |item| is_before(item))
     }
 
-    /// The chunks, and how many items at the beginning of the first one were removed. The chunk still contains them.
+    /// The chunks, and how many items at the beginning of the first one were removed. The chunk still
+    /// contains them.
     pub fn chunks(&self) -> (VecDeque<Arc<Vec<T>>>, usize) {
         (VecDeque::clone(&self.chunks), self.gone)
     }

@@ -14,8 +14,9 @@ pub type Chunk<V> = BTreeMap<Bytes, V>;
 
 /// A map whose clones share their chunks.
 ///
-/// The table of chunks has a lower bound for each chunk: a key that is at most the chunk's lowest key, and greater than
-/// all keys of the chunk before. The bound of the first chunk is the empty key. Only the first chunk may be empty.
+/// The table of chunks has a lower bound for each chunk: a key that is at most the chunk's lowest key, and
+/// greater than all keys of the chunk before. The bound of the first chunk is the empty key. Only the first
+/// chunk may be empty.
 #[derive(Clone, Debug)]
 pub struct Map<V> {
     chunks: Arc<BTreeMap<Bytes, Arc<Chunk<V>>>>,

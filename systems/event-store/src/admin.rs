@@ -1,8 +1,8 @@
 //! The transport for the calls of our own subcommands, between a subcommand and a node and between nodes.
 //!
 //! A call is a gRPC method of `events.admin.v1.Admin` whose request and response are JSON, each in a
-//! `google.protobuf.BytesValue`. Only this program uses these methods, so they have no `.proto` file and no public types.
-//! To stay compatible during an upgrade, add only optional fields to a call.
+//! `google.protobuf.BytesValue`. Only this program uses these methods, so they have no `.proto` file and no
+//! public types. To stay compatible during an upgrade, add only optional fields to a call.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -87,7 +87,8 @@ where
     boxed_route(router, path, Arc::new(handler))
 }
 
-/// A handler with its type erased. All JSON calls have the same message types, so they share tonic's and axum's code.
+/// A handler with its type erased. All JSON calls have the same message types, so they share tonic's and
+/// axum's code.
 type BoxedHandler<Q, R> = Arc<dyn Fn(Caller, Q) -> BoxFuture<'static, Result<R, Status>> + Send + Sync>;
 
 fn boxed_route<Q, R>(router: Router, path: &str, handler: BoxedHandler<Q, R>) -> Router
@@ -96,8 +97,8 @@ where
     R: Message + Send + 'static,
 {
     let serve = move |request: Request| async move {
-        // A stream with one message looks like a unary response, but its headers are sent immediately. The timeout of a
-        // subcommand's channel ends there, so each call can have its own.
+        // A stream with one message looks like a unary response, but its headers are sent immediately. The
+        // timeout of a subcommand's channel ends there, so each call can have its own.
         let method = tower::service_fn(move |request: tonic::Request<Q>| {
             let response = stream::once(handler(caller(&request), request.into_inner()));
             std::future::ready(Ok::<_, Status>(tonic::Response::new(response)))

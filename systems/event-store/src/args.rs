@@ -33,8 +33,8 @@ pub(crate) struct Flags {
     #[arg(long, default_value_t = DEFAULT_PORT)]
     port: u16,
 
-    /// Address to listen on. Without authentication or client certificates, anyone who can connect can read and
-    /// write
+    /// Address to listen on. Without authentication or client certificates, anyone who can connect can read
+    /// and write
     #[arg(long, default_value = "127.0.0.1")]
     bind: IpAddr,
 
@@ -91,8 +91,8 @@ pub(crate) struct Flags {
 #[derive(clap::Args, Clone, Debug)]
 #[command(next_help_heading = "Authentication", about = None, long_about = None)]
 struct AuthFlags {
-    /// If authentication is off, turn it on for the whole cluster, and create the user `admin` with the password
-    /// in this file
+    /// If authentication is off, turn it on for the whole cluster, and create the user `admin` with the
+    /// password in this file
     #[arg(long, value_name = "FILE", value_parser = Secret::from_file)]
     admin_password_file: Option<Secret>,
 
@@ -122,7 +122,8 @@ pub(crate) enum Command {
     Client(Box<client::Command>),
 }
 
-/// Points a user who typed the subcommand `replay` to the commands that replay events. clap would suggest `read`.
+/// Points a user who typed the subcommand `replay` to the commands that replay events. clap would suggest
+/// `read`.
 pub(crate) fn suggest_replay_commands(error: &mut clap::Error) {
     let Some(ContextValue::String(unknown)) = error.get(ContextKind::InvalidSubcommand) else { return };
     if unknown != "replay" {
@@ -252,8 +253,8 @@ impl Flags {
     }
 }
 
-/// The most memory that the state of a projection can take, unless the flags say otherwise. While queries are answered from
-/// it, and while it is checked, there is another copy.
+/// The most memory that the state of a projection can take, unless the flags say otherwise. While queries are
+/// answered from it, and while it is checked, there is another copy.
 fn largest_state() -> u64 {
     node::memory() / 4
 }

@@ -122,7 +122,8 @@ impl Call {
             let message = collected.share.wait(messages.message()).await?;
             let Some(message) = message.map_err(|why| received(why, writer.most))? else { return Ok(None) };
             let Some(mut batch) = collected.add(message)? else { continue };
-            // This can wait for the cluster. Do it before reading the next append, which would otherwise overtake this one.
+            // This can wait for the cluster. Do it before reading the next append, which would otherwise
+            // overtake this one.
             if batch.refusal.is_none() {
                 batch.refusal = prepare_metadata(writer, &batch).await.err();
             }

@@ -1,7 +1,7 @@
 //! Reads the deadlines of appends that are a moment, as the Node client sends them.
 //!
-//! The released [`BatchAppendReq`] has a field only for durations. So `BatchAppend` gets a decoder of its own, which turns
-//! the moment into a duration by this node's clock.
+//! The released [`BatchAppendReq`] has a field only for durations. So `BatchAppend` gets a decoder of its
+//! own, which turns the moment into a duration by this node's clock.
 
 use axum::extract::Request;
 use axum::response::Response;

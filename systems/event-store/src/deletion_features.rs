@@ -1,13 +1,14 @@
 //! Enables links to deletions and the delete guard, just before the first request that needs them.
 //!
-//! Once a feature is enabled, no node can return to a release that lacks it. Waiting for a request keeps that option open
-//! for as long as possible.
+//! Once a feature is enabled, no node can return to a release that lacks it. Waiting for a request keeps that
+//! option open for as long as possible.
 //!
-//! The guard is enabled before a soft delete, so that it covers every metadata write that races with the delete. A stream
-//! may also have been deleted by an older release. While the guard is off, each metadata write is therefore compared with
-//! the latest state, and enables the guard if it would undo a delete.
+//! The guard is enabled before a soft delete, so that it covers every metadata write that races with the
+//! delete. A stream may also have been deleted by an older release. While the guard is off, each metadata
+//! write is therefore compared with the latest state, and enables the guard if it would undo a delete.
 //!
-//! While a member lacks a feature, deletions succeed without it, but a write that would undo a delete is rejected.
+//! While a member lacks a feature, deletions succeed without it, but a write that would undo a delete is
+//! rejected.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, PoisonError};
@@ -22,8 +23,8 @@ use tokio::time::{Instant, sleep};
 
 use crate::errors::{Error, answered, broken};
 
-/// How long requests wait for a member to publish its level. A node does that shortly after it starts, so without this wait
-/// the first deletions in a new or just upgraded cluster could miss a feature.
+/// How long requests wait for a member to publish its level. A node does that shortly after it starts, so
+/// without this wait the first deletions in a new or just upgraded cluster could miss a feature.
 const GRACE_PERIOD: Duration = Duration::from_secs(2);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
@@ -51,7 +52,8 @@ impl DeletionFeatures {
 
     /// Call this before proposing a soft delete of `stream`, or a tombstone if `is_final`.
     pub(crate) async fn before_delete(&self, stream: &[u8], is_final: bool) -> Result<(), Error> {
-        // System streams have no links. A member that lacks links lacks the guard too, so don't wait for it twice.
+        // System streams have no links. A member that lacks links lacks the guard too, so don't wait for it
+        // twice.
         if !stream.starts_with(b"$") && self.links.enable(&self.handle).await?.is_err() {
             return Ok(());
         }
@@ -151,7 +153,8 @@ impl Switch {
         Ok(Ok(()))
     }
 
-    /// True during the grace period of the member that `reason` names. Logs a warning once the period has ended.
+    /// True during the grace period of the member that `reason` names. Logs a warning once the period has
+    /// ended.
     fn should_wait(&self, reason: &str) -> bool {
         let mut blocker = self.blocker.lock().unwrap_or_else(PoisonError::into_inner);
         blocker.take_if(|known| known.reason != reason);
@@ -171,7 +174,8 @@ impl Switch {
     }
 }
 
-/// The client's request hasn't been proposed, so it has definitely failed even if the outcome of this step is unknown.
+/// The client's request hasn't been proposed, so it has definitely failed even if the outcome of this step is
+/// unknown.
 fn not_proposed(error: Error) -> Error {
     match error {
         Error::Cluster { why, .. } => Error::Cluster { why, is_unknown: false },

@@ -1,5 +1,5 @@
-//! Errors in the forms that clients expect. Clients recognize some errors by a name in the trailers, and some by the
-//! text. The errors of a batch append are a part of its response.
+//! Errors in the forms that clients expect. Clients recognize some errors by a name in the trailers, and some
+//! by the text. The errors of a batch append are a part of its response.
 
 use std::fmt::Display;
 

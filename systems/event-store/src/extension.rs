@@ -1,4 +1,5 @@
-//! The event store's part of the peer port and the metrics port: calls from other nodes, and the metrics of groups.
+//! The event store's part of the peer port and the metrics port: calls from other nodes, and the metrics of
+//! groups.
 
 use std::sync::Arc;
 

@@ -1,7 +1,7 @@
 //! Reads event files, while the node writes new ones.
 //!
-//! The node never changes a file once it has its final name, so readers open files on their own. Events in memory are
-//! read directly. Reads that need a file run on other threads, at most [`READERS`] at a time.
+//! The node never changes a file once it has its final name, so readers open files on their own. Events in
+//! memory are read directly. Reads that need a file run on other threads, at most [`READERS`] at a time.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::fs::File;
@@ -76,8 +76,8 @@ impl Folder {
         Ok(open)
     }
 
-    /// The error for a file that cannot be read. A damaged file is logged once, and opened again by the next read,
-    /// since an intact copy may have replaced it.
+    /// The error for a file that cannot be read. A damaged file is logged once, and opened again by the next
+    /// read, since an intact copy may have replaced it.
     fn trouble(&self, number: u64, why: &io::Error) -> Damaged {
         use io::ErrorKind::{InvalidData, NotFound, UnexpectedEof};
         if !matches!(why.kind(), InvalidData | NotFound | UnexpectedEof) {
@@ -123,7 +123,8 @@ pub(crate) struct Shelf {
     indexed: Arc<Semaphore>,
 }
 
-/// An operation that reads events. It first runs with the events in memory, and only if that fails with event files.
+/// An operation that reads events. It first runs with the events in memory, and only if that fails with event
+/// files.
 pub(crate) trait Job: Clone + Send + 'static {
     type Found: Send + 'static;
 

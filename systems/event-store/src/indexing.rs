@@ -1,7 +1,7 @@
 //! Keeps the index of categories and types up to date in the background.
 //!
-//! A reader computes what it lacks, so this only saves readers that time. It takes a small share of one core, since a
-//! store that never reads a category should not pay for it.
+//! A reader computes what it lacks, so this only saves readers that time. It takes a small share of one core,
+//! since a store that never reads a category should not pay for it.
 
 use std::time::Duration;
 

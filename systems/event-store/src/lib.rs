@@ -62,7 +62,8 @@ use crate::args::Command;
 /// The exit code for invalid flags, or a port that is in use.
 const WRONG: u8 = 254;
 
-/// Runs the program and returns its exit code. The first argument is the program's name. Blocks until the program ends.
+/// Runs the program and returns its exit code. The first argument is the program's name. Blocks until the
+/// program ends.
 pub fn main_from(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
     main_with(Codes::default(), arguments.into_iter().collect())
 }
@@ -75,8 +76,8 @@ pub fn main_with(codes: Codes, arguments: Vec<OsString>) -> ExitCode {
         Ok(flags) => flags,
         Err(mut error) => {
             args::suggest_replay_commands(&mut error);
-            // Help goes to standard output, errors to standard error. The exit code is the same if neither can be
-            // written.
+            // Help goes to standard output, errors to standard error. The exit code is the same if neither
+            // can be written.
             let _ = error.print();
             return ExitCode::from(if error.use_stderr() { WRONG } else { 0 });
         }

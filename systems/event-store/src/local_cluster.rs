@@ -24,7 +24,8 @@ impl Server for EventStore {
         vec![format!("--bind={}", address.ip()), format!("--port={}", address.port())]
     }
 
-    /// The login for adding and removing members. If the file can't be read, the node reports the missing login.
+    /// The login for adding and removing members. If the file can't be read, the node reports the missing
+    /// login.
     fn login(&self) -> Option<BasicLogin> {
         let user = env::var(USER_VARIABLE).ok()?;
         let password = Secret::from_file(&env::var(PASSWORD_FILE_VARIABLE).ok()?).ok()?;

@@ -1,7 +1,8 @@
 //! Wakes subscriptions when there are new events for them.
 //!
-//! Each event is examined once, when it is applied. It only wakes the subscriptions that it concerns: those to its stream,
-//! those to all events, and those whose filter selects it. So ten thousand idle subscriptions cost little.
+//! Each event is examined once, when it is applied. It only wakes the subscriptions that it concerns: those
+//! to its stream, those to all events, and those whose filter selects it. So ten thousand idle subscriptions
+//! cost little.
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -93,8 +94,8 @@ impl News {
             Source::All => self.all.subscribe(),
             Source::Stream(name) => {
                 let mut streams = self.streams.lock().unwrap_or_else(PoisonError::into_inner);
-                // Streams without new events would stay in the map forever. So unused ones are removed before it has to
-                // grow.
+                // Streams without new events would stay in the map forever. So unused ones are removed before
+                // it has to grow.
                 if streams.len() == streams.capacity() {
                     streams.retain(|_, waiting| waiting.receiver_count() > 0);
                 }

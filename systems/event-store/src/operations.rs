@@ -1,4 +1,5 @@
-//! The scavenge methods of the `Operations` service. Scavenging is offline here, so they only explain the alternative.
+//! The scavenge methods of the `Operations` service. Scavenging is offline here, so they only explain the
+//! alternative.
 
 use axum::Router;
 use axum::response::Response;

@@ -1,15 +1,16 @@
 //! Serves reads and subscriptions.
 //!
-//! A read can cover more events than fit in memory, so both reads and subscriptions fetch one page at a time. The
-//! next page is prefetched while the current page is sent. The server therefore keeps at most two pages in memory
-//! for each read, however slow the client is.
+//! A read can cover more events than fit in memory, so both reads and subscriptions fetch one page at a time.
+//! The next page is prefetched while the current page is sent. The server therefore keeps at most two pages
+//! in memory for each read, however slow the client is.
 //!
-//! A subscription is a read that doesn't stop at the last event. Instead, it waits for a notification and continues
-//! from its cursor. The notification is cleared *before* each page is read, so an event that arrives during the
-//! read triggers another read. Filtered subscriptions also send *checkpoints*, which tell the client how far the
-//! server has scanned.
+//! A subscription is a read that doesn't stop at the last event. Instead, it waits for a notification and
+//! continues from its cursor. The notification is cleared *before* each page is read, so an event that
+//! arrives during the read triggers another read. Filtered subscriptions also send *checkpoints*, which tell
+//! the client how far the server has scanned.
 //!
-//! Each page is authorized against the view that it is read from, so a read ends once its permission is revoked.
+//! Each page is authorized against the view that it is read from, so a read ends once its permission is
+//! revoked.
 //!
 //! The `groups` module implements persistent subscriptions.
 
@@ -46,8 +47,8 @@ const POLL_INTERVAL: Duration = Duration::from_secs(30);
 /// The default number of events between checkpoints.
 const DEFAULT_CHECKPOINT_INTERVAL: u64 = 32;
 
-/// True if the client needs to see all previously acknowledged writes, which is the default. A client that opts out
-/// gets this node's local state, which may be stale.
+/// True if the client needs to see all previously acknowledged writes, which is the default. A client that
+/// opts out gets this node's local state, which may be stale.
 pub(crate) fn requires_leader<T>(request: &tonic::Request<T>) -> bool {
     request
         .metadata()
@@ -84,8 +85,8 @@ impl Job for PageJob {
     }
 }
 
-/// A job that opens a cursor for a read. It also finds the position or revision of the last event in the stream
-/// being read.
+/// A job that opens a cursor for a read. It also finds the position or revision of the last event in the
+/// stream being read.
 #[derive(Clone)]
 struct Open {
     request: Request,
@@ -168,8 +169,8 @@ impl ReadOptions {
             }
             _ => (None, u64::MAX),
         };
-        // The stream's last revision is sent as an extra message, so only send it to clients that declare support
-        // for it.
+        // The stream's last revision is sent as an extra message, so only send it to clients that declare
+        // support for it.
         let compatibility = options.control_option.map_or(0, |option| option.compatibility);
         let wants_last = compatibility > 0 && most.is_some() && source != Source::All;
         let mut request = Request::new(source, begin);
@@ -179,8 +180,8 @@ impl ReadOptions {
     }
 }
 
-/// Rejects reads of system streams that `KurrentDB` populates but this server doesn't. An empty response would
-/// wrongly suggest that there are no such events.
+/// Rejects reads of system streams that `KurrentDB` populates but this server doesn't. An empty response
+/// would wrongly suggest that there are no such events.
 pub(crate) fn check_served(view: &View, source: &Source) -> Result<(), Error> {
     const NAMES: [&str; 3] = ["$users", "$mem-node-state", "$mem-gossip"];
     const PREFIXES: [&str; 6] = ["$bc-", "$category-", "$stats-", "$scavenges-", "$user-", "$projections-"];
@@ -227,8 +228,8 @@ impl Reader {
         &self.shelf
     }
 
-    /// Returns a view of this node's state. With `is_fresh`, the view includes everything committed before the call.
-    /// Otherwise it may be stale.
+    /// Returns a view of this node's state. With `is_fresh`, the view includes everything committed before
+    /// the call. Otherwise it may be stale.
     pub(crate) async fn view(&self, is_fresh: bool) -> Result<View, Error> {
         let outcome = if is_fresh { self.handle.read(()).await } else { self.handle.stale(()).await };
         match answered(outcome)? {
@@ -247,8 +248,8 @@ impl Reader {
             None => self.view(false).await?,
         };
         view.authorize_read(&caller, cursor.source())?;
-        // A plain read of a permanently deleted stream fails immediately. A subscription fails only after it has
-        // delivered the remaining events.
+        // A plain read of a permanently deleted stream fails immediately. A subscription fails only after it
+        // has delivered the remaining events.
         let end = match tombstone(&view, cursor.source()).filter(|_| !cursor.is_computed()) {
             Some(end) if !cursor.follows() => return Err(end),
             end => end,
@@ -266,11 +267,12 @@ impl Reader {
         Ok(self.shelf.read(&mut open).await?.1)
     }
 
-    /// Rejects a subscription whose checkpoint is past the end of the stream. A client can hold such a checkpoint after
-    /// the store is restored from an older backup. If the subscription were accepted, the subscriber would miss all new
-    /// events up to that checkpoint.
+    /// Rejects a subscription whose checkpoint is past the end of the stream. A client can hold such a
+    /// checkpoint after the store is restored from an older backup. If the subscription were accepted, the
+    /// subscriber would miss all new events up to that checkpoint.
     async fn check_checkpoint(&self, source: &Source, checkpoint: u64) -> Result<(), Status> {
-        // On a lagging node, a valid checkpoint can appear to be past the end. Check again with an up-to-date view.
+        // On a lagging node, a valid checkpoint can appear to be past the end. Check again with an up-to-date
+        // view.
         let view = self.view(true).await?;
         let last = self.last_place(&view, source.clone()).await?;
         if last >= Some(checkpoint) {
@@ -333,8 +335,8 @@ impl Reader {
                 (Some(first), Some(cursor), Some(follower))
             }
         };
-        // A read's bounds and its first page must come from the same view. Otherwise a concurrent append and truncation
-        // could hide every event within the bounds, although the stream was never empty.
+        // A read's bounds and its first page must come from the same view. Otherwise a concurrent append and
+        // truncation could hide every event within the bounds, although the stream was never empty.
         let first_page = match &cursor {
             Some(cursor) if !cursor.follows() => {
                 Some(self.clone().page(caller.clone(), cursor.clone(), Some(open.view)).await)
@@ -415,16 +417,16 @@ struct Read {
     end: Option<Error>,
 }
 
-/// The state of a subscription. It is used to wait for events, and to decide when to send checkpoints and the "caught
-/// up" message.
+/// The state of a subscription. It is used to wait for events, and to decide when to send checkpoints and the
+/// "caught up" message.
 struct Follower {
     /// Notifies the subscription when there may be new events.
     news: Listener,
     is_of_all: bool,
     /// The number of events between checkpoints, or `u64::MAX` if checkpoints are disabled.
     interval: u64,
-    /// The position just after the last checkpoint, or the starting position if no checkpoint has been sent. The
-    /// client knows that it has all matching events before this position.
+    /// The position just after the last checkpoint, or the starting position if no checkpoint has been sent.
+    /// The client knows that it has all matching events before this position.
     known: u64,
     has_caught_up: bool,
     _counted: Subscription,
@@ -436,8 +438,8 @@ type Messages = Box<dyn Iterator<Item = Result<ReadResp, Status>> + Send>;
 impl Reading {
     /// Reads the next page.
     fn read(&mut self) -> impl Future<Output = Result<Read, Error>> + Send + use<> {
-        // Clear the notification before taking the view. An event that arrives too late for the view then sets the
-        // notification again, and wakes the subscription.
+        // Clear the notification before taking the view. An event that arrives too late for the view then
+        // sets the notification again, and wakes the subscription.
         if let Some(follower) = &mut self.follower {
             follower.news.mark_unchanged();
         }
@@ -461,21 +463,22 @@ impl Reading {
             if !is_last {
                 self.ahead = Some(AbortOnDropHandle::new(tokio::spawn(self.read())));
             }
-            // A subscription also sends progress messages: checkpoints between the events, and a checkpoint or a
-            // "caught up" message after them.
+            // A subscription also sends progress messages: checkpoints between the events, and a checkpoint
+            // or a "caught up" message after them.
             let mut reports = Vec::new();
             let mut due = BTreeMap::new();
             if let Some(follower) = &mut self.follower {
                 due = follower.checkpoints(&events, now);
                 reports.extend(follower.reports(&self.cursor, is_last, now));
             }
-            // A plain read ends with its last page, but a subscription continues until its stream is permanently
-            // deleted.
+            // A plain read ends with its last page, but a subscription continues until its stream is
+            // permanently deleted.
             let has_more = end.is_none() && (self.follower.is_some() || !is_last);
             if !has_more && end.is_none() {
                 reports.extend(self.last.map(Content::LastStreamPosition));
             }
-            // A filter can leave a page empty. In that case, keep reading unless there is something else to send.
+            // A filter can leave a page empty. In that case, keep reading unless there is something else to
+            // send.
             if !events.is_empty() || !reports.is_empty() || !has_more {
                 let ids_in_halves = self.ids_in_halves;
                 let event = move |item: Item| {
@@ -524,8 +527,8 @@ impl Follower {
         due
     }
 
-    /// Returns the messages that follow a page's events: a checkpoint if one is due, and a "caught up" message the
-    /// first time that the subscription reaches the end.
+    /// Returns the messages that follow a page's events: a checkpoint if one is due, and a "caught up"
+    /// message the first time that the subscription reaches the end.
     fn reports(
         &mut self,
         cursor: &Cursor,
@@ -538,8 +541,8 @@ impl Follower {
         let timestamp = Some(timestamp(now));
         let last = cursor.done().unwrap_or(0);
         let place = read_resp::Position { commit_position: last, prepare_position: last };
-        // Send a checkpoint after scanning `interval` events, or when the subscription first catches up. Skip the
-        // checkpoint if the cursor hasn't moved since the previous checkpoint.
+        // Send a checkpoint after scanning `interval` events, or when the subscription first catches up. Skip
+        // the checkpoint if the cursor hasn't moved since the previous checkpoint.
         let scanned = next.saturating_sub(self.known);
         let is_due = self.interval != u64::MAX && scanned > 0 && (catches_up || scanned >= self.interval);
         if is_due {

@@ -1,7 +1,7 @@
 //! The service `Projections` of `KurrentDB`, as far as it concerns categories and types.
 //!
-//! There, projections fill `$ce-`, `$et-` and `$streams`, and many applications enable them when they start. Here these
-//! streams are always complete. Projections in JavaScript are not served.
+//! There, projections fill `$ce-`, `$et-` and `$streams`, and many applications enable them when they start.
+//! Here these streams are always complete. Projections in JavaScript are not served.
 
 use futures_util::stream;
 use tonic::{Request, Response, Status};

@@ -1,6 +1,7 @@
 //! `KurrentDB`'s flags for TLS. As there, one certificate serves clients and other nodes.
 //!
-//! Authentication is off by default, so clients need a certificate unless `--client-cert-auth=false` is given.
+//! Authentication is off by default, so clients need a certificate unless `--client-cert-auth=false` is
+//! given.
 
 use std::path::PathBuf;
 
@@ -46,7 +47,8 @@ pub(crate) struct TlsFlags {
 }
 
 impl TlsFlags {
-    /// Checks the flags, and reads the files. Returns the TLS for clients, and the security of the other ports.
+    /// Checks the flags, and reads the files. Returns the TLS for clients, and the security of the other
+    /// ports.
     pub(crate) fn load(&self, cluster: &ClusterFlags) -> Result<(Option<Tls>, Security), BadTls> {
         let mut settings = Settings::default();
         settings.identity = Identity::of(

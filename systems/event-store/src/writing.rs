@@ -71,7 +71,8 @@ impl Job for Look {
     }
 }
 
-/// The place of appended events: the last revision of the stream, if it has any events, and the last position.
+/// The place of appended events: the last revision of the stream, if it has any events, and the last
+/// position.
 pub(crate) type Place = (Option<u64>, u64);
 
 impl Writer {
@@ -107,8 +108,9 @@ impl Writer {
         Arc::clone(&self.room).acquire_many_owned(size).await.ok()
     }
 
-    /// The identity for the server's own writes. They record no caller while authentication is off, because older
-    /// releases can't read one. If this node lags behind the switch, the store rejects the write, and it is sent again.
+    /// The identity for the server's own writes. They record no caller while authentication is off, because
+    /// older releases can't read one. If this node lags behind the switch, the store rejects the write, and
+    /// it is sent again.
     pub(crate) fn system_caller(&self) -> Caller {
         if self.access.is_enabled() { Caller::System } else { Caller::Anonymous }
     }
@@ -164,7 +166,8 @@ impl Writer {
         self.append_prepared(caller, stream, expected, events).await
     }
 
-    /// Like [`append`](Writer::append), after any metadata was passed to [`DeletionFeatures::before_metadata`].
+    /// Like [`append`](Writer::append), after any metadata was passed to
+    /// [`DeletionFeatures::before_metadata`].
     pub(crate) async fn append_prepared(
         &self,
         caller: &Caller,

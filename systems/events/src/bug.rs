@@ -21,8 +21,8 @@ fn below(bug: Bug) -> Option<raft::Bug> {
     }
 }
 
-/// The enabled bugs, including those of the layers that replicate the events. One set serves all crates, so a node's
-/// configuration passes it on unchanged.
+/// The enabled bugs, including those of the layers that replicate the events. One set serves all crates, so a
+/// node's configuration passes it on unchanged.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
 pub struct Bugs(pub raft::Bugs);
 
@@ -38,8 +38,8 @@ impl Bugs {
         Bugs::set(bugs.into_iter().collect(), 0, Vec::new())
     }
 
-    /// The bugs with these names. Each is a bug of the event store, or a [`raft::Bug`], which every replicated state machine
-    /// can have. In a build without the feature `bugs`, the set is empty.
+    /// The bugs with these names. Each is a bug of the event store, or a [`raft::Bug`], which every
+    /// replicated state machine can have. In a build without the feature `bugs`, the set is empty.
     ///
     /// # Errors
     /// A name is unknown.
@@ -97,7 +97,8 @@ fn added_bit(bug: AddedBug) -> u64 {
     1 << (Bug::ALL.len() + bug as usize)
 }
 
-/// With [`Bug::SealByLocalClock`], a process seals its tail whenever this much log time has passed, in nanoseconds.
+/// With [`Bug::SealByLocalClock`], a process seals its tail whenever this much log time has passed, in
+/// nanoseconds.
 #[cfg(feature = "bugs")]
 const AGE: u64 = 10_000_000_000;
 

@@ -5,11 +5,11 @@
 //! event files. Version 2 is read but no longer written. It differs only in deduplication: an event that is
 //! appended again after its stream was deleted counts as new.
 //!
-//! Appends to several streams and changes of groups have [level](raft::StateMachine::level) 1. The command that enables
-//! [links to deletions](crate::links::deletions) has level 2.
+//! Appends to several streams and changes of groups have [level](raft::StateMachine::level) 1. The command
+//! that enables [links to deletions](crate::links::deletions) has level 2.
 //!
-//! Version 4 wraps a command of another version, and starts with its [caller](crate::access::Caller). It has level 3, and
-//! so do changes of users. The command that enables the [`delete_guard`] has level 4.
+//! Version 4 wraps a command of another version, and starts with its [caller](crate::access::Caller). It has
+//! level 3, and so do changes of users. The command that enables the [`delete_guard`] has level 4.
 
 use bytes::{Buf as _, BufMut as _, Bytes};
 
@@ -203,7 +203,8 @@ impl Command {
         }
     }
 
-    /// The level of an encoded command. Fails if it has a version, a kind or a field that this build does not know.
+    /// The level of an encoded command. Fails if it has a version, a kind or a field that this build does not
+    /// know.
     pub(crate) fn level_of(command: &Bytes) -> Result<u32, Malformed> {
         match Command::read(command.clone()) {
             Ok(logged) => Ok(logged.level()),

@@ -1,7 +1,8 @@
 //! Reads in pages. Each page is read from a new view, so a slow reader keeps no old state in memory.
 //!
-//! A read ignores the events that are appended after it opens, so those don't count toward `$maxCount` either. Otherwise
-//! a read of a stream with `$maxCount: 1` could return nothing: the old event would be hidden, and the new one too recent.
+//! A read ignores the events that are appended after it opens, so those don't count toward `$maxCount`
+//! either. Otherwise a read of a stream with `$maxCount: 1` could return nothing: the old event would be
+//! hidden, and the new one too recent.
 
 use std::collections::VecDeque;
 
@@ -68,7 +69,8 @@ pub struct Cursor {
     next: u64,
     /// The last position or revision to read; none if the cursor follows new events.
     end: Option<u64>,
-    /// The last position or revision of the source when a read opened it; none if the cursor follows new events.
+    /// The last position or revision of the source when a read opened it; none if the cursor follows new
+    /// events.
     last_at_open: Option<u64>,
     /// How many more events may be returned.
     left: u64,
@@ -95,8 +97,8 @@ pub struct Request {
     pub filter: Option<Filter>,
     /// Whether the targets of links are read, too.
     pub resolves_links: bool,
-    /// The cursor skips the events of other streams that this caller may not read. To check the source itself, use
-    /// [`View::authorize_read`].
+    /// The cursor skips the events of other streams that this caller may not read. To check the source
+    /// itself, use [`View::authorize_read`].
     pub caller: Caller,
 }
 
@@ -124,8 +126,9 @@ pub struct Page {
     pub is_last: bool,
 }
 
-/// Returns the first and the last visible revision of a stream. A read sees the stream as if it ended at `last_at_open`.
-/// A subscription has no such limit, and also sees a permanently deleted stream, up to its tombstone.
+/// Returns the first and the last visible revision of a stream. A read sees the stream as if it ended at
+/// `last_at_open`. A subscription has no such limit, and also sees a permanently deleted stream, up to its
+/// tombstone.
 fn shown(view: &View, stream: &[u8], last_at_open: Option<u64>) -> Option<(u64, u64)> {
     let (last, is_over) = match view.state(stream) {
         State::Tombstoned if last_at_open.is_none() => (view.streams.get(stream)?.revision, true),
@@ -279,7 +282,8 @@ impl Cursor {
         self.resolver.computed.is_some()
     }
 
-    /// Whether the cursor uses the index of categories and types, which a node should keep in one [`Archive`].
+    /// Whether the cursor uses the index of categories and types, which a node should keep in one
+    /// [`Archive`].
     pub fn uses_index(&self) -> bool {
         self.is_computed() || self.filter.as_ref().and_then(Filter::selection).is_some()
     }
@@ -294,7 +298,8 @@ impl Cursor {
         self.next
     }
 
-    /// The position or revision up to which all matching events were read; none if no event comes before the next one.
+    /// The position or revision up to which all matching events were read; none if no event comes before the
+    /// next one.
     pub fn done(&self) -> Option<u64> {
         if self.bugs.has(Bug::CheckpointAhead) { Some(self.next) } else { self.next.checked_sub(1) }
     }

@@ -1,13 +1,15 @@
 //! Keeps the events of a soft-deleted stream hidden, whatever is later written to its metadata.
 //!
-//! A soft delete hides events by setting `$tb`, and each metadata write replaces all keys. The guard therefore raises the
-//! `$tb` of new metadata until it covers the deleted events. For example, if a stream with two events is deleted, and a
-//! client then writes `{"$maxCount":5}`, the store records `{"$maxCount":5,"$tb":2}`. Readers, links and scavenges already
-//! respect `$tb`, so they need no rule of their own.
+//! A soft delete hides events by setting `$tb`, and each metadata write replaces all keys. The guard
+//! therefore raises the `$tb` of new metadata until it covers the deleted events. For example, if a stream
+//! with two events is deleted, and a client then writes `{"$maxCount":5}`, the store records
+//! `{"$maxCount":5,"$tb":2}`. Readers, links and scavenges already respect `$tb`, so they need no rule of
+//! their own.
 //!
-//! Releases below feature level 4 store metadata unchanged. To replay their logs to the same state, the guard is off until
-//! a log entry of that level enables it. From then on it protects earlier deletions too. It doesn't hide events that had
-//! already become visible again, because an application may rely on them, and the next scavenge would erase them.
+//! Releases below feature level 4 store metadata unchanged. To replay their logs to the same state, the guard
+//! is off until a log entry of that level enables it. From then on it protects earlier deletions too. It
+//! doesn't hide events that had already become visible again, because an application may rely on them, and
+//! the next scavenge would erase them.
 
 use bytes::{BufMut as _, Bytes};
 
@@ -53,7 +55,8 @@ impl View {
     /// The first revision after a stream's last soft delete, or 0 if the stream was never deleted.
     fn deleted_before(&self, stream: &[u8]) -> u64 {
         match self.state(stream) {
-            // A client can write the deletion marker before the events that it hides, so `since` may not cover them yet.
+            // A client can write the deletion marker before the events that it hides, so `since` may not
+            // cover them yet.
             State::Deleted(last) => last + 1,
             _ => self.streams.get(stream).map_or(0, |row| row.since),
         }
@@ -75,7 +78,8 @@ impl Store {
         }
         let metadata = Rules::of(&event.sent.data).truncated(self.view.hidden_by_delete(subject));
         if event.sent.kind == TOMBSTONE {
-            // Tombstoning a metadata stream removes the metadata. A tombstone has no data, so only the state keeps `$tb`.
+            // Tombstoning a metadata stream removes the metadata. A tombstone has no data, so only the state
+            // keeps `$tb`.
             self.add(&event);
             self.view.rules.insert(Bytes::copy_from_slice(subject), Rules::of(&metadata));
         } else {

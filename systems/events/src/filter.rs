@@ -69,8 +69,8 @@ impl Filter {
 
     /// Selects fields in which a regular expression matches.
     ///
-    /// Look-ahead is only supported in one form: `^(?!X)` at the beginning selects fields that do not begin with X.
-    /// Clients use it to exclude a store's own events.
+    /// Look-ahead is only supported in one form: `^(?!X)` at the beginning selects fields that do not begin
+    /// with X. Clients use it to exclude a store's own events.
     ///
     /// # Errors
     /// The expression is invalid, needs look-around, or takes too much memory.

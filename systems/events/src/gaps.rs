@@ -1,11 +1,11 @@
 //! Gaps in positions, which a restore can leave so that it doesn't reuse the positions of lost events.
 //!
-//! Suppose a backup ends at position 10, and a subscriber had reached 15 before the cluster was lost. If new events got
-//! positions 11 to 15, the subscriber would skip them, and no server could tell its checkpoint from a new one. With a gap,
-//! every new event comes after every old checkpoint.
+//! Suppose a backup ends at position 10, and a subscriber had reached 15 before the cluster was lost. If new
+//! events got positions 11 to 15, the subscriber would skip them, and no server could tell its checkpoint
+//! from a new one. With a gap, every new event comes after every old checkpoint.
 //!
-//! A gap always lies between two tails, so positions within a tail or an event file remain consecutive. It is always
-//! followed by a `$restored` event, so the store's position is that of an existing event.
+//! A gap always lies between two tails, so positions within a tail or an event file remain consecutive. It is
+//! always followed by a `$restored` event, so the store's position is that of an existing event.
 
 use std::ops::RangeInclusive;
 
@@ -37,9 +37,11 @@ pub(crate) struct Gap {
 pub struct PositionOverflowError;
 
 impl Store {
-    /// Skips `count` positions, and appends a `$restored` event with this time. Returns the position of that event.
+    /// Skips `count` positions, and appends a `$restored` event with this time. Returns the position of that
+    /// event.
     ///
-    /// This isn't a command. Use it only on the initial state of a new cluster, and in the same way for every node.
+    /// This isn't a command. Use it only on the initial state of a new cluster, and in the same way for every
+    /// node.
     ///
     /// # Errors
     /// The positions would become too large.

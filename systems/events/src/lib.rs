@@ -1,20 +1,20 @@
-//! The replicated state machine for an event store. It keeps the events from all streams in one total order, and does
-//! no I/O.
+//! The replicated state machine for an event store. It keeps the events from all streams in one total order,
+//! and does no I/O.
 //!
-//! Clients append events to streams. An append can specify the state that it expects the stream to be in. If two
-//! clients act on the same state, only one of their appends succeeds (optimistic concurrency control). Each event
-//! has a *revision* in its stream and a *position* in `$all`, the sequence of all events. Metadata changes and
-//! deletions are events too.
+//! Clients append events to streams. An append can specify the state that it expects the stream to be in. If
+//! two clients act on the same state, only one of their appends succeeds (optimistic concurrency control).
+//! Each event has a *revision* in its stream and a *position* in `$all`, the sequence of all events. Metadata
+//! changes and deletions are events too.
 //!
-//! The [`Store`] is a Raft state machine, so its state depends only on the log. Events get their positions when an
-//! append is applied, and a rejected append consumes no positions. Each append is a single log entry, which makes
-//! it atomic. Reads use a [`Cursor`] on a [`View`], an immutable snapshot of the store.
+//! The [`Store`] is a Raft state machine, so its state depends only on the log. Events get their positions
+//! when an append is applied, and a rejected append consumes no positions. Each append is a single log entry,
+//! which makes it atomic. Reads use a [`Cursor`] on a [`View`], an immutable snapshot of the store.
 //!
 //! Recent events are kept in memory. Once they reach a [size limit](Limits), they are written to an event
-//! [file](mod@file), which is identical on every node. Each stream category and each event type has an index stream,
-//! which holds [`links`] to the matching events. A [`group`] distributes events among competing consumers.
-//! [`access`] has the users, and decides which streams they may read and change. A [`Scavenge`] erases
-//! deleted events.
+//! [file](mod@file), which is identical on every node. Each stream category and each event type has an index
+//! stream, which holds [`links`] to the matching events. A [`group`] distributes events among competing
+//! consumers. [`access`] has the users, and decides which streams they may read and change. A [`Scavenge`]
+//! erases deleted events.
 //!
 //! This crate's API is not stable yet.
 #![forbid(unsafe_code)]

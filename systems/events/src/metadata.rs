@@ -28,7 +28,8 @@ pub(crate) fn describing(stream: &[u8]) -> Bytes {
     [METADATA, stream].concat().into()
 }
 
-/// The value of `$acl`. Invalid ACLs are accepted while authentication is off, so they don't invalidate the other keys.
+/// The value of `$acl`. Invalid ACLs are accepted while authentication is off, so they don't invalidate the
+/// other keys.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) enum StreamAcl {
     #[default]

@@ -115,8 +115,8 @@ impl MultiAppend {
         if size > most { Err(Invalid::Size { size, most }) } else { Ok(()) }
     }
 
-    /// The appends to put into the log, one after the other. A single entry makes an append atomic, so there is only
-    /// one, unless the bug `entry-per-stream` is enabled.
+    /// The appends to put into the log, one after the other. A single entry makes an append atomic, so there
+    /// is only one, unless the bug `entry-per-stream` is enabled.
     pub fn entries(&self, bugs: Bugs) -> Vec<MultiAppend> {
         if !bugs.has_added(AddedBug::EntryPerStream) {
             return vec![self.clone()];

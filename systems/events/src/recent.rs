@@ -1,9 +1,10 @@
 //! Tracks the IDs of recent events, to detect retried appends.
 //!
-//! A client that gets no response can't tell whether its append succeeded, so it retries with the same event IDs.
-//! The store looks up those IDs here, and returns the original result instead of appending duplicates.
+//! A client that gets no response can't tell whether its append succeeded, so it retries with the same event
+//! IDs. The store looks up those IDs here, and returns the original result instead of appending duplicates.
 //!
-//! To bound memory use, only the latest 100,000 events are tracked. A retry of an older append isn't detected here.
+//! To bound memory use, only the latest 100,000 events are tracked. A retry of an older append isn't detected
+//! here.
 
 use std::collections::VecDeque;
 use std::collections::hash_map::Entry;

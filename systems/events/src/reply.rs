@@ -10,7 +10,8 @@ use crate::view::View;
 pub enum Reply {
     /// The events were appended, or the stream was deleted.
     Done {
-        /// The last revision of each written stream, in the order of the writes. None for a stream without events.
+        /// The last revision of each written stream, in the order of the writes. None for a stream without
+        /// events.
         revisions: Vec<Option<u64>>,
         /// The position of the last appended event. If there was none to append, the position of the store.
         position: u64,

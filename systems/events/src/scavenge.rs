@@ -1,13 +1,15 @@
 //! Copies a store, and erases the events that are deleted, truncated or expired.
 //!
-//! An erased event leaves a *stub*: the same record without data and metadata. Positions, revisions, event IDs and file
-//! boundaries therefore stay the same, and so do checkpoints, retried appends and the numbering of links.
+//! An erased event leaves a *stub*: the same record without data and metadata. Positions, revisions, event
+//! IDs and file boundaries therefore stay the same, and so do checkpoints, retried appends and the numbering
+//! of links.
 //!
-//! Every way of hiding events hides a prefix of a stream. That includes `$maxAge`, because timestamps never decrease. So
-//! one revision per stream is enough to identify the stubs. That revision is part of the state, and readers respect it
-//! even if a client later relaxes the stream's metadata.
+//! Every way of hiding events hides a prefix of a stream. That includes `$maxAge`, because timestamps never
+//! decrease. So one revision per stream is enough to identify the stubs. That revision is part of the state,
+//! and readers respect it even if a client later relaxes the stream's metadata.
 //!
-//! A few events are still needed, but can contain deleted data. They stay readable, and are *redacted* instead.
+//! A few events are still needed, but can contain deleted data. They stay readable, and are *redacted*
+//! instead.
 //!
 //! A scavenge is not a command. Its result is the initial state of a new cluster.
 
@@ -101,8 +103,8 @@ impl Scavenge {
         Ok((!is_erased).then_some(copy))
     }
 
-    /// Returns the new store, after appending JSON events to it. Each event is given as its stream, type and data. An
-    /// event for a tombstoned stream is dropped.
+    /// Returns the new store, after appending JSON events to it. Each event is given as its stream, type and
+    /// data. An event for a tombstoned stream is dropped.
     pub fn finish(mut self, events: impl IntoIterator<Item = (&'static str, &'static str, String)>) -> Store {
         assert_eq!(self.new.position(), self.old.position(), "all events must be copied first");
         for (stream, kind, data) in events {
@@ -120,7 +122,8 @@ impl Scavenge {
                 metadata: Bytes::new(),
                 data: data.into(),
             };
-            // Timestamps never decrease, so a fast clock on this machine would affect all later events. Don't use it.
+            // Timestamps never decrease, so a fast clock on this machine would affect all later events. Don't
+            // use it.
             self.new.add(&Event { position, revision, stamp: self.last_stamp, stream, is_last: true, sent });
         }
         self.new
@@ -132,7 +135,8 @@ impl Scavenge {
             return false;
         }
         if described(stream).is_some() {
-            // A soft delete has a link in its category. Without that link, all later links would be renumbered.
+            // A soft delete has a link in its category. Without that link, all later links would be
+            // renumbered.
             return !self.is_last_of_stream(event) && deleted_stream(stream, &event.sent).is_none();
         }
         // The default ACLs apply until their stream is deleted, even if they are truncated or have expired.
@@ -155,8 +159,8 @@ impl Scavenge {
         }
     }
 
-    /// Removes the client's own data from a metadata event of the stream `subject`, if clients can no longer read it
-    /// as that stream's metadata.
+    /// Removes the client's own data from a metadata event of the stream `subject`, if clients can no longer
+    /// read it as that stream's metadata.
     fn redact_metadata(&mut self, subject: &[u8], event: &mut Event) {
         if event.sent.kind == TOMBSTONE {
             return;
@@ -182,7 +186,8 @@ impl Scavenge {
         revision < self.new.view.erased_before(stream)
     }
 
-    /// Removes the reason for which an erased or redacted event was parked. The reason often quotes the event.
+    /// Removes the reason for which an erased or redacted event was parked. The reason often quotes the
+    /// event.
     fn redact_parked_link(&self, link: &mut Event) {
         if let Some((revision, stream)) = links::parse(link)
             && self.has_lost_content(stream.as_bytes(), revision)

@@ -1,7 +1,7 @@
 //! The encoding of the state in snapshots.
 //!
-//! The first piece has the version, and the limits of a tail (two u64). Each other piece begins with its kind (one
-//! byte), followed by items of that kind. The kinds come in this order:
+//! The first piece has the version, and the limits of a tail (two u64). Each other piece begins with its kind
+//! (one byte), followed by items of that kind. The kinds come in this order:
 //!
 //! ```text
 //! 0 files     length u64, SHA-256 (32), last position u64
@@ -14,21 +14,25 @@
 //! 7 erased    name of the stream u16 + bytes, revision after its last erased event u64
 //! ```
 //!
-//! In version 3, the first piece also has the number of full tails without a file (u32), and their last positions (u64
-//! each). This version is written if there are such tails, or if the open tail exceeds the current limits. The limits
-//! may have changed, and then do not tell where a tail ends. Version 1 had all events as records, and nothing else.
+//! In version 3, the first piece also has the number of full tails without a file (u32), and their last
+//! positions (u64 each). This version is written if there are such tails, or if the open tail exceeds the
+//! current limits. The limits may have changed, and then do not tell where a tail ends. Version 1 had all
+//! events as records, and nothing else.
 //!
-//! Version 4 is like 3, and may have groups. Its first piece ends with the last version of any group (u64). It is
-//! written once a command of level 1 was applied.
+//! Version 4 is like 3, and may have groups. Its first piece ends with the last version of any group (u64).
+//! It is written once a command of level 1 was applied.
 //!
-//! Version 5 is written at level 2. Its first piece continues with the first position at which deletions get links (u64,
-//! 0 if they don't), and the gaps in positions: a count (u32), and for each gap the positions on both sides (u64 each).
+//! Version 5 is written at level 2. Its first piece continues with the first position at which deletions get
+//! links (u64, 0 if they don't), and the gaps in positions: a count (u32), and for each gap the positions on
+//! both sides (u64 each).
 //!
 //! Version 6 is written at level 3. It is like 5, and has a piece for access control.
 //!
-//! Version 7 is written if a scavenge has erased events. It is like 6, and has pieces that identify those events.
+//! Version 7 is written if a scavenge has erased events. It is like 6, and has pieces that identify those
+//! events.
 //!
-//! Version 8 is written at level 4. It has the same layout as version 7, and means that the delete guard is on.
+//! Version 8 is written at level 4. It has the same layout as version 7, and means that the delete guard is
+//! on.
 
 use std::collections::VecDeque;
 use std::sync::Arc;

@@ -1,13 +1,14 @@
 //! The event store's state machine, which applies committed Raft entries.
 //!
-//! Every node must reach the same state, so a command's result depends only on the log. Each command checks all of
-//! its preconditions before it changes anything. An append therefore adds either all of its events or none of them.
+//! Every node must reach the same state, so a command's result depends only on the log. Each command checks
+//! all of its preconditions before it changes anything. An append therefore adds either all of its events or
+//! none of them.
 //!
 //! Clients retry appends whose outcome they don't know. The store recognizes a retry by its event IDs (see
 //! `recent.rs`), and returns the original result instead of adding the events again.
 //!
-//! Deleting a stream also adds an event. A soft delete adds a metadata event that hides the existing events, and a
-//! permanent delete adds a tombstone. Reads bypass the log and are served from a [`View`].
+//! Deleting a stream also adds an event. A soft delete adds a metadata event that hides the existing events,
+//! and a permanent delete adds a tombstone. Reads bypass the log and are served from a [`View`].
 
 use std::collections::BTreeMap;
 use std::hash::{Hash as _, Hasher};
@@ -39,7 +40,8 @@ pub(crate) const TOMBSTONE: &[u8] = b"$streamDeleted";
 /// The highest feature level that doesn't involve users.
 const LEVEL: u32 = 2;
 
-/// The state of the event store. To support users and permissions, wrap it in an [`AuthStore`](access::AuthStore).
+/// The state of the event store. To support users and permissions, wrap it in an
+/// [`AuthStore`](access::AuthStore).
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Store {
     pub(crate) view: View,
@@ -69,9 +71,9 @@ impl Store {
         Store::default()
     }
 
-    /// Creates an empty store with the given limits on the events that it keeps in memory. All nodes must use the
-    /// same limits. If a command carries new limits, every node switches to them when it applies the command (see
-    /// [`Store::limits`]).
+    /// Creates an empty store with the given limits on the events that it keeps in memory. All nodes must use
+    /// the same limits. If a command carries new limits, every node switches to them when it applies the
+    /// command (see [`Store::limits`]).
     pub fn with(limits: Limits) -> Store {
         Store { view: View::new(limits), recent: Recent::default(), local: Local::default() }
     }
@@ -88,7 +90,8 @@ impl Store {
         self.view.clone()
     }
 
-    /// Hashes the replicated state. This excludes local details, such as which event files this node has written.
+    /// Hashes the replicated state. This excludes local details, such as which event files this node has
+    /// written.
     pub fn hash_state(&self, state: &mut impl Hasher) {
         self.view.streams.iter().for_each(|row| row.hash(state));
         self.view.rules.iter().for_each(|(name, rules)| (name, rules.text()).hash(state));
@@ -114,8 +117,8 @@ impl Store {
         &self.view.access
     }
 
-    /// Returns the replicated limits that determine when an event file is full. Returns `None` if no command or
-    /// snapshot has set them yet, in which case each node uses its local limits.
+    /// Returns the replicated limits that determine when an event file is full. Returns `None` if no command
+    /// or snapshot has set them yet, in which case each node uses its local limits.
     pub fn limits(&self) -> Option<Limits> {
         self.view.limits()
     }
@@ -153,7 +156,8 @@ impl Store {
         }
         let logged = Command::read(command.clone())?;
         self.view.level = self.view.level.max(logged.level());
-        // Limits are replicated with the commands, so that all nodes split their event files at the same points.
+        // Limits are replicated with the commands, so that all nodes split their event files at the same
+        // points.
         if let Some(limits) = logged.limits {
             self.view.limits = limits;
             self.view.has_common_limits = Common(true);
@@ -179,8 +183,8 @@ impl Store {
         result.unwrap_or_else(|refusal| self.refuse(entry, refusal))
     }
 
-    /// Applies an append atomically. If `renews_deleted` is true, a client that has deleted a stream can append the
-    /// same events again, and the append is not treated as a retry.
+    /// Applies an append atomically. If `renews_deleted` is true, a client that has deleted a stream can
+    /// append the same events again, and the append is not treated as a retry.
     pub(crate) fn append(
         &mut self,
         entry: &Entry,
@@ -199,7 +203,8 @@ impl Store {
         if let Some(reply) = self.done_before(&writes, renews_deleted)? {
             return Ok(reply);
         }
-        // Count down the remaining events, because the last event of the append must be marked with `is_last`.
+        // Count down the remaining events, because the last event of the append must be marked with
+        // `is_last`.
         let all: usize = writes.iter().map(|write| write.events.len()).sum();
         let mut left = all;
         let mut revisions = Vec::with_capacity(writes.len());
@@ -219,8 +224,8 @@ impl Store {
         Ok(Reply::Done { revisions, position: self.view.position() })
     }
 
-    /// Reopens a soft-deleted stream by replacing the deletion marker in its metadata. If the marker stayed, a
-    /// client that read the metadata and wrote it back would delete the stream again.
+    /// Reopens a soft-deleted stream by replacing the deletion marker in its metadata. If the marker stayed,
+    /// a client that read the metadata and wrote it back would delete the stream again.
     fn reopen(&mut self, entry: &Entry, stream: &Bytes) {
         if let State::Deleted(last) = self.view.state(stream) {
             self.truncate(entry, stream, last + 1, None, false);
@@ -230,8 +235,8 @@ impl Store {
     /// Applies an atomic append to multiple streams.
     fn append_to_several(&mut self, entry: &Entry, append: MultiAppend) -> Result<Reply, Refusal> {
         let streams = append.streams();
-        // Check for a retry first. The original attempt has changed the streams, so the append's conditions may no
-        // longer hold.
+        // Check for a retry first. The original attempt has changed the streams, so the append's conditions
+        // may no longer hold.
         if let Some(reply) = self.retried(&append, &streams)? {
             return Ok(reply);
         }
@@ -245,8 +250,8 @@ impl Store {
             return Err(self.view.unexpected(stream));
         }
 
-        // Reopening a soft-deleted stream adds a metadata event. Reopen all streams first, so that no metadata event
-        // ends up between the client's events, which need consecutive positions.
+        // Reopening a soft-deleted stream adds a metadata event. Reopen all streams first, so that no
+        // metadata event ends up between the client's events, which need consecutive positions.
         for stream in &streams {
             self.reopen(entry, stream);
         }
@@ -258,8 +263,8 @@ impl Store {
         Ok(Reply::Done { revisions, position: self.view.position() })
     }
 
-    /// Returns the original reply if this multi-stream append has already been applied. Returns an error if only
-    /// some of its events exist.
+    /// Returns the original reply if this multi-stream append has already been applied. Returns an error if
+    /// only some of its events exist.
     fn retried(&self, append: &MultiAppend, streams: &[Bytes]) -> Result<Option<Reply>, Refusal> {
         let place = |(stream, event): &(Bytes, NewEvent)| self.recent.place(hash(stream), event.id);
         let Some((known, _)) = append.events.iter().find(|event| place(event).is_some()) else {
@@ -278,9 +283,9 @@ impl Store {
 
     /// Returns the original reply if the event IDs show that this append has already been applied.
     ///
-    /// This doesn't cover appends that expect an exact revision. A retry of such an append fails the revision check
-    /// before this method is called, because the first attempt changed the revision. The server recognizes these
-    /// retries separately, with [`View::done_before`].
+    /// This doesn't cover appends that expect an exact revision. A retry of such an append fails the revision
+    /// check before this method is called, because the first attempt changed the revision. The server
+    /// recognizes these retries separately, with [`View::done_before`].
     fn done_before(&self, writes: &[Write], renews_deleted: bool) -> Result<Option<Reply>, Refusal> {
         let mut revisions = Vec::with_capacity(writes.len());
         let mut position = 0;
@@ -294,8 +299,8 @@ impl Store {
                 }
                 Known::Partly => return Err(self.view.unexpected(&write.stream)),
             }
-            // An append is atomic, so a real retry finds all of its writes already applied. Reject a mix of new and
-            // existing writes.
+            // An append is atomic, so a real retry finds all of its writes already applied. Reject a mix of
+            // new and existing writes.
             if is_new && !revisions.is_empty() {
                 return Err(self.view.unexpected(&write.stream));
             }
@@ -326,8 +331,9 @@ impl Store {
         });
         let ids = write.events.iter().map(|event| event.id);
         match places.last() {
-            // If a write contains the same ID twice, both lookups return the later event. The revisions then don't look
-            // consecutive, even for a real retry, so fall back to comparing the whole sequence of IDs.
+            // If a write contains the same ID twice, both lookups return the later event. The revisions then
+            // don't look consecutive, even for a real retry, so fall back to comparing the whole sequence of
+            // IDs.
             Some(Some(last)) if is_run || self.recent.is_run(stream, ids, *last) => Known::Done(*last),
             _ => Known::Partly,
         }
@@ -348,8 +354,8 @@ impl Store {
         Ok(Reply::Done { revisions: Vec::new(), position: self.view.position() })
     }
 
-    /// Hides a stream's events below revision `before` by adding a metadata event. The stream's other metadata is
-    /// kept.
+    /// Hides a stream's events below revision `before` by adding a metadata event. The stream's other
+    /// metadata is kept.
     pub(crate) fn truncate(
         &mut self,
         entry: &Entry,

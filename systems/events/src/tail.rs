@@ -6,14 +6,14 @@ use raft::Wall;
 
 use crate::event::Event;
 
-/// Records are stored in blocks of this size, in bytes. Memory is allocated and freed by the block: freeing a full tail
-/// record by record would block a server for a tenth of a second.
+/// Records are stored in blocks of this size, in bytes. Memory is allocated and freed by the block: freeing a
+/// full tail record by record would block a server for a tenth of a second.
 const BLOCK: usize = 64 << 10;
 /// Records above this size get their own allocation, to avoid wasting the rest of a block.
 const LARGE: usize = 8 << 10;
 
-/// The size at which a tail is full, and becomes an event file. The limits are part of the replicated state, and
-/// [commands](crate::Command::encode_with) can change them.
+/// The size at which a tail is full, and becomes an event file. The limits are part of the replicated state,
+/// and [commands](crate::Command::encode_with) can change them.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Limits {
     /// A tail with this many bytes of records is full.

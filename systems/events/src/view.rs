@@ -179,7 +179,8 @@ impl View {
         self.rules.get(stream)
     }
 
-    /// The first revision that is neither hidden nor erased, in a stream that ends at `last`. Age is not considered.
+    /// The first revision that is neither hidden nor erased, in a stream that ends at `last`. Age is not
+    /// considered.
     pub(crate) fn first_visible(&self, stream: &[u8], last: u64) -> u64 {
         let first = self.rules(stream).map_or(0, |rules| rules.first(last));
         first.max(self.erased_before(stream))
@@ -207,11 +208,11 @@ impl View {
         self.kept(position).map(Kept::read)
     }
 
-    /// Reads the events at these positions, which must be in ascending or descending order. Reading stops after
-    /// `enough` bytes, but at least one event is read.
+    /// Reads the events at these positions, which must be in ascending or descending order. Reading stops
+    /// after `enough` bytes, but at least one event is read.
     ///
-    /// Events in memory are copied, unless `shares` is set: then each of them keeps the whole block around it in
-    /// memory.
+    /// Events in memory are copied, unless `shares` is set: then each of them keeps the whole block around it
+    /// in memory.
     ///
     /// # Errors
     /// The first event cannot be read.
@@ -263,8 +264,8 @@ impl View {
         archive.events(number, stored, at, enough)
     }
 
-    /// The positions of up to `count` events of a stream in memory, from revision `last` backwards. Empty if that
-    /// revision is not in memory.
+    /// The positions of up to `count` events of a stream in memory, from revision `last` backwards. Empty if
+    /// that revision is not in memory.
     pub fn positions(&self, stream: &[u8], last: u64, count: usize) -> Vec<u64> {
         let mut at = self.streams.get(stream).map(|row| row.position);
         while let Some(place) = at
@@ -282,8 +283,8 @@ impl View {
         std::iter::successors(at, previous).take(count).collect()
     }
 
-    /// The positions of events of a stream, from revision `from` towards revision `to`, which may be lower. There is at
-    /// least one, and at most `count`. The stream must have all of these revisions.
+    /// The positions of events of a stream, from revision `from` towards revision `to`, which may be lower.
+    /// There is at least one, and at most `count`. The stream must have all of these revisions.
     pub(crate) fn places(
         &self,
         archive: &Archive<impl Files>,
@@ -313,7 +314,8 @@ impl View {
         })
     }
 
-    /// Finds the file with a revision of a stream. Returns the stream's first revision there, and all its positions.
+    /// Finds the file with a revision of a stream. Returns the stream's first revision there, and all its
+    /// positions.
     fn run(&self, archive: &Archive<impl Files>, stream: &[u8], revision: u64) -> Result<Run, Damaged> {
         let has = |run: &Run| revision >= run.0 && revision - run.0 < run.1.len() as u64;
         let (first, last) = self.streams.get(stream).map_or((1, 0), |row| row.files);

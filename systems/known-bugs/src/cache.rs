@@ -1,5 +1,5 @@
-//! The bugs of the cache. Each breaks one rule of the protocol, named by a letter and a number, and most of them look
-//! like a reasonable reading of it.
+//! The bugs of the cache. Each breaks one rule of the protocol, named by a letter and a number, and most of
+//! them look like a reasonable reading of it.
 
 crate::bugs! {
     /// A known bug of the cache.

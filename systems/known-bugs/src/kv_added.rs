@@ -1,4 +1,5 @@
-//! More bugs of the watches and leases of `raft-node`. Each shows only in one situation, which the simulator counts.
+//! More bugs of the watches and leases of `raft-node`. Each shows only in one situation, which the simulator
+//! counts.
 //!
 //! The list in [`kv`](crate::kv) is released and cannot grow, so new bugs go here.
 

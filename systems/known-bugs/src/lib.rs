@@ -1,8 +1,8 @@
-//! Lists the deliberate bugs in our systems, each with a name and a description. A bug can be switched on to check
-//! that the tests catch it.
+//! Lists the deliberate bugs in our systems, each with a name and a description. A bug can be switched on to
+//! check that the tests catch it.
 //!
-//! Each bug is implemented in its system's crate, next to the rule that it breaks. The lists are in this separate
-//! crate so that a program can display them without linking the systems.
+//! Each bug is implemented in its system's crate, next to the rule that it breaks. The lists are in this
+//! separate crate so that a program can display them without linking the systems.
 #![forbid(unsafe_code)]
 
 pub mod cache;

@@ -6,8 +6,8 @@
 crate::bugs! {
     /// A known bug of Raft. `R…` is a second name, which command lines accept too.
     ///
-    /// [`Bug::ALL`] has the bugs that can show with every state machine, [`Bug::ATTACHMENTS`] those that need one
-    /// with attachments.
+    /// [`Bug::ALL`] has the bugs that can show with every state machine, [`Bug::ATTACHMENTS`] those that need
+    /// one with attachments.
     pub enum Bug;
 
     /// (§5.2)
@@ -56,7 +56,8 @@ crate::bugs! {
     CutOnStaleAppend "cut-on-stale-append" "R12":
         "an old or repeated append deletes the entries after it"
         => "a lost write";
-    /// (§8). It also skips check-quorum: otherwise the leader would step down before it could answer many stale reads.
+    /// (§8). It also skips check-quorum: otherwise the leader would step down before it could answer many
+    /// stale reads.
     SkipReadQuorum "skip-read-quorum" "R13":
         "a leader serves reads without confirming with a quorum that it is still the leader"
         => "a stale read";

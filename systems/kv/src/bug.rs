@@ -39,7 +39,8 @@ pub fn has(bugs: Bugs, bug: Bug) -> bool {
     bug.is_in(bugs)
 }
 
-/// The bugs with these names, of the store and of Raft. In a build without the feature `bugs`, the set is empty.
+/// The bugs with these names, of the store and of Raft. In a build without the feature `bugs`, the set is
+/// empty.
 ///
 /// # Errors
 /// A name is unknown.

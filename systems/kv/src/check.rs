@@ -2,11 +2,11 @@
 //!
 //! The difficult rule is that a transaction must not write a key twice. Two steps collide if one puts a key
 //! that the other puts or deletes, and both can be executed: steps in the two branches of one transaction
-//! cannot. Two deletes never collide; the second finds nothing. As in etcd, a nested transaction may delete what an
-//! earlier one of the same branch has put.
+//! cannot. Two deletes never collide; the second finds nothing. As in etcd, a nested transaction may delete
+//! what an earlier one of the same branch has put.
 //!
-//! With nested transactions, there may be tens of thousands of steps, so they are not compared pairwise: [`Writes`]
-//! keeps the writes so far in order, and each step costs a lookup.
+//! With nested transactions, there may be tens of thousands of steps, so they are not compared pairwise:
+//! [`Writes`] keeps the writes so far in order, and each step costs a lookup.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -197,7 +197,8 @@ impl Store {
         Reply { revision: self.revision, result }
     }
 
-    /// Executes the command of a log entry. A lease expiry only counts in the term in which the leader proposed it.
+    /// Executes the command of a log entry. A lease expiry only counts in the term in which the leader
+    /// proposed it.
     pub(crate) fn apply_command(&mut self, entry: &Entry, command: &Command) -> Reply {
         match command {
             Command::Lease(LeaseCommand::Expire(term, _))

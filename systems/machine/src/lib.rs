@@ -1,9 +1,9 @@
 //! Lets a test harness inject clock and disk faults into a running node.
 //!
 //! A network request wouldn't reach a node that is paused, partitioned or busy, so the harness and the node
-//! communicate through a shared directory. The harness writes the active faults there, and the node checks them
-//! whenever it reads the time or uses its disk. The node writes its own files to record which faults it encountered.
-//! These files survive `kill -9`, so the harness can read them even after the process has died.
+//! communicate through a shared directory. The harness writes the active faults there, and the node checks
+//! them whenever it reads the time or uses its disk. The node writes its own files to record which faults it
+//! encountered. These files survive `kill -9`, so the harness can read them even after the process has died.
 //!
 //! In production, the shared directory doesn't exist, and the node uses the real clocks and disk directly.
 

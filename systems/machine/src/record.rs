@@ -11,8 +11,8 @@ use std::time::Duration;
 /// nearly always succeeds.
 const ATTEMPTS: u32 = 100;
 
-/// Each pause between attempts is longer by this much, in case the writer was preempted within its system call. All
-/// pauses together take half a second.
+/// Each pause between attempts is longer by this much, in case the writer was preempted within its system
+/// call. All pauses together take half a second.
 const BACKOFF: Duration = Duration::from_micros(100);
 
 /// A file with a record of `N` numbers.

@@ -134,8 +134,8 @@ impl ClusterFlags {
         listed.chain(own).find(|(_, url)| urls::is_https(url))
     }
 
-    /// The security of a node with TLS between nodes if there is `peers`. The address for metrics gets the TLS of
-    /// `clients` if it begins with `https://`. `needed` names the flags that give a certificate.
+    /// The security of a node with TLS between nodes if there is `peers`. The address for metrics gets the
+    /// TLS of `clients` if it begins with `https://`. `needed` names the flags that give a certificate.
     ///
     /// # Errors
     /// An address asks for TLS, and there is none.
@@ -294,7 +294,8 @@ async fn find(start: &place::Start, adds_itself: bool, security: &Security) -> R
 
 /// Finds the place of a node, after adding the node to the cluster if necessary and allowed.
 ///
-/// The body of an `async fn` is compiled in each crate that awaits it. Boxing keeps this gRPC client out of the servers.
+/// The body of an `async fn` is compiled in each crate that awaits it. Boxing keeps this gRPC client out of
+/// the servers.
 #[inline(never)]
 fn find_or_add<'a>(
     cluster: &'a Cluster,
@@ -332,8 +333,8 @@ pub async fn join<M: Machine>(
     join_with_password(cluster, Password::NONE, data_dir, client_urls, machine, hooks, tune).await
 }
 
-/// Like [`join`], in a cluster whose nodes refuse callers without this password. Connections that are passed to
-/// [`Hooks::connected`] are not checked: the server does that, with [`Password::check`].
+/// Like [`join`], in a cluster whose nodes refuse callers without this password. Connections that are passed
+/// to [`Hooks::connected`] are not checked: the server does that, with [`Password::check`].
 ///
 /// # Errors
 /// As for [`join`]; or the node starts for the first time, and the running nodes have another password.

@@ -1,19 +1,22 @@
 //! The random ID of a cluster, by which a data folder of another cluster is recognized.
 //!
-//! A cluster that is founded again with the same flags has the same name, members, terms and indexes. Raft would take the
-//! entries of an old folder for those of the new cluster, and the nodes would serve different data.
+//! A cluster that is founded again with the same flags has the same name, members, terms and indexes. Raft
+//! would take the entries of an old folder for those of the new cluster, and the nodes would serve different
+//! data.
 //!
-//! The ID is agreed through the log: each node publishes it in its description (`publish`), and draws one only if no
-//! member has any. A node that has executed such an entry is *settled*, and saves the ID in its folder. Each link names the
-//! sender's [`Claim`], and the receiver decides:
+//! The ID is agreed through the log: each node publishes it in its description (`publish`), and draws one
+//! only if no member has any. A node that has executed such an entry is *settled*, and saves the ID in its
+//! folder. Each link names the sender's [`Claim`], and the receiver decides:
 //!
-//! - Two nodes that are settled on different IDs refuse each other. The one that cannot reach a majority any more halts.
-//! - A settled node follows and elects only nodes that have its ID. By leader completeness, every later leader has it.
-//! - A node halts if it has executed as much as its leader had when that settled, and has met no ID. This finds folders
-//!   of releases without IDs.
+//! - Two nodes that are settled on different IDs refuse each other. The one that cannot reach a majority any
+//!   more halts.
+//! - A settled node follows and elects only nodes that have its ID. By leader completeness, every later
+//!   leader has it.
+//! - A node halts if it has executed as much as its leader had when that settled, and has met no ID. This
+//!   finds folders of releases without IDs.
 //!
-//! Those releases send no claim, and are trusted. Left out: an old folder that is elected in the moment between the first
-//! election of a cluster and the commit of its ID.
+//! Those releases send no claim, and are trusted. Left out: an old folder that is elected in the moment
+//! between the first election of a cluster and the commit of its ID.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;

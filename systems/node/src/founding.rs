@@ -5,7 +5,8 @@ use std::io;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
-/// The file that marks a folder on which no node has run yet. It contains the name that the folder was made for.
+/// The file that marks a folder on which no node has run yet. It contains the name that the folder was made
+/// for.
 const UNSTARTED: &str = "unstarted";
 
 /// Whether a folder was written by a [`DraftFolder`], and no node has run on it since.
@@ -19,8 +20,9 @@ pub(crate) fn mark_started(folder: &Path) -> io::Result<()> {
     File::open(folder)?.sync_all()
 }
 
-/// A new data folder under a temporary name. A partial folder would look like a node without data, so it gets its name only
-/// when it is complete. Otherwise it is removed: when this value is dropped, or by the next attempt.
+/// A new data folder under a temporary name. A partial folder would look like a node without data, so it gets
+/// its name only when it is complete. Otherwise it is removed: when this value is dropped, or by the next
+/// attempt.
 #[derive(Debug)]
 pub struct DraftFolder {
     draft: PathBuf,
@@ -33,8 +35,8 @@ impl DraftFolder {
     /// # Errors
     /// The draft cannot be created.
     pub fn of(target: &Path) -> io::Result<DraftFolder> {
-        // The last step is a rename, which can neither follow a link nor replace a mount point. Without a trailing slash,
-        // or the draft would be inside the folder.
+        // The last step is a rename, which can neither follow a link nor replace a mount point. Without a
+        // trailing slash, or the draft would be inside the folder.
         let target: PathBuf = fs::canonicalize(target).unwrap_or_else(|_| target.components().collect());
         let device = |folder: &Path| fs::metadata(folder).map(|metadata| metadata.dev()).ok();
         if device(&target).is_some_and(|own| Some(own) != device(&target.join(".."))) {

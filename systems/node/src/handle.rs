@@ -123,8 +123,8 @@ impl<M: StateMachine> Handle<M> {
         Some(levels::advice(&self.known_members(), member))
     }
 
-    /// Checks that the peer ports of all members are [protected](crate::Security::check_peer_port). For the other
-    /// members, this relies on what they published when they last ran.
+    /// Checks that the peer ports of all members are [protected](crate::Security::check_peer_port). For the
+    /// other members, this relies on what they published when they last ran.
     pub fn check_peer_ports(&self) -> Result<(), OpenPeerPortError> {
         self.peer_port.clone()?;
         let members = self.known_members();
@@ -170,7 +170,8 @@ impl<M: StateMachine> Handle<M> {
         answer.await.ok()
     }
 
-    /// Takes a snapshot on this node, and removes the files that it makes obsolete. The node keeps serving meanwhile.
+    /// Takes a snapshot on this node, and removes the files that it makes obsolete. The node keeps serving
+    /// meanwhile.
     pub async fn reclaim(&self, amount: Reclaim) -> Result<(), ReclaimError> {
         let (reply, response) = oneshot::channel();
         self.queue.send(Request::Reclaim(amount, reply)).await.map_err(|_| ReclaimError::Stopped)?;

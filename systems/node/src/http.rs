@@ -1,7 +1,7 @@
 //! Serves gRPC on a listener.
 //!
-//! Nothing here is generic, and futures are boxed. Otherwise the whole HTTP/2 library would be compiled again in each
-//! server.
+//! Nothing here is generic, and futures are boxed. Otherwise the whole HTTP/2 library would be compiled again
+//! in each server.
 
 use std::io;
 use std::pin::Pin;

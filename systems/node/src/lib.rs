@@ -1,27 +1,28 @@
-//! The runtime shared by `raft-node`, `cache-server` and `event-store`. It provides the event loop, timers, peer
-//! connections, the admin port and shutdown handling.
+//! The runtime shared by `raft-node`, `cache-server` and `event-store`. It provides the event loop, timers,
+//! peer connections, the admin port and shutdown handling.
 //!
-//! A [`Replica`](replica::Replica) is deterministic and leaves its I/O to this crate. [`start`] opens the log, and
-//! connects the replica to a clock, a disk and its peers. It returns a [`Handle`], which an API server uses to read
-//! and write. This crate treats commands as opaque bytes.
+//! A [`Replica`](replica::Replica) is deterministic and leaves its I/O to this crate. [`start`] opens the
+//! log, and connects the replica to a clock, a disk and its peers. It returns a [`Handle`], which an API
+//! server uses to read and write. This crate treats commands as opaque bytes.
 //!
 //! # Event loop
-//! A single task owns each replica. In each iteration, the task collects a limited number of ready events, and only
-//! *then* reads the clock. If it read the clock first and the process were then paused, it would handle new requests
-//! with an outdated time, and an expired lease could look valid.
+//! A single task owns each replica. In each iteration, the task collects a limited number of ready events,
+//! and only *then* reads the clock. If it read the clock first and the process were then paused, it would
+//! handle new requests with an outdated time, and an expired lease could look valid.
 //!
-//! The task passes the events to the replica, flushes once, and sends the resulting messages and replies. Under
-//! load, hundreds of calls share one write, one sync and one message per peer. A busy leader also delays writes
-//! briefly to form larger batches (`batching`).
+//! The task passes the events to the replica, flushes once, and sends the resulting messages and replies.
+//! Under load, hundreds of calls share one write, one sync and one message per peer. A busy leader also
+//! delays writes briefly to form larger batches (`batching`).
 //!
-//! All tasks run on the async runtime that calls [`start`]. Our servers use a single-threaded runtime. On small
-//! machines, one thread is up to 1.7 times faster than two, because passing a request between threads costs more
-//! than serving it. Disk writes run on their own thread, so that a slow sync doesn't delay heartbeats.
+//! All tasks run on the async runtime that calls [`start`]. Our servers use a single-threaded runtime. On
+//! small machines, one thread is up to 1.7 times faster than two, because passing a request between threads
+//! costs more than serving it. Disk writes run on their own thread, so that a slow sync doesn't delay
+//! heartbeats.
 //!
 //! # Bounded queues
 //! Client calls and peer messages share one bounded queue. When that queue is full, a new client call fails
-//! immediately, and the node stops reading from its peers. Each peer's send queue then fills up, and the peer drops
-//! its oldest messages.
+//! immediately, and the node stops reading from its peers. Each peer's send queue then fills up, and the peer
+//! drops its oldest messages.
 //!
 //! # Members
 //! The membership, including each member's address, is stored in the log.
@@ -33,12 +34,12 @@
 //! - `cluster_id` rejects a data directory that belongs to another cluster.
 //!
 //! # Commands
-//! The `local` module implements the `cluster` command for all three servers. The `status` module prints the members of
-//! a running cluster.
+//! The `local` module implements the `cluster` command for all three servers. The `status` module prints the
+//! members of a running cluster.
 //!
 //! # Security
-//! Each port can use [`tls`] with client certificates, and the peer port can require a [`Password`]. Each server
-//! has its own users and permissions, and uses [`credentials`] to check their passwords.
+//! Each port can use [`tls`] with client certificates, and the peer port can require a [`Password`]. Each
+//! server has its own users and permissions, and uses [`credentials`] to check their passwords.
 #![forbid(unsafe_code)]
 
 mod accept;

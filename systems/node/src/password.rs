@@ -4,7 +4,8 @@
 //! node without a password sends no digest, and rejects callers that send one. Otherwise, its links would
 //! work in only one direction.
 //!
-//! Without [TLS](crate::tls), a host that reads the traffic or listens at a member's address can reuse the digest.
+//! Without [TLS](crate::tls), a host that reads the traffic or listens at a member's address can reuse the
+//! digest.
 
 use std::fmt;
 

@@ -29,8 +29,8 @@ impl Default for Security {
     }
 }
 
-/// A peer port accepts calls from hosts that aren't nodes. A peer can read and write all data, so that would bypass
-/// authentication.
+/// A peer port accepts calls from hosts that aren't nodes. A peer can read and write all data, so that would
+/// bypass authentication.
 #[derive(Clone, Debug, thiserror::Error)]
 #[error("authentication needs protected peer ports, but {0}")]
 pub struct OpenPeerPortError(Exposure);
@@ -61,8 +61,8 @@ impl OpenPeerPortError {
 }
 
 impl Security {
-    /// Checks that a peer port at this address is on loopback, or requires a password or a certificate that clients
-    /// don't have.
+    /// Checks that a peer port at this address is on loopback, or requires a password or a certificate that
+    /// clients don't have.
     pub fn check_peer_port(&self, listener: SocketAddr) -> Result<(), OpenPeerPortError> {
         if listener.ip().to_canonical().is_loopback() || self.password.digest().is_some() {
             return Ok(());

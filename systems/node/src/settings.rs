@@ -1,7 +1,7 @@
 //! Turns the configuration of another server, such as etcd or Redis, into flags.
 //!
-//! A setting becomes the flag of the same name, unless the command line has that flag. The server decides what happens to
-//! the others.
+//! A setting becomes the flag of the same name, unless the command line has that flag. The server decides
+//! what happens to the others.
 
 use std::ffi::OsString;
 use std::fs::File;

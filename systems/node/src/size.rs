@@ -1,6 +1,7 @@
 //! Sizes on the command line.
 
-/// Parses a number of bytes as Redis writes it: `k`, `m` and `g` are powers of 1000, `kb`, `mb` and `gb` of 1024.
+/// Parses a number of bytes as Redis writes it: `k`, `m` and `g` are powers of 1000, `kb`, `mb` and `gb`
+/// of 1024.
 ///
 /// # Errors
 /// The number or unit is invalid, or the size overflows `u64`.

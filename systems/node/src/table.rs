@@ -30,7 +30,8 @@ fn align(cells: &[String], widths: &[usize]) -> String {
     line.trim_end().to_owned()
 }
 
-/// Escapes the characters that a terminal would interpret, including those that reverse the direction of text.
+/// Escapes the characters that a terminal would interpret, including those that reverse the direction of
+/// text.
 pub(crate) fn escape(text: &str) -> String {
     let mut escaped = String::with_capacity(text.len());
     for character in text.chars() {

@@ -41,8 +41,8 @@ pub struct Named<S>(S, &'static str);
 
 type Response = http::Response<Body>;
 
-/// The future response, the request's path and the server's name. They are joined without a box, whose allocation
-/// for each call would be measurable.
+/// The future response, the request's path and the server's name. They are joined without a box, whose
+/// allocation for each call would be measurable.
 type Asked<F, E> = Map<Join<F, Ready<Context>>, fn((Result<Response, E>, Context)) -> Result<Response, E>>;
 type Answer<F, E> = Either<Asked<F, E>, Ready<Result<Response, E>>>;
 /// The request's path (`None` for a `GET`), and the server's name.

@@ -31,8 +31,8 @@ pub trait Projection: Send + Sync + 'static {
 
 /// A program's Rust projections, by name. A definition selects one with `code = "NAME"`.
 ///
-/// If you change what a projection computes, give it a new name, such as `orders-2`. Otherwise nodes with the old and the
-/// new program have different states.
+/// If you change what a projection computes, give it a new name, such as `orders-2`. Otherwise nodes with the
+/// old and the new program have different states.
 #[derive(Clone, Default)]
 pub struct Codes(BTreeMap<String, Code>);
 

@@ -204,7 +204,8 @@ impl Fold {
         rows.take_while(|(key, _)| scope.has(key))
     }
 
-    /// Whether a state file is due. That depends on the events alone, so it is due at the same positions on every node.
+    /// Whether a state file is due. That depends on the events alone, so it is due at the same positions on
+    /// every node.
     pub fn is_file_due(&self) -> bool {
         let Scanned { events, bytes, last_file, least } = self.since_file;
         events >= least && bytes >= LEAST_BYTES * last_file
@@ -221,14 +222,15 @@ impl Fold {
         !version.definition.emits() || version.continues(self.position, self.version.emits.after)
     }
 
-    /// Checks whether a definition can replace this version without losing or repeating emitted events. `paused_at` is the
-    /// position at which this version was paused, if it is.
+    /// Checks whether a definition can replace this version without losing or repeating emitted events.
+    /// `paused_at` is the position at which this version was paused, if it is.
     ///
     /// # Errors
     /// The replacement is unsafe. The message explains what to change.
     pub fn check_successor(&self, new: &Definition, paused_at: Option<u64>) -> Result<(), String> {
         let old = self.definition();
-        // The new version would wait until the old one has emitted all its events, which no node may be able to do.
+        // The new version would wait until the old one has emitted all its events, which no node may be able
+        // to do.
         if self.is_too_large && old.emits() {
             return Err("the current version has stopped at the memory limit of this node, and other nodes may have emitted more events. Restart this node with a higher --max-projection-state, or delete the projection and create it again with `emit_from`".to_owned());
         }
@@ -320,7 +322,8 @@ impl Fold {
                 self.change(key, field, change);
             }
         }
-        // This output still had to be computed, because an error in it decides whether a rule skips the event.
+        // This output still had to be computed, because an error in it decides whether a rule skips the
+        // event.
         if event.position <= self.version.emits.scavenged_upto {
             return Vec::new();
         }

@@ -1,8 +1,8 @@
 //! Projections, which compute state by processing all events in order.
 //!
-//! An event store records what happened. A projection derives the current state from those events, such as the
-//! balance of each account. It keeps a *record* for each key, and each event can update some of the records. The
-//! state depends only on the events, so it is the same on every node and can always be rebuilt.
+//! An event store records what happened. A projection derives the current state from those events, such as
+//! the balance of each account. It keeps a *record* for each key, and each event can update some of the
+//! records. The state depends only on the events, so it is the same on every node and can always be rebuilt.
 //!
 //! A [`Definition`] is a TOML document:
 //!
@@ -26,12 +26,12 @@
 //!
 //! A fold doesn't have to start at the first event. It can resume from a state that [`state_file`] has saved.
 //!
-//! Definitions can change while the event store is running. The [`Registry`] tracks the current projections, and
-//! the [`Runner`] applies new events to all of them. [`past`] serves queries about earlier states, and [`verify`]
-//! checks the stored data.
+//! Definitions can change while the event store is running. The [`Registry`] tracks the current projections,
+//! and the [`Runner`] applies new events to all of them. [`past`] serves queries about earlier states, and
+//! [`verify`] checks the stored data.
 //!
-//! A projection can also *emit* events to its own output stream. Each event is emitted exactly once. To write a
-//! projection in Rust, see [`Projection`].
+//! A projection can also *emit* events to its own output stream. Each event is emitted exactly once. To write
+//! a projection in Rust, see [`Projection`].
 //!
 //! Use [`Runner::with_most_memory`] to limit how much memory a projection's state uses.
 //!

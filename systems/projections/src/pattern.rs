@@ -25,8 +25,8 @@ impl Pattern {
     }
 }
 
-/// Whether one of the patterns matches. Names that begin with `$` belong to the event store itself: they only match
-/// patterns that begin with `$`, too.
+/// Whether one of the patterns matches. Names that begin with `$` belong to the event store itself: they only
+/// match patterns that begin with `$`, too.
 pub(crate) fn is_selected(patterns: &[Pattern], name: &[u8]) -> bool {
     let is_internal = name.starts_with(b"$");
     if patterns.is_empty() {

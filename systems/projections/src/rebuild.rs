@@ -1,12 +1,13 @@
 //! Rebuilds a projection by replaying all events from the start, without using its state files.
 //!
-//! A rebuild is requested by an event in `$projections`, so every node does it, even one that was down at the time. The
-//! node replays the events into a second state while the first keeps answering queries and emitting events. When both
-//! have the same position, the second replaces the first. The events that the replay emits are only counted: the first
-//! state has emitted them already, so none is emitted twice.
+//! A rebuild is requested by an event in `$projections`, so every node does it, even one that was down at the
+//! time. The node replays the events into a second state while the first keeps answering queries and emitting
+//! events. When both have the same position, the second replaces the first. The events that the replay emits
+//! are only counted: the first state has emitted them already, so none is emitted twice.
 //!
-//! The replay only stages its state files, so a failed rebuild changes nothing. At the end, they replace the old ones, and
-//! the node records the request as done. A node that crashes before that finds the request again, and starts over.
+//! The replay only stages its state files, so a failed rebuild changes nothing. At the end, they replace the
+//! old ones, and the node records the request as done. A node that crashes before that finds the request
+//! again, and starts over.
 
 use std::collections::BTreeSet;
 
@@ -37,7 +38,8 @@ pub enum RebuildError {
     /// The replay could not apply an event that the previous state includes.
     #[error("the replay {0}")]
     Stopped(Failure),
-    /// The replay emitted a different number of events from the previous state, so it cannot continue the output stream.
+    /// The replay emitted a different number of events from the previous state, so it cannot continue the
+    /// output stream.
     #[error(
         "the replay emits {replayed} events, but the projection has emitted {emitted}; use `projection replace` after changing its code"
     )]

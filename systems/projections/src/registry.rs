@@ -58,8 +58,8 @@ pub struct Named {
 }
 
 impl Named {
-    /// Creates the event for [`STREAM`] that makes every node rebuild this version from the first event. It has no effect
-    /// unless the version is the current one.
+    /// Creates the event for [`STREAM`] that makes every node rebuild this version from the first event. It
+    /// has no effect unless the version is the current one.
     pub fn rebuild_request(&self, id: EventId) -> NewEvent {
         let kind = Bytes::from_static(REBUILD_REQUESTED);
         let data = serde_json::json!(self).to_string().into();
@@ -192,8 +192,8 @@ impl Registry {
         }
     }
 
-    /// All versions: those that answer queries, those that are being built, and replaced ones that may have events left to
-    /// emit.
+    /// All versions: those that answer queries, those that are being built, and replaced ones that may have
+    /// events left to emit.
     pub fn versions(&self) -> impl Iterator<Item = &Version> {
         let known = self.entries.values().flat_map(|entry| [Some(&entry.current), entry.next.as_ref()]);
         known.flatten().chain(self.retired.values())

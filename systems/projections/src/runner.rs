@@ -111,13 +111,15 @@ impl<S: Storage> Runner<S> {
         self.running.get(id).map_or(0, |running| running.outbox.len())
     }
 
-    /// The latest rebuild of this version: the position of the event that requested it, and its progress on this node.
+    /// The latest rebuild of this version: the position of the event that requested it, and its progress on
+    /// this node.
     pub fn rebuild(&self, id: &Id) -> Option<(u64, RebuildState)> {
         let rebuild = self.running.get(id)?.rebuild.as_ref()?;
         Some((rebuild.request, rebuild.state()))
     }
 
-    /// Writes a state file of this version now, and returns its position. This does not change when the next one is due.
+    /// Writes a state file of this version now, and returns its position. This does not change when the next
+    /// one is due.
     ///
     /// # Errors
     /// The version is gone or has stopped, or the file cannot be written.
@@ -145,8 +147,8 @@ impl<S: Storage> Runner<S> {
             || self.running.values().any(|running| !running.outbox.is_empty())
     }
 
-    /// Whether all projections include the events up to this position, or up to where they were paused, and all emitted events
-    /// are stored.
+    /// Whether all projections include the events up to this position, or up to where they were paused, and
+    /// all emitted events are stored.
     pub fn is_settled(&self, position: u64) -> bool {
         let is_done = |id: &Id| {
             let Some(Running { fold, outbox, .. }) = self.running.get(id) else { return true };
@@ -330,7 +332,8 @@ impl<S: Storage> Runner<S> {
 }
 
 impl Running {
-    /// Whether nothing holds the projection up: it has not failed, and has no state file or emitted events to store first.
+    /// Whether nothing holds the projection up: it has not failed, and has no state file or emitted events to
+    /// store first.
     fn can_continue(&self) -> bool {
         let is_held = self.fold.is_file_due() || self.outbox.is_full();
         self.fold.failure().is_none() && !is_held && !self.has_reached_end()

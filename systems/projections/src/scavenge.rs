@@ -1,12 +1,13 @@
 //! Finds out how a [scavenge](events::Scavenge) changes a projection, and keeps its output exactly-once.
 //!
-//! A version is affected if it would have done anything different for an erased or redacted event. Comparing only the
-//! final states isn't enough, because queries can ask for past states too.
+//! A version is affected if it would have done anything different for an erased or redacted event. Comparing
+//! only the final states isn't enough, because queries can ask for past states too.
 //!
-//! After a restore, nodes replay all events, and the nth emitted event must have revision n in the output stream. With
-//! an input missing, the replay would count too few, and would mistake new output for events that are already stored. So
-//! the scavenge records a checkpoint: the replay emits nothing up to that position, and continues from the recorded
-//! count. The version keeps its output stream, so the consumers of that stream don't have to change.
+//! After a restore, nodes replay all events, and the nth emitted event must have revision n in the output
+//! stream. With an input missing, the replay would count too few, and would mistake new output for events
+//! that are already stored. So the scavenge records a checkpoint: the replay emits nothing up to that
+//! position, and continues from the recorded count. The version keeps its output stream, so the consumers of
+//! that stream don't have to change.
 
 use std::fmt;
 
@@ -81,7 +82,8 @@ impl ScavengeImpact {
         }
         self.track_earlier_output(event, is_altered);
         let emitted = self.old.apply_stored(old_view, event);
-        // The new state has counted fewer emitted events, so it would mistake valid output for foreign events.
+        // The new state has counted fewer emitted events, so it would mistake valid output for foreign
+        // events.
         let is_output = event.stream == self.output_stream;
         let stops_old = self.old.failure().is_some_and(|failure| failure.position == event.position);
         if let Some(new) = &mut self.new
@@ -104,8 +106,8 @@ impl ScavengeImpact {
         }
     }
 
-    /// Finds output for erased events that was emitted before an earlier scavenge. A replay can't number that output, so
-    /// it is recognized by its metadata.
+    /// Finds output for erased events that was emitted before an earlier scavenge. A replay can't number that
+    /// output, so it is recognized by its metadata.
     fn track_earlier_output(&mut self, event: &Event, is_altered: bool) {
         let window = self.old.version().emits;
         if event.stream == self.output_stream {
@@ -139,8 +141,8 @@ impl ScavengeImpact {
         self.new.is_some()
     }
 
-    /// Returns the event that this version needs in [`Scavenge::finish`](events::Scavenge::finish), if any. Call this
-    /// after comparing all events.
+    /// Returns the event that this version needs in [`Scavenge::finish`](events::Scavenge::finish), if any.
+    /// Call this after comparing all events.
     ///
     /// # Errors
     /// The effect can't be computed here, or emitted events would be lost.
@@ -167,8 +169,8 @@ impl ScavengeImpact {
         Ok(Some((STREAM, SCAVENGED, serde_json::json!(self.checkpoint).to_string())))
     }
 
-    /// Returns the output stream if it keeps events that were emitted for erased events, and the revision after the last
-    /// such event.
+    /// Returns the output stream if it keeps events that were emitted for erased events, and the revision
+    /// after the last such event.
     pub fn surviving_output(&self) -> Option<(&str, u64)> {
         (self.derived_end > self.erased_end).then_some((&self.output_stream, self.derived_end))
     }

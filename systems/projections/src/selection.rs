@@ -1,4 +1,5 @@
-//! Reads some values from a JSON document and skips all others, which is several times as fast as reading everything.
+//! Reads some values from a JSON document and skips all others, which is several times as fast as reading
+//! everything.
 
 use std::fmt;
 

@@ -1,7 +1,8 @@
-//! State files: the state of a projection at one position, so that events before it need not be applied again.
+//! State files: the state of a projection at one position, so that events before it need not be applied
+//! again.
 //!
-//! The content depends on the events and the definition alone, so it is the same on every node. All numbers are
-//! little-endian:
+//! The content depends on the events and the definition alone, so it is the same on every node. All numbers
+//! are little-endian:
 //!
 //! ```text
 //! header   magic "evt-proj", version u16, SHA-256 of the definition (32), position u64, id (16) and time u64 (ns) of the
@@ -13,8 +14,8 @@
 //!          and footer so far u32, magic "evt-last"
 //! ```
 //!
-//! The *digest* is the SHA-256 of the position, the number of emitted events in version 2, and all records. Nodes with equal
-//! states have equal digests.
+//! The *digest* is the SHA-256 of the position, the number of emitted events in version 2, and all records.
+//! Nodes with equal states have equal digests.
 //!
 //! A file has version 2 if the projection can emit events.
 

@@ -39,14 +39,14 @@ pub trait Storage {
     /// Removes the files of all versions that are gone.
     fn retain(&self, is_gone: &dyn Fn(&str, u64) -> bool);
 
-    /// The request that was last passed to [`finish_rebuild`](Storage::finish_rebuild) for a version. By default it is not
-    /// remembered, so a rebuild is repeated after every restart.
+    /// The request that was last passed to [`finish_rebuild`](Storage::finish_rebuild) for a version. By
+    /// default it is not remembered, so a rebuild is repeated after every restart.
     fn last_rebuild(&self, _id: &Id) -> Option<u64> {
         None
     }
 
-    /// Writes a file of a rebuild. It stays invisible until [`finish_rebuild`](Storage::finish_rebuild), because the
-    /// rebuild may still fail. By default, it is discarded.
+    /// Writes a file of a rebuild. It stays invisible until [`finish_rebuild`](Storage::finish_rebuild),
+    /// because the rebuild may still fail. By default, it is discarded.
     ///
     /// # Errors
     /// The file cannot be written.
@@ -54,8 +54,8 @@ pub trait Storage {
         content(&mut io::sink()).map(drop)
     }
 
-    /// Replaces the files of a version with those that were staged at these positions, and then records that the rebuild
-    /// with this request is done. By default, it removes all files of the version.
+    /// Replaces the files of a version with those that were staged at these positions, and then records that
+    /// the rebuild with this request is done. By default, it removes all files of the version.
     ///
     /// # Errors
     /// A file cannot be removed, or the request cannot be recorded.
@@ -75,7 +75,8 @@ pub enum SnapshotError {
     /// The projection has failed.
     #[error("it has {0}")]
     Stopped(Failure),
-    /// The output stream contains an event that the projection did not emit, so the state could not be continued.
+    /// The output stream contains an event that the projection did not emit, so the state could not be
+    /// continued.
     #[error("its output stream contains an event that it did not emit")]
     OutputBlocked,
     /// The file cannot be written.

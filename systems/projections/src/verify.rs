@@ -1,4 +1,5 @@
-//! Compares all stored data with a replay of the events: event files, streams, projection states and their output.
+//! Compares all stored data with a replay of the events: event files, streams, projection states and their
+//! output.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::io;
@@ -157,8 +158,8 @@ impl Replay {
     }
 }
 
-/// Checks everything, and returns a report. `live` has the current states of projections. `progress` receives the
-/// position up to which events were checked, and returns whether to continue.
+/// Checks everything, and returns a report. `live` has the current states of projections. `progress` receives
+/// the position up to which events were checked, and returns whether to continue.
 ///
 /// # Errors
 /// Returns the first inconsistency or read error.

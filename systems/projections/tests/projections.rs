@@ -170,7 +170,8 @@ fn rule_can_set_a_constant() {
     assert_eq!(record(&fold, "all"), r#"{"state":"open"}"#);
 }
 
-/// Counts the points of each player, and emits an event for each full hundred. Older events have `points` in tens.
+/// Counts the points of each player, and emits an event for each full hundred. Older events have `points` in
+/// tens.
 struct Points;
 
 impl Projection for Points {

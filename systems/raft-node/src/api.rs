@@ -134,8 +134,8 @@ impl<M: Backend> Api<M> {
         }
     }
 
-    /// Runs a check on this node's copy of the users and roles. The copy may lack a recent login or grant, so the node
-    /// catches up before it rejects a caller.
+    /// Runs a check on this node's copy of the users and roles. The copy may lack a recent login or grant, so
+    /// the node catches up before it rejects a caller.
     pub(crate) async fn authorize(
         &self,
         caller: &Caller,
@@ -172,7 +172,8 @@ impl<M: Backend> Api<M> {
             let id = self.scoped_request_id(recorded, given_id)?;
             let reply = self.propose(entry, id).await?;
 
-            // This node didn't know yet that authentication is on. The entry had no effect, so it is safe to try again.
+            // This node didn't know yet that authentication is on. The entry had no effect, so it is safe to
+            // try again.
             if recorded != caller && matches!(reply, AuthReply::Rejected(_)) {
                 is_auth_enabled = true;
                 continue;
@@ -187,7 +188,8 @@ impl<M: Backend> Api<M> {
         self.handle.write(encode_command(&caller, command), None).await;
     }
 
-    /// Gives each user separate request IDs. Otherwise, repeating another user's ID would return their response.
+    /// Gives each user separate request IDs. Otherwise, repeating another user's ID would return their
+    /// response.
     fn scoped_request_id(&self, caller: &Caller, id: Given) -> Result<Given, Status> {
         if id == Given::Nothing || *caller == Caller::Anonymous {
             return Ok(id);

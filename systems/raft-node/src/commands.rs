@@ -10,7 +10,8 @@ use node::tls::ClientFlags;
 use node::{BasicLogin, ClusterStatus};
 use tonic::transport::Uri;
 
-/// Commands for a running cluster. [`Offline`](crate::args::Offline) is released, so they have their own type.
+/// Commands for a running cluster. [`Offline`](crate::args::Offline) is released, so they have their own
+/// type.
 #[derive(clap::Subcommand)]
 pub(crate) enum Command {
     /// Run a cluster on this machine, and kill, pause, add or remove its nodes

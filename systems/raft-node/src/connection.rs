@@ -23,7 +23,8 @@ const CHECK_EVERY: Duration = Duration::from_secs(10);
 /// The minimum number of bytes that a client must read between checks, unless fewer were pending.
 const LEAST: usize = 1 << 20;
 
-/// A client's connection. Its bytes are counted, and a client that does not read its responses is disconnected.
+/// A client's connection. Its bytes are counted, and a client that does not read its responses is
+/// disconnected.
 #[derive(Debug)]
 pub(crate) struct Connection<S> {
     socket: S,

@@ -1,16 +1,16 @@
 //! The `raft-node` server, a replicated key-value store with the etcd v3 API.
 //!
-//! Other crates provide consensus ([`raft`]), the store ([`kv`]), the log ([`replica`]) and networking ([`node`]).
-//! This crate adds etcd's flags ([`args`]), messages ([`mapping`]), errors ([`refusal`]) and services ([`api`]).
-//! `etcdctl` and other etcd clients work unmodified, and the harness tests this server and etcd with the same
-//! adapter.
+//! Other crates provide consensus ([`raft`]), the store ([`kv`]), the log ([`replica`]) and networking
+//! ([`node`]). This crate adds etcd's flags ([`args`]), messages ([`mapping`]), errors ([`refusal`]) and
+//! services ([`api`]). `etcdctl` and other etcd clients work unmodified, and the harness tests this server
+//! and etcd with the same adapter.
 //!
-//! The server implements `KV`, `Watch`, `Lease`, `Lock`, `Election`, `Cluster`, `Auth`, gRPC health checks, and all of
-//! `Maintenance` except `Downgrade`. `gateway` also serves the API as JSON over HTTP. Any other method returns an
-//! `Unimplemented` error that includes the method's name.
+//! The server implements `KV`, `Watch`, `Lease`, `Lock`, `Election`, `Cluster`, `Auth`, gRPC health checks,
+//! and all of `Maintenance` except `Downgrade`. `gateway` also serves the API as JSON over HTTP. Any other
+//! method returns an `Unimplemented` error that includes the method's name.
 //!
-//! [`recover`] works offline, and creates a new single-node cluster from the data directory of a stopped node.
-//! `commands` implements the `cluster` and `status` subcommands.
+//! [`recover`] works offline, and creates a new single-node cluster from the data directory of a stopped
+//! node. `commands` implements the `cluster` and `status` subcommands.
 //!
 //! Each port can use TLS with client certificates (`tls`). `auth` checks users and their permissions.
 #![forbid(unsafe_code)]

@@ -108,7 +108,8 @@ pub(crate) struct Unsent {
     taken: AtomicUsize,
     /// The limit on this connection's long-running calls.
     pub(crate) long_calls: LongCalls,
-    /// The other end of the connection. It is kept here because each request carries only one value from its connection.
+    /// The other end of the connection. It is kept here because each request carries only one value from its
+    /// connection.
     pub(crate) client: Client,
 }
 

@@ -1,7 +1,7 @@
 //! etcd's health endpoints for Kubernetes probes: `/livez`, `/readyz` and `/health`.
 //!
-//! A node is *live* if it answers from its own state; otherwise a restart may help. It is *ready* if it can serve
-//! clients. A store at its quota is ready, since clients must be able to delete keys.
+//! A node is *live* if it answers from its own state; otherwise a restart may help. It is *ready* if it can
+//! serve clients. A store at its quota is ready, since clients must be able to delete keys.
 
 use std::fmt::Write as _;
 

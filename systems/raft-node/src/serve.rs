@@ -126,8 +126,8 @@ pub(crate) async fn serve_secured(
         source => ServeError::Start { folder, source },
     })?;
 
-    // No client may be served before the authenticator has the users from the snapshot. The event loop runs its hooks
-    // before it handles any request, so a round trip through it is enough.
+    // No client may be served before the authenticator has the users from the snapshot. The event loop runs
+    // its hooks before it handles any request, so a round trip through it is enough.
     handle.inspect(|_| ()).await;
     let mut exposed = Box::pin(peer_port_exposed(&plan, &ports, &authenticator));
     if let Some(error) = (&mut exposed).now_or_never() {

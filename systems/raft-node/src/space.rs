@@ -55,8 +55,8 @@ pub(crate) async fn reclaim(node: &Handle<impl Machine>, amount: Reclaim) -> Res
     result
 }
 
-/// By default, mimalloc only returns whole huge pages of 2 MiB, which is faster. But after a large compaction, a few
-/// small allocations would then keep hundreds of megabytes.
+/// By default, mimalloc only returns whole huge pages of 2 MiB, which is faster. But after a large
+/// compaction, a few small allocations would then keep hundreds of megabytes.
 #[cfg(feature = "mimalloc")]
 fn allow_small_purges() {
     const MIN_PURGE_KIB: std::ffi::c_long = 64;

@@ -1,7 +1,7 @@
 //! etcd's flags for TLS. As in etcd, the scheme of an address says whether its port has TLS.
 //!
-//! Unlike etcd, a node refuses to start with certificates that no port uses, and names each port that stays open
-//! beside those with TLS.
+//! Unlike etcd, a node refuses to start with certificates that no port uses, and names each port that stays
+//! open beside those with TLS.
 
 use std::path::PathBuf;
 
@@ -241,8 +241,8 @@ impl Ports {
         self.clients.as_ref().filter(|_| is_https(&listen.url))
     }
 
-    /// Logs each port at which any caller can read and change data. Without any certificate, that is expected on
-    /// loopback.
+    /// Logs each port at which any caller can read and change data. Without any certificate, that is expected
+    /// on loopback.
     pub(crate) fn warn_of_open(&self, plan: &Plan, is_auth_enabled: bool) {
         // With authentication, no port is open. But the credentials can still be read on the network.
         if is_auth_enabled {

@@ -98,8 +98,8 @@ impl WatchStream {
         }
     }
 
-    /// Returns the next messages, possibly none, and the permissions as of their revision. The messages are lost if this is
-    /// cancelled.
+    /// Returns the next messages, possibly none, and the permissions as of their revision. The messages are
+    /// lost if this is cancelled.
     pub(crate) async fn take(&self) -> Result<(Vec<Notice>, Access), Status> {
         let take = |watchers: &mut Watchers, machine: &AuthStore, stream| {
             (watchers.take(machine.store(), stream), machine.access().clone())

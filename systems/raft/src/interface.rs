@@ -1,11 +1,12 @@
 //! The inputs and outputs of the Raft core.
 //!
-//! The core does no I/O. The caller owns the disk, network, clock and random number generator. It passes each event
-//! to `Raft::step` as an [`Input`], and then performs the actions in the [`Output`].
+//! The core does no I/O. The caller owns the disk, network, clock and random number generator. It passes each
+//! event to `Raft::step` as an [`Input`], and then performs the actions in the [`Output`].
 //!
-//! Raft is only safe if some messages wait for the disk. For example, a node that sent a vote before persisting it
-//! could crash and then vote again in the same term. An [`Output`] therefore has two lists of messages. The caller
-//! can send `send_now` immediately, but must hold `send_after` until every write requested so far is durable.
+//! Raft is only safe if some messages wait for the disk. For example, a node that sent a vote before
+//! persisting it could crash and then vote again in the same term. An [`Output`] therefore has two lists of
+//! messages. The caller can send `send_now` immediately, but must hold `send_after` until every write
+//! requested so far is durable.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -45,8 +46,9 @@ pub struct Persist {
 /// A timer that the caller runs for the core. Starting a timer that is already running resets its deadline.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum Timer {
-    /// The election timeout. When it fires, a follower or candidate starts an election, and a leader checks that a
-    /// quorum still responds. The caller picks each duration at random from the configured range (§5.2).
+    /// The election timeout. When it fires, a follower or candidate starts an election, and a leader checks
+    /// that a quorum still responds. The caller picks each duration at random from the configured range
+    /// (§5.2).
     Election,
     /// The interval between the leader's heartbeats.
     Heartbeat,
@@ -78,7 +80,8 @@ pub enum Input {
         /// The new leader, or `None` to pick the voter with the longest log.
         to: Option<NodeId>,
     },
-    /// A snapshot of the state machine at this index is on disk, so the log can be compacted up to the index (§7).
+    /// A snapshot of the state machine at this index is on disk, so the log can be compacted up to the index
+    /// (§7).
     Snapshotted(Index),
     /// The snapshot that [`Output::fetch`] asked for is on disk.
     Fetched(Checkpoint),
@@ -99,11 +102,11 @@ pub struct Offer {
 pub struct Output {
     /// Messages that can be sent without waiting for the disk, such as a leader's appends and heartbeats.
     pub send_now: Vec<Envelope>,
-    /// Writes to make durable, in order. The caller reports their completion with [`Input::Persisted`]. The caller can
-    /// collect the writes of several steps in one `Output`, and then sync them together.
+    /// Writes to make durable, in order. The caller reports their completion with [`Input::Persisted`]. The
+    /// caller can collect the writes of several steps in one `Output`, and then sync them together.
     pub persist: Vec<Persist>,
-    /// Messages to send once every write in this output and in earlier outputs is durable. These are votes, vote
-    /// requests and append acknowledgments.
+    /// Messages to send once every write in this output and in earlier outputs is durable. These are votes,
+    /// vote requests and append acknowledgments.
     pub send_after: Vec<Envelope>,
     /// The checkpoint of a snapshot to load into the state machine. The caller must load it before applying
     /// entries.
@@ -117,8 +120,8 @@ pub struct Output {
     pub answer: Vec<Answer>,
     /// Timers to start or restart.
     pub arm: Timers,
-    /// An inconsistency that can't occur in a correct cluster. The caller must stop the node. It must not restart
-    /// the node automatically, since the same inconsistency would occur again.
+    /// An inconsistency that can't occur in a correct cluster. The caller must stop the node. It must not
+    /// restart the node automatically, since the same inconsistency would occur again.
     pub halt: Option<Diverged>,
 }
 
@@ -132,16 +135,16 @@ pub enum Answer {
         /// The log entry that holds the request.
         entry: EntryId,
     },
-    /// The request was forwarded to the leader. If a forwarded proposal is committed, it appears in `apply`. If the
-    /// message is lost, the core neither retries it nor reports the loss.
+    /// The request was forwarded to the leader. If a forwarded proposal is committed, it appears in `apply`.
+    /// If the message is lost, the core neither retries it nor reports the loss.
     Forwarded {
         /// The request.
         id: RequestId,
         /// The node that the request was forwarded to.
         to: NodeId,
     },
-    /// The request was rejected. A forwarded proposal may still be committed after a rejection, because the network
-    /// may have duplicated the message, and the leader may accept the other copy.
+    /// The request was rejected. A forwarded proposal may still be committed after a rejection, because the
+    /// network may have duplicated the message, and the leader may accept the other copy.
     Refused {
         /// The request.
         id: RequestId,
@@ -208,23 +211,24 @@ pub enum Unchanged {
     /// The learner's log is too far behind to make it a voter.
     #[error("{0} has not caught up with the leader")]
     Behind(NodeId),
-    /// Too few voters in the proposed membership have responded recently, so the cluster couldn't commit anything
-    /// after the change.
+    /// Too few voters in the proposed membership have responded recently, so the cluster couldn't commit
+    /// anything after the change.
     #[error("{heard} of the voters were heard of, and {needed} would have to decide")]
     NoQuorum {
-        /// The number of voters in the proposed membership that have responded, including this node if it is one of
-        /// them.
+        /// The number of voters in the proposed membership that have responded, including this node if it is
+        /// one of them.
         heard: u16,
         /// The size of the quorum.
         needed: u16,
     },
-    /// The request required a specific membership (see `Change::Since`), but the membership has changed since then.
+    /// The request required a specific membership (see `Change::Since`), but the membership has changed since
+    /// then.
     #[error("the membership has changed meanwhile")]
     Outdated,
 }
 
-/// An inconsistency that can't occur in a correct cluster. It means that this node or a peer has lost data from its
-/// disk. The node halts and reports the error.
+/// An inconsistency that can't occur in a correct cluster. It means that this node or a peer has lost data
+/// from its disk. The node halts and reports the error.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, thiserror::Error)]
 pub enum Diverged {
     /// A leader's append conflicts with an entry that this node knows to be committed.
@@ -267,15 +271,16 @@ pub enum Diverged {
         /// The leader's last index.
         last: Index,
     },
-    /// This node has lost entries that it acknowledged to the current leader. Either its disk was restored from an
-    /// older copy, or the disk lost synced data.
+    /// This node has lost entries that it acknowledged to the current leader. Either its disk was restored
+    /// from an older copy, or the disk lost synced data.
     #[error(
         "this node lost log entries that it acknowledged: {leader} expects entry {acknowledged}, but the log ends at {last}"
     )]
     Forgotten {
         /// The leader.
         leader: NodeId,
-        /// The commit index in the leader's heartbeat. This node had acknowledged all entries up to this index.
+        /// The commit index in the leader's heartbeat. This node had acknowledged all entries up to this
+        /// index.
         acknowledged: Index,
         /// The last index of this node's log.
         last: Index,

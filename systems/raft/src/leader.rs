@@ -1,13 +1,13 @@
-//! The leader's side of log replication: appending proposals, sending them to followers and committing them (§5.3,
-//! §5.4.2).
+//! The leader's side of log replication: appending proposals, sending them to followers and committing them
+//! (§5.3, §5.4.2).
 //!
-//! An entry is committed once a quorum has it on disk. To write in parallel with its followers, the leader sends
-//! entries before they reach its own disk (dissertation §10.2.1). It must not count itself toward the quorum until its
-//! own write is durable. See `Raft::durable`.
+//! An entry is committed once a quorum has it on disk. To write in parallel with its followers, the leader
+//! sends entries before they reach its own disk (dissertation §10.2.1). It must not count itself toward the
+//! quorum until its own write is durable. See `Raft::durable`.
 //!
-//! Replication to a quorum commits an entry only if the entry is from the leader's current term (§5.4.2). As Figure 8
-//! shows, an older entry can be stored on a majority and still be overwritten. Older entries are committed indirectly,
-//! along with a later entry from the current term.
+//! Replication to a quorum commits an entry only if the entry is from the leader's current term (§5.4.2). As
+//! Figure 8 shows, an older entry can be stored on a majority and still be overwritten. Older entries are
+//! committed indirectly, along with a later entry from the current term.
 //!
 //! Flow control for each follower is in `progress.rs`, and reads are in `read.rs`.
 
@@ -27,7 +27,8 @@ use crate::read::Reads;
 /// The state that only a leader has (Figure 2, "volatile state on leaders").
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(crate) struct Leader {
-    /// The nodes that receive the log: all other members, and removed nodes that haven't learned of their removal.
+    /// The nodes that receive the log: all other members, and removed nodes that haven't learned of their
+    /// removal.
     pub(crate) followers: BTreeMap<NodeId, Progress>,
     /// The index of the first entry in this leader's term.
     pub(crate) first_of_term: Index,
@@ -90,8 +91,8 @@ impl Raft {
         }
     }
 
-    /// Appends forwarded proposals if this node is the leader, and rejects them otherwise. Forwarding them again
-    /// could make them bounce between two nodes that each believe the other is the leader.
+    /// Appends forwarded proposals if this node is the leader, and rejects them otherwise. Forwarding them
+    /// again could make them bounce between two nodes that each believe the other is the leader.
     pub(crate) fn on_forward(&mut self, from: NodeId, proposals: Vec<Proposal>, out: &mut Output) {
         if self.leader_state().is_some() {
             self.append_proposals(Some(from), proposals, out);
@@ -134,8 +135,8 @@ impl Raft {
             return;
         }
         let entries = self.append(accepted, out);
-        // Report the new entry IDs to local clients. Forwarded proposals need no response, because the forwarding
-        // node sees their entries when it applies the log.
+        // Report the new entry IDs to local clients. Forwarded proposals need no response, because the
+        // forwarding node sees their entries when it applies the log.
         if origin.is_none() {
             out.answer.extend(entries.iter().filter_map(|(entry, request)| {
                 request.map(|request| Answer::Accepted { id: request.id, entry: *entry })
@@ -143,7 +144,8 @@ impl Raft {
         }
     }
 
-    /// Converts a client's request to an entry payload, or returns the reason why the leader can't accept it now.
+    /// Converts a client's request to an entry payload, or returns the reason why the leader can't accept it
+    /// now.
     fn payload_for(&self, wanted: Wanted) -> Result<Payload, Refusal> {
         let Standing::Leader(leader) = &self.standing else { return Err(Refusal::NotLeader) };
         if self.gives_away() {
@@ -249,13 +251,13 @@ impl Raft {
         }
     }
 
-    /// Sends an append without entries, which tells the follower the commit index. If an earlier append was lost,
-    /// the follower rejects the empty append, and the leader then resends the missing entries.
+    /// Sends an append without entries, which tells the follower the commit index. If an earlier append was
+    /// lost, the follower rejects the empty append, and the leader then resends the missing entries.
     pub(crate) fn send_empty_append(&self, to: NodeId, out: &mut Output) {
         let Standing::Leader(leader) = &self.standing else { return };
         let Some(progress) = leader.followers.get(&to) else { return };
-        // If the follower's next entry has been compacted, no append can match. `send_append` offers a snapshot in
-        // that case.
+        // If the follower's next entry has been compacted, no append can match. `send_append` offers a
+        // snapshot in that case.
         let Some(after) = self.log.id_at(progress.next.previous()) else { return };
         let nothing = Suffix::new(after, Vec::new()).expect("no entries continue any entry");
         self.send_now(to, Message::Append { suffix: nothing, commit: self.commit }, out);
@@ -267,8 +269,8 @@ impl Raft {
         if self.leader_state().is_none() {
             return;
         }
-        // A follower can only acknowledge entries that this leader sent. An index past the end of the leader's log
-        // means that data was lost.
+        // A follower can only acknowledge entries that this leader sent. An index past the end of the
+        // leader's log means that data was lost.
         if upto > last {
             Raft::halt(Diverged::AcknowledgedTooMuch { peer: from, upto, last }, out);
             return;
@@ -282,16 +284,17 @@ impl Raft {
         progress.matched(upto, base);
         self.advance_commit(out);
         self.send_append(from, out);
-        // Two steps may have been waiting for this follower to catch up: transferring leadership to it, and telling it
-        // that it has been removed from the cluster.
+        // Two steps may have been waiting for this follower to catch up: transferring leadership to it, and
+        // telling it that it has been removed from the cluster.
         self.send_timeout_now_if_ready(from, out);
         self.notify_removed(from, out);
     }
 
-    /// Handles a rejected append by retrying from an earlier entry. `probe` is the follower's last entry that could
-    /// match the leader's log.
+    /// Handles a rejected append by retrying from an earlier entry. `probe` is the follower's last entry that
+    /// could match the leader's log.
     pub(crate) fn on_diverged(&mut self, from: NodeId, after: EntryId, probe: EntryId, out: &mut Output) {
-        // If the leader has compacted the entry at `probe`, no append can match, and the follower needs a snapshot.
+        // If the leader has compacted the entry at `probe`, no append can match, and the follower needs a
+        // snapshot.
         let compacted = probe.index < self.log.base().index();
         let candidate = if compacted { probe.index } else { self.log.agree(probe).index };
         let Some(progress) = self.leader_state().and_then(|leader| leader.followers.get_mut(&from)) else {
@@ -303,15 +306,15 @@ impl Raft {
         }
     }
 
-    /// Advances the commit index to the last entry that a quorum has on disk, provided that the entry is from the
-    /// current term (§5.4.2).
+    /// Advances the commit index to the last entry that a quorum has on disk, provided that the entry is from
+    /// the current term (§5.4.2).
     pub(crate) fn advance_commit(&mut self, out: &mut Output) {
         let rules = self.rules();
         let own = self.config.id;
         let own_match = rules.own_match(self.durable(), self.log.last().index);
         let Standing::Leader(leader) = &self.standing else { return };
-        // Find the highest index that a quorum has on disk. The leader's own copy of an entry counts only once it is
-        // synced.
+        // Find the highest index that a quorum has on disk. The leader's own copy of an entry counts only
+        // once it is synced.
         let matched = |voter: NodeId| match leader.followers.get(&voter) {
             Some(progress) => progress.matched,
             None if voter == own => own_match,
@@ -334,8 +337,9 @@ impl Raft {
         self.finish_change(out);
     }
 
-    /// Sends the new commit index to the followers immediately, because clients that are connected to a follower are
-    /// waiting for it to apply their writes. A follower that needs no new entries gets an empty append.
+    /// Sends the new commit index to the followers immediately, because clients that are connected to a
+    /// follower are waiting for it to apply their writes. A follower that needs no new entries gets an empty
+    /// append.
     fn broadcast_commit(&mut self, out: &mut Output) {
         for follower in self.followers() {
             let before = out.send_now.len();
@@ -357,8 +361,8 @@ impl Raft {
         }
     }
 
-    /// Handles a heartbeat reply. If the follower is behind and hasn't acknowledged any entries since its previous
-    /// reply, an append may have been lost. The leader then sends a new append.
+    /// Handles a heartbeat reply. If the follower is behind and hasn't acknowledged any entries since its
+    /// previous reply, an append may have been lost. The leader then sends a new append.
     pub(crate) fn on_heartbeat_reply(&mut self, from: NodeId, round: u64, out: &mut Output) {
         let base = self.log.base().index();
         let last = self.log.last().index;
@@ -369,8 +373,8 @@ impl Raft {
         progress.heard = progress.heard.max(round);
         let behind = progress.silent() && progress.matched < last;
         let replicates = progress.replicates();
-        // While the follower's send window was full, the leader may have compacted the entries that the follower
-        // needs next.
+        // While the follower's send window was full, the leader may have compacted the entries that the
+        // follower needs next.
         let compacted = progress.next.previous() < base;
         // The follower is reachable, so it is worth resending anything that may have been lost.
         progress.retry();
@@ -384,8 +388,8 @@ impl Raft {
     }
 }
 
-/// Splits proposals into batches of at most `bytes` bytes, because the transport limits the size of a message. A
-/// proposal that exceeds the limit gets its own batch.
+/// Splits proposals into batches of at most `bytes` bytes, because the transport limits the size of a
+/// message. A proposal that exceeds the limit gets its own batch.
 fn batches(proposals: Vec<Proposal>, bytes: usize) -> Vec<Vec<Proposal>> {
     let mut batches: Vec<Vec<Proposal>> = Vec::new();
     let mut room = 0;

@@ -4,9 +4,9 @@
 //! majority has stored them. A committed entry is never lost.
 //!
 //! This crate contains only the protocol. It uses no clock, disk, sockets or random numbers. Instead,
-//! [`Raft::step`] takes an event ([`Input`]) and produces the actions that the caller must perform ([`Output`]).
-//! The same inputs always produce the same outputs, so the same code runs in a server, in the simulator and in the
-//! model checker.
+//! [`Raft::step`] takes an event ([`Input`]) and produces the actions that the caller must perform
+//! ([`Output`]). The same inputs always produce the same outputs, so the same code runs in a server, in the
+//! simulator and in the model checker.
 //!
 //! Read the files in this order:
 //!
@@ -23,9 +23,9 @@
 //! | [`snapshot`], [`checkpoint`] | log compaction (§7) |
 //! | `transfer.rs` | leadership transfer (dissertation §3.10) |
 //!
-//! [`invariants`] checks the safety properties of Figure 3, and [`bug`] can switch on deliberate bugs that violate
-//! them. References such as `§5.2` are to the extended version of the Raft paper. "Dissertation" refers to Diego
-//! Ongaro's dissertation.
+//! [`invariants`] checks the safety properties of Figure 3, and [`bug`] can switch on deliberate bugs that
+//! violate them. References such as `§5.2` are to the extended version of the Raft paper. "Dissertation"
+//! refers to Diego Ongaro's dissertation.
 #![forbid(unsafe_code)]
 
 pub mod bug;

@@ -1,27 +1,27 @@
 //! Cluster membership, and the rules for changing it safely (§6).
 //!
 //! The membership is stored in the log, and each node uses the latest membership in its log, even if it is
-//! uncommitted. Two nodes may therefore disagree for a while. If their majorities didn't overlap, they could elect
-//! two leaders. Two rules prevent this:
+//! uncommitted. Two nodes may therefore disagree for a while. If their majorities didn't overlap, they could
+//! elect two leaders. Two rules prevent this:
 //!
 //! - **Change one voter, or use joint consensus.** If a single voter is added or removed, every old majority
-//!   overlaps every new majority (dissertation §4.1). A larger change goes through a *joint* membership, in which
-//!   every decision needs a majority of both the old and the new voters. Once the joint membership is committed,
-//!   the leader appends the final membership (dissertation §4.3).
-//! - **Make one change at a time.** A leader rejects a change while another change is uncommitted. A new leader also
-//!   rejects changes until it has committed an entry in its own term. Without this second condition, two successive
-//!   leaders could start from the same membership, each add or remove one voter, and end up with disjoint majorities.
-//!   The original dissertation missed this condition.
+//!   overlaps every new majority (dissertation §4.1). A larger change goes through a *joint* membership, in
+//!   which every decision needs a majority of both the old and the new voters. Once the joint membership is
+//!   committed, the leader appends the final membership (dissertation §4.3).
+//! - **Make one change at a time.** A leader rejects a change while another change is uncommitted. A new
+//!   leader also rejects changes until it has committed an entry in its own term. Without this second
+//!   condition, two successive leaders could start from the same membership, each add or remove one voter,
+//!   and end up with disjoint majorities. The original dissertation missed this condition.
 //!
-//! A *learner* receives the log but doesn't vote. New nodes should join as learners. A voter with an empty log
-//! counts toward the quorum size, so it could stall commits until it catches up (dissertation §4.2.1).
+//! A *learner* receives the log but doesn't vote. New nodes should join as learners. A voter with an empty
+//! log counts toward the quorum size, so it could stall commits until it catches up (dissertation §4.2.1).
 //!
-//! Node IDs are assigned in increasing order and never reused. A node that isn't a member can therefore tell from
-//! its ID whether it was *removed* or hasn't been added *yet*. To rejoin the cluster, a removed node needs a new ID
-//! and an empty disk.
+//! Node IDs are assigned in increasing order and never reused. A node that isn't a member can therefore tell
+//! from its ID whether it was *removed* or hasn't been added *yet*. To rejoin the cluster, a removed node
+//! needs a new ID and an empty disk.
 //!
-//! Don't start a new node until the change that adds it is committed. An uncommitted change can be lost, and the
-//! same ID could then be assigned to another node.
+//! Don't start a new node until the change that adds it is committed. An uncommitted change can be lost, and
+//! the same ID could then be assigned to another node.
 //!
 //! ```
 //! use raft::{Change, Membership, NodeId};
@@ -83,8 +83,8 @@ pub enum Change {
         /// Application data about the member, such as its address.
         context: Bytes,
     },
-    /// Makes the other changes in the request conditional, like a compare-and-swap. They only apply if the current
-    /// membership comes from the log entry at this index. Index 0 stands for the initial membership.
+    /// Makes the other changes in the request conditional, like a compare-and-swap. They only apply if the
+    /// current membership comes from the log entry at this index. Index 0 stands for the initial membership.
     Since(Index),
 }
 
@@ -115,7 +115,8 @@ pub enum Unfit {
 }
 
 impl Membership {
-    /// Creates the initial membership of a cluster with these voters. The members have no application data yet.
+    /// Creates the initial membership of a cluster with these voters. The members have no application data
+    /// yet.
     pub fn of(voters: impl IntoIterator<Item = NodeId>) -> Membership {
         let voters = Voters::new(voters);
         let last = voters.iter().last().unwrap_or_default();
@@ -198,14 +199,14 @@ impl Membership {
         self.last
     }
 
-    /// True if `nodes` contains a majority of the voters. A joint membership also requires a majority of the old
-    /// voters (§6).
+    /// True if `nodes` contains a majority of the voters. A joint membership also requires a majority of the
+    /// old voters (§6).
     pub fn decide(&self, nodes: &BTreeSet<NodeId>) -> bool {
         self.sets().all(|voters| voters.decide(nodes))
     }
 
-    /// Returns the highest value that a quorum has reached, where `of` gives each voter's value. For example, if
-    /// three voters have stored the log up to indexes 9, 7 and 5, the result is 7.
+    /// Returns the highest value that a quorum has reached, where `of` gives each voter's value. For example,
+    /// if three voters have stored the log up to indexes 9, 7 and 5, the result is 7.
     pub fn reached<T: Ord + Default>(&self, of: impl Fn(NodeId) -> T) -> T {
         self.sets().map(|voters| voters.reached(&of)).min().unwrap_or_default()
     }
@@ -214,8 +215,8 @@ impl Membership {
         std::iter::once(&self.voters).chain(self.before.as_ref())
     }
 
-    /// Returns the membership that results from applying `changes` in order. The result is joint if more than one
-    /// voter is added or removed.
+    /// Returns the membership that results from applying `changes` in order. The result is joint if more than
+    /// one voter is added or removed.
     ///
     /// # Errors
     /// Returns an error if any change is invalid. In that case, none of the changes are applied.
@@ -297,8 +298,8 @@ impl Membership {
         Ok(self.last)
     }
 
-    /// Ends joint consensus by returning a membership in which only the new voters count. Returns `None` if this
-    /// membership isn't joint.
+    /// Ends joint consensus by returning a membership in which only the new voters count. Returns `None` if
+    /// this membership isn't joint.
     pub fn end(&self) -> Option<Membership> {
         self.before.as_ref()?;
         let mut end = Membership { before: None, ..self.clone() };

@@ -1,17 +1,18 @@
 //! Linearizable reads that don't write to the log (ReadIndex, dissertation §6.4).
 //!
-//! A deposed leader that served reads from local state could return a stale value. To prevent this, the leader:
+//! A deposed leader that served reads from local state could return a stale value. To prevent this, the
+//! leader:
 //! 1. Records its commit index as the *read index*.
 //! 2. Confirms that it is still the leader, by sending a heartbeat and waiting for replies from a quorum.
 //! 3. Serves the read once the state machine has applied the read index.
 //!
-//! Each heartbeat broadcast has an increasing *round* number. A read can only be confirmed by a round that started
-//! after the read arrived, so a delayed reply to an older round doesn't count. One round confirms all reads that
-//! arrived before it.
+//! Each heartbeat broadcast has an increasing *round* number. A read can only be confirmed by a round that
+//! started after the read arrived, so a delayed reply to an older round doesn't count. One round confirms all
+//! reads that arrived before it.
 //!
-//! A new leader doesn't know the commit index yet, so it defers reads until it has committed an entry in its own term.
-//! A follower can serve reads too: it asks the leader for the read index, and responds after applying its own log up to
-//! that index.
+//! A new leader doesn't know the commit index yet, so it defers reads until it has committed an entry in its
+//! own term. A follower can serve reads too: it asks the leader for the read index, and responds after
+//! applying its own log up to that index.
 //!
 //! A leader that holds a [lease](crate::lease) skips step 2, and relies on a bound on clock drift instead.
 
@@ -37,7 +38,8 @@ pub(crate) struct Reads {
 /// Reads that arrived together, and the node that forwarded them. The node is `None` for local clients.
 type Batch = (Option<NodeId>, Vec<RequestId>);
 
-/// The maximum number of pending reads. Without a limit, they would pile up on a leader that has lost its quorum.
+/// The maximum number of pending reads. Without a limit, they would pile up on a leader that has lost its
+/// quorum.
 const MAX_WAITING: usize = 1 << 16;
 
 impl Reads {
@@ -79,9 +81,9 @@ impl Raft {
         }
     }
 
-    /// Handles the leader's response to forwarded reads. `index` was the commit index at some point after the reads
-    /// began, so it is a valid read index even if the leader has changed since. The message's term is therefore not
-    /// checked.
+    /// Handles the leader's response to forwarded reads. `index` was the commit index at some point after the
+    /// reads began, so it is a valid read index even if the leader has changed since. The message's term is
+    /// therefore not checked.
     pub(crate) fn on_read_at(&mut self, ids: Vec<RequestId>, index: Index, out: &mut Output) {
         self.release_reads(None, ids, index, out);
     }
@@ -107,9 +109,9 @@ impl Raft {
             leader.reads.early.push((origin, ids));
             return;
         }
-        // Queue the reads for the next heartbeat round. If no round is in flight, start one now. If a round is in
-        // flight, leave it to `confirm_reads` to start the next round, which all reads that arrive in the meantime will
-        // share.
+        // Queue the reads for the next heartbeat round. If no round is in flight, start one now. If a round
+        // is in flight, leave it to `confirm_reads` to start the next round, which all reads that arrive in
+        // the meantime will share.
         let idle = leader.reads.waiting.is_empty();
         let needs = rules.confirming_round(leader.reads.round, !idle);
         leader.reads.waiting.push((needs, commit, (origin, ids)));
@@ -167,7 +169,8 @@ impl Raft {
         {
             leader.lease.extend(rules.lease_end(sent, now, timeout, lease));
         }
-        // Once a quorum has acknowledged a round, all reads that need that round or an earlier round are confirmed.
+        // Once a quorum has acknowledged a round, all reads that need that round or an earlier round are
+        // confirmed.
         let confirmed = leader.reads.confirmed(reached);
         let more = leader.reads.waiting.first().is_some_and(|(needs, ..)| *needs > round);
         for (index, (origin, ids)) in merge(confirmed) {
@@ -187,8 +190,8 @@ impl Raft {
     }
 }
 
-/// Merges confirmed reads into one batch per origin. Each batch uses its highest read index, which is safe because
-/// a read may always observe a newer committed state.
+/// Merges confirmed reads into one batch per origin. Each batch uses its highest read index, which is safe
+/// because a read may always observe a newer committed state.
 fn merge(confirmed: Vec<(Index, Batch)>) -> Vec<(Index, Batch)> {
     let mut merged: BTreeMap<Option<NodeId>, (Index, Vec<RequestId>)> = BTreeMap::new();
     for (index, (origin, ids)) in confirmed {

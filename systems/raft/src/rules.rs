@@ -39,8 +39,8 @@ pub(crate) fn vote_is_free(vote: Option<NodeId>, candidate: NodeId) -> bool {
     vote.is_none_or(|vote| vote == candidate)
 }
 
-/// A node votes only for a candidate whose log is at least as up to date as its own: the later last term wins,
-/// and with equal terms the longer log. So every leader has all committed entries (§5.4.1).
+/// A node votes only for a candidate whose log is at least as up to date as its own: the later last term
+/// wins, and with equal terms the longer log. So every leader has all committed entries (§5.4.1).
 pub(crate) fn up_to_date(candidate: EntryId, voter: EntryId) -> bool {
     (candidate.term, candidate.index) >= (voter.term, voter.index)
 }
@@ -64,8 +64,8 @@ pub(crate) fn keeps_leading(members: &Membership, heard: &BTreeSet<NodeId>) -> b
 
 // --- Replication ---
 
-/// A follower accepts entries if it has the entry before them, with the same term. Then both logs are equal up
-/// to there (§5.3).
+/// A follower accepts entries if it has the entry before them, with the same term. Then both logs are equal
+/// up to there (§5.3).
 pub(crate) fn logs_match(own: Option<Term>, leader: Term) -> bool {
     own == Some(leader)
 }
@@ -81,7 +81,8 @@ pub(crate) fn may_commit(entry: Option<Term>, current: Term) -> bool {
     entry == Some(current)
 }
 
-/// A follower commits only entries that it has compared with the leader's: up to the last one of the append (§5.3).
+/// A follower commits only entries that it has compared with the leader's: up to the last one of the append
+/// (§5.3).
 pub(crate) fn follower_commit(leader_commit: Index, last_compared: Index) -> Index {
     leader_commit.min(last_compared)
 }
@@ -99,7 +100,8 @@ pub(crate) fn has_lost_entries(acknowledged: Index, last: Index) -> bool {
 
 // --- Reads ---
 
-/// A new leader knows the commit index once an entry of its own term is committed. Until then, reads wait (§8).
+/// A new leader knows the commit index once an entry of its own term is committed. Until then, reads wait
+/// (§8).
 pub(crate) fn knows_commit(commit: Index, first_of_term: Index) -> bool {
     commit >= first_of_term
 }

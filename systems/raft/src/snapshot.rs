@@ -56,7 +56,8 @@ impl Raft {
         self.log.free_all_discarded();
     }
 
-    /// The index up to which the log can be discarded with a snapshot at `index`, if it keeps `usual` entries.
+    /// The index up to which the log can be discarded with a snapshot at `index`, if it keeps `usual`
+    /// entries.
     fn compact_up_to(&self, index: Index, usual: u64) -> Index {
         let (tail, bytes) = (self.config.tail, self.config.tail_bytes);
         let usual = self.tail_start(index, usual, bytes.usual);

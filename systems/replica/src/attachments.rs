@@ -1,18 +1,19 @@
-//! Writes attachments to disk. An attachment is an immutable part of the state that is stored in its own file.
+//! Writes attachments to disk. An attachment is an immutable part of the state that is stored in its own
+//! file.
 //!
-//! The state machine provides the next attachment ([`StateMachine::unstored`]), and keeps it in memory until its
-//! file is durable. The file is on the same disk as the log. It is written one chunk at a time, so that a log write
-//! never waits for more than one chunk.
+//! The state machine provides the next attachment ([`StateMachine::unstored`]), and keeps it in memory until
+//! its file is durable. The file is on the same disk as the log. It is written one chunk at a time, so that a
+//! log write never waits for more than one chunk.
 //!
 //! Attachments must be written faster than new data arrives, or they would pile up in memory. The chunk size
-//! therefore grows with the load. It is twice the number of bytes applied to the state machine since the previous
-//! chunk, and at least 64 KiB.
+//! therefore grows with the load. It is twice the number of bytes applied to the state machine since the
+//! previous chunk, and at least 64 KiB.
 //!
-//! The replica delays a snapshot until pending attachments are stored, so that the snapshot doesn't have to include
-//! their data. [`Rule`](crate::Rule) limits the delay.
+//! The replica delays a snapshot until pending attachments are stored, so that the snapshot doesn't have to
+//! include their data. [`Rule`](crate::Rule) limits the delay.
 //!
-//! After a restart, a node only relies on the attachments that its snapshot lists. Replaying the log produces any
-//! later attachments again, with the same contents.
+//! After a restart, a node only relies on the attachments that its snapshot lists. Replaying the log produces
+//! any later attachments again, with the same contents.
 
 use bytes::Bytes;
 use raft::machine::{Attachment, Content};
@@ -31,14 +32,14 @@ pub(crate) struct Storing {
     content: Option<Content>,
     /// The number of bytes applied since the previous chunk.
     pub(crate) executed: u64,
-    /// After a failed write, the replica retries once it has applied this log index. It retries sooner if it applies
-    /// enough bytes to trigger a snapshot.
+    /// After a failed write, the replica retries once it has applied this log index. It retries sooner if it
+    /// applies enough bytes to trigger a snapshot.
     not_before: Index,
 }
 
 impl<M: StateMachine, D: Disk> Replica<M, D> {
-    /// Starts to store the next attachment, if there is one. Does nothing while another attachment is in progress
-    /// or a retry isn't due yet.
+    /// Starts to store the next attachment, if there is one. Does nothing while another attachment is in
+    /// progress or a retry isn't due yet.
     pub(crate) fn store(&mut self) {
         let is_busy = self.storing.content.is_some() || self.wal.files_attachment(Source::Taken);
         let storing = &self.storing;
@@ -57,8 +58,8 @@ impl<M: StateMachine, D: Disk> Replica<M, D> {
         }
     }
 
-    /// Schedules a retry after an attachment couldn't be written. The failure isn't fatal, so the replica tries
-    /// again after it has applied enough log entries to trigger a snapshot.
+    /// Schedules a retry after an attachment couldn't be written. The failure isn't fatal, so the replica
+    /// tries again after it has applied enough log entries to trigger a snapshot.
     pub(crate) fn store_later(&mut self) {
         let not_before = Index(self.applied.0.saturating_add(self.config.snapshots.entries));
         self.storing = Storing { not_before, ..Storing::default() };
@@ -87,8 +88,8 @@ impl<M: StateMachine, D: Disk> Replica<M, D> {
             self.wal.sync_attachment(Source::Taken);
         } else {
             self.storing.content = None;
-            // Ignore the result. This call only fails for attachments fetched from a peer, and this attachment was
-            // created locally.
+            // Ignore the result. This call only fails for attachments fetched from a peer, and this
+            // attachment was created locally.
             let _ = self.wal.finish_attachment(Source::Taken, None);
             if self.config.bugs.has(Bug::SnapshotBeforeFiles)
                 && let Some(whole) = self.wal.whole_attachment(Source::Taken)

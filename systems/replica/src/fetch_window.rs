@@ -1,12 +1,13 @@
 //! Flow control for fetching a file: which pieces to request, and how long to wait for them.
 //!
-//! With one request at a time, a fetch would move one piece per round trip, however fast the link is. So the receiver
-//! keeps a *window* of requests in flight. The sender decides how long a piece is, and the receiver assumes that the next
-//! pieces are as long as the previous piece. Senders keep no state for this, so they can run any release.
+//! With one request at a time, a fetch would move one piece per round trip, however fast the link is. So the
+//! receiver keeps a *window* of requests in flight. The sender decides how long a piece is, and the receiver
+//! assumes that the next pieces are as long as the previous piece. Senders keep no state for this, so they
+//! can run any release.
 //!
-//! Heartbeats share the link with the pieces, so a large window on a slow link would delay them and break the connection.
-//! The window therefore starts at one piece, and grows only while pieces arrive nearly as quickly as the fastest piece did.
-//! A longer delay means that pieces are waiting in a queue, and the window shrinks.
+//! Heartbeats share the link with the pieces, so a large window on a slow link would delay them and break the
+//! connection. The window therefore starts at one piece, and grows only while pieces arrive nearly as quickly
+//! as the fastest piece did. A longer delay means that pieces are waiting in a queue, and the window shrinks.
 //!
 //! Pieces that arrive out of order wait here. They count toward the window, which bounds their memory.
 
@@ -18,9 +19,11 @@ use raft::Mono;
 
 /// The maximum size of the window. A sender's queue for a peer holds twice as much before it drops messages.
 const MAX_WINDOW_BYTES: u64 = 4 << 20;
-/// Shorter pieces don't adjust the window or the timeout, because their latency says little about the link's bandwidth.
+/// Shorter pieces don't adjust the window or the timeout, because their latency says little about the link's
+/// bandwidth.
 const MIN_SAMPLE_BYTES: u64 = 128 << 10;
-/// The window shrinks if a piece takes this much longer than the fastest piece. It is well below the election timeout.
+/// The window shrinks if a piece takes this much longer than the fastest piece. It is well below the election
+/// timeout.
 const MAX_QUEUE_DELAY: Duration = Duration::from_millis(100);
 /// The bounds on how long to wait for a piece before it is requested again.
 const MIN_TIMEOUT: Duration = Duration::from_millis(200);
@@ -52,14 +55,15 @@ enum State {
 }
 
 impl FetchWindow {
-    /// Returns the offsets to request now. `next` is the first offset that hasn't been passed to the disk, and `total` is
-    /// the length of the file, if it is known.
+    /// Returns the offsets to request now. `next` is the first offset that hasn't been passed to the disk,
+    /// and `total` is the length of the file, if it is known.
     pub(crate) fn requests(&mut self, now: Mono, next: u64, total: Option<u64>) -> Vec<u64> {
         let offsets = (0..=self.lookahead).map(|index| next + index * self.piece_length);
         let offsets = offsets.take_while(|offset| total.is_none_or(|total| *offset < total));
         let mut requests = Vec::new();
         for (index, offset) in offsets.enumerate() {
-            // The offsets no longer line up if the pieces have changed their length, for example under a new leader.
+            // The offsets no longer line up if the pieces have changed their length, for example under a new
+            // leader.
             if self.slots.get(index).is_none_or(|slot| slot.offset != offset) {
                 self.slots.truncate(index);
                 self.slots.push_back(Slot { offset, first_requested: now, state: State::Unsent });
@@ -116,14 +120,14 @@ impl FetchWindow {
         Some(bytes)
     }
 
-    /// Returns how long to wait for the next piece. With a fixed timeout, a slow link would carry each piece several times,
-    /// and those copies would delay the next piece even more.
+    /// Returns how long to wait for the next piece. With a fixed timeout, a slow link would carry each piece
+    /// several times, and those copies would delay the next piece even more.
     pub(crate) fn timeout(&self) -> Duration {
         (MIN_TIMEOUT + 2 * self.last_latency).min(MAX_TIMEOUT)
     }
 
-    /// Treats the unanswered requests as lost. They may only be late, so they are repeated starting with a window of one
-    /// piece, and their responses are still accepted.
+    /// Treats the unanswered requests as lost. They may only be late, so they are repeated starting with a
+    /// window of one piece, and their responses are still accepted.
     pub(crate) fn on_timeout(&mut self) {
         self.lookahead = 0;
         for slot in &mut self.slots {

@@ -1,8 +1,8 @@
 //! Fetching a snapshot from a peer, with the attachments on which it depends.
 //!
 //! A follower that is offered a snapshot requests it piece by piece, by offset. A [`FetchWindow`] decides
-//! how many requests are in flight, puts the pieces in order, and repeats the requests for lost pieces. A piece
-//! that doesn't match an open request is ignored.
+//! how many requests are in flight, puts the pieces in order, and repeats the requests for lost pieces. A
+//! piece that doesn't match an open request is ignored.
 //!
 //! A snapshot's first piece lists its attachments. Missing attachments are fetched in the same way, and each
 //! gets its final name once its hash is verified. Only then does the replica rename the snapshot and notify
@@ -40,7 +40,8 @@ pub(crate) struct Fetching {
     /// How many bytes of the file have been passed to the disk.
     received: u64,
     window: FetchWindow,
-    /// True while pieces are being written. Nothing is requested meanwhile, so a slow disk can't fill the memory.
+    /// True while pieces are being written. Nothing is requested meanwhile, so a slow disk can't fill the
+    /// memory.
     writing: bool,
     /// The length of the file, once it is known.
     total: Option<u64>,
@@ -215,7 +216,8 @@ impl<M: StateMachine, D: Disk> Replica<M, D> {
                 fetching.received = self.wal.add_bytes(bytes);
             }
         }
-        // If the sender changed, longer pieces may have completed the file while other requests are still open.
+        // If the sender changed, longer pieces may have completed the file while other requests are still
+        // open.
         if fetching.total == Some(fetching.received) {
             fetching.window.end_file();
         }

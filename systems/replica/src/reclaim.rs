@@ -2,8 +2,8 @@
 //!
 //! Snapshots are normally triggered by the growth of the log. But one small entry, such as a compaction, can
 //! shrink the state from gigabytes to nothing, and the old snapshot and log would then stay until enough new
-//! writes have arrived. Reclaiming takes a snapshot of the current state regardless of the log's size. Once that
-//! snapshot is durable, it removes the older snapshots and the log segments that it covers.
+//! writes have arrived. Reclaiming takes a snapshot of the current state regardless of the log's size. Once
+//! that snapshot is durable, it removes the older snapshots and the log segments that it covers.
 //!
 //! Reclaiming is local to one node and doesn't change the replicated state.
 
@@ -16,10 +16,11 @@ use crate::replica::Replica;
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 #[non_exhaustive]
 pub enum Reclaim {
-    /// The state has shrunk. A snapshot of the larger state that is still being written is cancelled. The usual tail of
-    /// the log stays, so that a node that was down briefly can catch up.
+    /// The state has shrunk. A snapshot of the larger state that is still being written is cancelled. The
+    /// usual tail of the log stays, so that a node that was down briefly can catch up.
     Shrunk,
-    /// An operator has asked for all space. The log keeps only the entries that a connected follower still needs.
+    /// An operator has asked for all space. The log keeps only the entries that a connected follower still
+    /// needs.
     All,
 }
 
@@ -62,8 +63,8 @@ impl<M: StateMachine, D: Disk> Replica<M, D> {
         self.reclaiming = Reclaiming::Waiting(self.applied, amount);
     }
 
-    /// Returns the result of [`reclaim`](Replica::reclaim) once it has finished. It fails if the snapshot can't
-    /// be written, which doesn't affect the replica otherwise.
+    /// Returns the result of [`reclaim`](Replica::reclaim) once it has finished. It fails if the snapshot
+    /// can't be written, which doesn't affect the replica otherwise.
     pub fn take_reclaimed(&mut self) -> Option<Result<(), Failure>> {
         match std::mem::take(&mut self.reclaiming) {
             Reclaiming::Done(result) => Some(result),
@@ -77,7 +78,8 @@ impl<M: StateMachine, D: Disk> Replica<M, D> {
     /// Removes the old files if the requested snapshot is durable. No write of the log may be in progress.
     pub(crate) fn finish_reclaiming(&mut self) {
         let Reclaiming::Waiting(wanted, amount) = self.reclaiming else { return };
-        // A fetched snapshot can be ahead of the state. Until the core knows it, the core still offers the older one.
+        // A fetched snapshot can be ahead of the state. Until the core knows it, the core still offers the
+        // older one.
         let latest = self.wal.snapshot().map_or(Index(0), Checkpoint::index);
         if latest < wanted || latest != self.snapshots.reported {
             return;

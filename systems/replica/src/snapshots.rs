@@ -250,8 +250,9 @@ impl<M: StateMachine, D: Disk> Replica<M, D> {
 
     fn write_state(&mut self) {
         let Some(taking) = &mut self.snapshots.taking else { return };
-        // The disk alternates between the log and the snapshot, and a write to the log can be far larger than a piece.
-        // The log stays in memory until the snapshot is complete, so it only gets a limited head start.
+        // The disk alternates between the log and the snapshot, and a write to the log can be far larger than
+        // a piece. The log stays in memory until the snapshot is complete, so it only gets a limited head
+        // start.
         let min_written = self.snapshots.bytes.saturating_sub(self.config.snapshots.bytes);
         while let Some(piece) = taking.next() {
             self.wal.add_state(&piece);

@@ -1,7 +1,8 @@
-//! Tracks pending client calls, and decides whether an unsuccessful write has *failed* or has an *unknown* outcome.
+//! Tracks pending client calls, and decides whether an unsuccessful write has *failed* or has an *unknown*
+//! outcome.
 //!
-//! A write may only be reported as failed if it can never be applied. This node proposes each write once and never
-//! retries it, so the decision depends on how far the write got:
+//! A write may only be reported as failed if it can never be applied. This node proposes each write once and
+//! never retries it, so the decision depends on how far the write got:
 //!
 //! | State of the write | When it has definitely failed |
 //! |---|---|
@@ -10,8 +11,8 @@
 //! | appended to this node's log, as leader | when a different entry is committed at its index |
 //! | forwarded to the leader | never, because a duplicate may be in flight even if the leader rejects it |
 //!
-//! In all other cases, the outcome is unknown. A read has no side effects, so it is always safe to report it as
-//! failed.
+//! In all other cases, the outcome is unknown. A read has no side effects, so it is always safe to report it
+//! as failed.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -42,8 +43,8 @@ struct Write {
     /// The calls that are waiting for this write. There are several if the client retried the request.
     calls: Vec<CallId>,
     place: Place,
-    /// The deadline of the current attempt. `deadlines` may still hold the deadline of an earlier attempt with the
-    /// same request ID.
+    /// The deadline of the current attempt. `deadlines` may still hold the deadline of an earlier attempt
+    /// with the same request ID.
     deadline: Mono,
 }
 
@@ -88,8 +89,8 @@ impl<Q> Waiting<Q> {
         self.count == 0
     }
 
-    /// Adds a write, and returns true if it is new. If the write is a retry of a pending write, both calls get the same
-    /// outcome, and the caller must not propose the write again.
+    /// Adds a write, and returns true if it is new. If the write is a retry of a pending write, both calls
+    /// get the same outcome, and the caller must not propose the write again.
     pub(crate) fn add_write(&mut self, id: RequestId, call: CallId, deadline: Mono) -> bool {
         self.add_deadline(deadline, id);
         let new = Write { calls: Vec::new(), place: Place::Unsent, deadline };
@@ -141,8 +142,9 @@ impl<Q> Waiting<Q> {
         }
     }
 
-    /// Completes a call that Raft rejected. If the call is a write that was forwarded to the leader, its outcome is
-    /// unknown. The network may have duplicated the message, and the leader could still accept the duplicate.
+    /// Completes a call that Raft rejected. If the call is a write that was forwarded to the leader, its
+    /// outcome is unknown. The network may have duplicated the message, and the leader could still accept the
+    /// duplicate.
     pub(crate) fn refused<R: Clone>(&mut self, id: RequestId, refusal: Refusal, replies: &mut Replies<R>) {
         let why = Failed::from(refusal);
         self.transferred(id, Outcome::Failed(why), replies);
@@ -173,8 +175,8 @@ impl<Q> Waiting<Q> {
         }
     }
 
-    /// Handles a committed entry. If this node had appended a different write at the same index, that write fails.
-    /// A write is proposed only once, so it can't be committed at another index.
+    /// Handles a committed entry. If this node had appended a different write at the same index, that write
+    /// fails. A write is proposed only once, so it can't be committed at another index.
     pub(crate) fn committed<R: Clone>(&mut self, entry: &Entry, replies: &mut Replies<R>) {
         if let Some((expected, id)) = self.placed.remove(&entry.id.index)
             && expected != entry.id
@@ -265,7 +267,8 @@ impl<Q> Waiting<Q> {
         self.writes.get(&id).is_some_and(|write| write.place == Place::Unsent)
     }
 
-    /// Returns the lowest sequence number among a session's pending writes. All earlier writes have completed.
+    /// Returns the lowest sequence number among a session's pending writes. All earlier writes have
+    /// completed.
     pub(crate) fn floor(&self, session: raft::SessionId) -> Option<u64> {
         let from = RequestId { session, seq: 0 };
         let to = RequestId { session, seq: u64::MAX };

@@ -129,7 +129,8 @@ impl Sums {
     }
 }
 
-/// Writes the content of an attachment and its checksums, for tools that work without a log. The caller syncs the file.
+/// Writes the content of an attachment and its checksums, for tools that work without a log. The caller syncs
+/// the file.
 ///
 /// # Errors
 /// A write has failed.

@@ -1,13 +1,14 @@
 //! The disk interface that the write-ahead log uses.
 //!
-//! Reads are synchronous, but changes such as writes, syncs and renames are queued. A disk can block for seconds,
-//! and a node that waited for it would stop sending heartbeats. Each change therefore returns a [`Ticket`], and its
-//! result is reported later. The implementation decides how to deliver results, for example through a callback or a
-//! simulator's event queue.
+//! Reads are synchronous, but changes such as writes, syncs and renames are queued. A disk can block for
+//! seconds, and a node that waited for it would stop sending heartbeats. Each change therefore returns a
+//! [`Ticket`], and its result is reported later. The implementation decides how to deliver results, for
+//! example through a callback or a simulator's event queue.
 //!
 //! This crate has three implementations:
 //! - [`FolderDisk`](crate::FolderDisk) uses a real directory.
-//! - [`LossyDisk`](crate::LossyDisk) uses a real directory, but loses unsynced changes when the process exits.
+//! - [`LossyDisk`](crate::LossyDisk) uses a real directory, but loses unsynced changes when the process
+//!   exits.
 //! - [`MemoryDisk`](crate::MemoryDisk) keeps files in memory, and loses unsynced changes in a simulated power
 //!   failure.
 
@@ -23,8 +24,8 @@ pub struct Ticket(pub u64);
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct FileId(pub u64);
 
-/// The filename suffix of a *draft*, a temporary file that nothing depends on yet. If writing or syncing a draft
-/// fails, the draft is abandoned and the disk remains usable. Any other failure is fatal.
+/// The filename suffix of a *draft*, a temporary file that nothing depends on yet. If writing or syncing a
+/// draft fails, the draft is abandoned and the disk remains usable. Any other failure is fatal.
 pub const DRAFT: &str = ".part";
 
 /// A request to change the disk, in a form that can be queued.
@@ -60,8 +61,8 @@ pub trait Disk {
     /// Returns the names of the files in the directory, sorted.
     fn list(&self) -> io::Result<Vec<String>>;
 
-    /// Opens a file for reading and writing, and creates it if it doesn't exist. Until [`sync_dir`](Disk::sync_dir)
-    /// completes, a crash may lose a new file and all of its data.
+    /// Opens a file for reading and writing, and creates it if it doesn't exist. Until
+    /// [`sync_dir`](Disk::sync_dir) completes, a crash may lose a new file and all of its data.
     fn open(&mut self, path: &str) -> io::Result<FileId>;
 
     /// Closes a file. Any changes that are already queued are still executed.
@@ -85,8 +86,8 @@ pub trait Disk {
         }
     }
 
-    /// Queues a batch of related changes, such as a write and its sync. The disk may hold back their results until
-    /// the whole batch has completed.
+    /// Queues a batch of related changes, such as a write and its sync. The disk may hold back their results
+    /// until the whole batch has completed.
     fn request_all(&mut self, changes: Vec<Change>) -> Vec<Ticket> {
         changes.into_iter().map(|change| self.request(change)).collect()
     }
@@ -101,8 +102,8 @@ pub trait Disk {
         self.request(Change::Edit(file, Edit::SetLen(length)))
     }
 
-    /// Makes all earlier changes to this file durable. If the sync fails, the caller must stop. There is no way to
-    /// tell which changes reached the disk, even if a retry succeeds.
+    /// Makes all earlier changes to this file durable. If the sync fails, the caller must stop. There is no
+    /// way to tell which changes reached the disk, even if a retry succeeds.
     fn sync(&mut self, file: FileId) -> Ticket {
         self.request(Change::Sync(file))
     }
@@ -122,17 +123,18 @@ pub trait Disk {
         self.request(Change::SyncDir)
     }
 
-    /// Blocks until this change and all earlier changes have completed. This is meant for startup and shutdown, when
-    /// there is no other work to do. The disk may still report the result asynchronously as well.
+    /// Blocks until this change and all earlier changes have completed. This is meant for startup and
+    /// shutdown, when there is no other work to do. The disk may still report the result asynchronously as
+    /// well.
     ///
     /// # Errors
-    /// Returns an error if the change failed. An error from a [draft file](DRAFT) is only kept until the next draft
-    /// is opened.
+    /// Returns an error if the change failed. An error from a [draft file](DRAFT) is only kept until the next
+    /// draft is opened.
     fn wait(&mut self, ticket: Ticket) -> io::Result<()>;
 }
 
-/// Allows a boxed trait object to be used as a disk, so that generic code doesn't have to be compiled for each disk
-/// type.
+/// Allows a boxed trait object to be used as a disk, so that generic code doesn't have to be compiled for
+/// each disk type.
 impl<D: Disk + ?Sized> Disk for Box<D> {
     fn list(&self) -> io::Result<Vec<String>> {
         (**self).list()

@@ -1,14 +1,15 @@
-//! A disk that is backed by a real directory. A lock file keeps other processes from using the same directory.
+//! A disk that is backed by a real directory. A lock file keeps other processes from using the same
+//! directory.
 //!
-//! A background thread executes disk changes, such as writes and syncs, in the order they were requested. Its queue
-//! needs no limit, because the log has at most one group of writes in flight.
+//! A background thread executes disk changes, such as writes and syncs, in the order they were requested. Its
+//! queue needs no limit, because the log has at most one group of writes in flight.
 //!
-//! Once a change fails, all later changes fail with the same error without being attempted. In particular, a failed
-//! sync must not be retried. The kernel marks the pages that it couldn't write as clean, so a second sync would
-//! succeed even though the data is lost.
+//! Once a change fails, all later changes fail with the same error without being attempted. In particular, a
+//! failed sync must not be retried. The kernel marks the pages that it couldn't write as clean, so a second
+//! sync would succeed even though the data is lost.
 //!
-//! The exception is a failed change to a temporary file (a *draft*). Nothing depends on a draft yet, so the disk
-//! stays usable and the draft can be rewritten from scratch.
+//! The exception is a failed change to a temporary file (a *draft*). Nothing depends on a draft yet, so the
+//! disk stays usable and the draft can be rewritten from scratch.
 
 // This file and `lossy.rs` are the only files in this crate that do real I/O.
 #![expect(clippy::disallowed_types, clippy::disallowed_methods, reason = "this is a real disk")]
@@ -80,8 +81,8 @@ enum Job {
 }
 
 impl Job {
-    /// Classifies the job for fault injection. `at_risk` is the amount of data that an injected sync failure would
-    /// lose. On a real disk it is 0, because the kernel keeps written data even if the process exits.
+    /// Classifies the job for fault injection. `at_risk` is the amount of data that an injected sync failure
+    /// would lose. On a real disk it is 0, because the kernel keeps written data even if the process exits.
     fn request(&self) -> Request {
         match self {
             Job::Edit(_, Edit::Write(..)) => Request::Write,
@@ -130,8 +131,8 @@ struct Progress {
 struct State {
     done: Option<Ticket>,
     failures: Failures,
-    /// True if a caller is blocked in `wait`. The worker signals `moved` only when this is set, to avoid an unnecessary
-    /// system call.
+    /// True if a caller is blocked in `wait`. The worker signals `moved` only when this is set, to avoid an
+    /// unnecessary system call.
     is_awaited: bool,
 }
 
@@ -142,8 +143,8 @@ impl Progress {
 }
 
 impl FolderDisk {
-    /// Creates the directory if necessary, and locks it. The worker thread calls `report` with the result of each
-    /// change, in order.
+    /// Creates the directory if necessary, and locks it. The worker thread calls `report` with the result of
+    /// each change, in order.
     pub fn open(
         folder: impl Into<PathBuf>,
         report: impl FnMut(Ticket, io::Result<()>) + Send + 'static,
@@ -161,7 +162,8 @@ impl FolderDisk {
         FolderDisk::open_on(folder, Hardware::slower(sync_delay), report)
     }
 
-    /// Opens the directory like [`open`](FolderDisk::open), with the delays and faults that `hardware` injects.
+    /// Opens the directory like [`open`](FolderDisk::open), with the delays and faults that `hardware`
+    /// injects.
     pub fn open_on(
         folder: impl Into<PathBuf>,
         hardware: Hardware,
@@ -240,10 +242,11 @@ fn lock(folder: &Path) -> Result<File, TryLockError> {
     Ok(lock)
 }
 
-/// Creates a directory and any missing ancestors, and then syncs the directory's parent. Without that sync, a power
-/// failure could remove the new directory, even if the files in it had been synced.
+/// Creates a directory and any missing ancestors, and then syncs the directory's parent. Without that sync, a
+/// power failure could remove the new directory, even if the files in it had been synced.
 ///
-/// The parent is synced even if the directory exists, because an earlier process may have crashed before the sync.
+/// The parent is synced even if the directory exists, because an earlier process may have crashed before the
+/// sync.
 fn create(folder: &Path, sync: &mut impl FnMut(&Path) -> io::Result<()>) -> io::Result<()> {
     let Some(above) = folder.parent() else { return Ok(()) };
     let above = if above.as_os_str().is_empty() { Path::new(".") } else { above };
@@ -257,8 +260,8 @@ fn create(folder: &Path, sync: &mut impl FnMut(&Path) -> io::Result<()>) -> io::
     sync(above)
 }
 
-/// Syncs a directory's entries. Does nothing if this user can't read the directory, or if its file system doesn't
-/// support syncing.
+/// Syncs a directory's entries. Does nothing if this user can't read the directory, or if its file system
+/// doesn't support syncing.
 fn sync_directory(folder: &Path) -> io::Result<()> {
     match File::open(folder).and_then(|folder| folder.sync_all()) {
         Err(error)
@@ -270,8 +273,8 @@ fn sync_directory(folder: &Path) -> io::Result<()> {
     }
 }
 
-/// Runs the worker thread. The worker finishes a whole batch before it reports any results, so that the caller's
-/// thread is woken less often.
+/// Runs the worker thread. The worker finishes a whole batch before it reports any results, so that the
+/// caller's thread is woken less often.
 fn work(
     batches: &Receiver<Vec<Queued>>,
     progress: &Progress,
@@ -321,8 +324,8 @@ fn execute(job: Job, hardware: &Hardware, draft: bool) -> io::Result<()> {
     }
 }
 
-/// Removes a file without waiting for its space to be freed, which is slow for a large file. The kernel frees the
-/// space when the last handle is closed, so this function holds a handle and closes it on another thread.
+/// Removes a file without waiting for its space to be freed, which is slow for a large file. The kernel frees
+/// the space when the last handle is closed, so this function holds a handle and closes it on another thread.
 fn remove(path: &Path) -> io::Result<()> {
     let file = File::open(path);
     std::fs::remove_file(path)?;

@@ -1,29 +1,32 @@
 //! A crash-safe write-ahead log with snapshots, and the disk interface that it uses.
 //!
 //! # The problem
-//! A node may only acknowledge an entry once that entry would survive a power failure. Disks make this hard. After
-//! a crash, any part of the unsynced data may be missing, regardless of the order of the writes. Stored data can
-//! also be corrupted. Finally, retrying a failed sync can succeed even though the kernel has dropped the data, so
-//! this crate treats a failed sync as fatal.
+//! A node may only acknowledge an entry once that entry would survive a power failure. Disks make this hard.
+//! After a crash, any part of the unsynced data may be missing, regardless of the order of the writes. Stored
+//! data can also be corrupted. Finally, retrying a failed sync can succeed even though the kernel has dropped
+//! the data, so this crate treats a failed sync as fatal.
 //!
 //! # The approach
 //! Entries are appended as records to *segment* files. All requests that arrive during a sync form the next
-//! [`Group`], which is stored with one write and one sync ([`Wal::append`], [`Wal::completed`]). At most one group is
-//! unsynced at any time. This lets [`recovery`] distinguish two kinds of damage after a crash:
+//! [`Group`], which is stored with one write and one sync ([`Wal::append`], [`Wal::completed`]). At most one
+//! group is unsynced at any time. This lets [`recovery`] distinguish two kinds of damage after a crash:
 //!
-//! - A **torn** write affects only the last group, which was never synced or acknowledged. It is safe to truncate.
-//! - Damage that is followed by a *later* group is **corruption** of synced data. The node may have acknowledged
-//!   those entries, so it must not vote as if it had never had them.
+//! - A **torn** write affects only the last group, which was never synced or acknowledged. It is safe to
+//!   truncate.
+//! - Damage that is followed by a *later* group is **corruption** of synced data. The node may have
+//!   acknowledged those entries, so it must not vote as if it had never had them.
 //!
-//! The term and vote are stored in a separate small file ([`hard`]). That file also has a *mark*, which records how
-//! far the log has been synced. Damage before the mark is corruption too, even if no later group follows it.
+//! The term and vote are stored in a separate small file ([`hard`]). That file also has a *mark*, which
+//! records how far the log has been synced. Damage before the mark is corruption too, even if no later group
+//! follows it.
 //!
-//! Segments are deleted once a [`snapshot`] covers all of their entries ([`Wal::forget`]). When a node fetches a
-//! snapshot from a peer, it starts a new log after that snapshot.
+//! Segments are deleted once a [`snapshot`] covers all of their entries ([`Wal::forget`]). When a node
+//! fetches a snapshot from a peer, it starts a new log after that snapshot.
 //!
 //! # Out of scope
-//! This crate doesn't repair a corrupt log, although the leader could in principle resend the entries. It leaves the
-//! log unchanged and returns [`OpenError::Corrupt`]. The node can then be replaced with a new member.
+//! This crate doesn't repair a corrupt log, although the leader could in principle resend the entries. It
+//! leaves the log unchanged and returns [`OpenError::Corrupt`]. The node can then be replaced with a new
+//! member.
 #![forbid(unsafe_code)]
 
 pub mod attachment;

@@ -8,14 +8,15 @@
 //! cargo run --manifest-path systems/wire/xtask/Cargo.toml -- --check  # says which file is out of date
 //! ```
 //!
-//! Every `bytes` field is a [`bytes::Bytes`] that points into the received message. A value can therefore get from
-//! the receive buffer to the store without being copied.
+//! Every `bytes` field is a [`bytes::Bytes`] that points into the received message. A value can therefore get
+//! from the receive buffer to the store without being copied.
 #![forbid(unsafe_code)]
 
 pub mod schema;
 mod unary;
 
-/// The etcd v3 API: `KV`, `Watch`, `Lease`, `Cluster`, `Maintenance` and one call of `Auth`, clients and servers.
+/// The etcd v3 API: `KV`, `Watch`, `Lease`, `Cluster`, `Maintenance` and one call of `Auth`, clients and
+/// servers.
 pub mod etcdserverpb {
     #![expect(clippy::pedantic, missing_docs, unused_qualifications, reason = "generated code")]
     #![expect(clippy::allow_attributes_without_reason, reason = "generated code")]

@@ -1,10 +1,12 @@
 //! One implementation of unary calls, which all generated clients and servers share.
 //!
-//! tonic's framing, header and trailer code is generic over the message types, so it would be compiled again for each of
-//! about a hundred methods. Here, tonic only sees boxed messages, and a method adds little more than its protobuf
-//! encoding. That costs a few small allocations per call. `xtask` makes the generated code call this module.
+//! tonic's framing, header and trailer code is generic over the message types, so it would be compiled again
+//! for each of about a hundred methods. Here, tonic only sees boxed messages, and a method adds little more
+//! than its protobuf encoding. That costs a few small allocations per call. `xtask` makes the generated code
+//! call this module.
 //!
-//! Streaming calls keep tonic's generic code. There are few of them, and boxing would cost an allocation per message.
+//! Streaming calls keep tonic's generic code. There are few of them, and boxing would cost an allocation per
+//! message.
 
 use std::any::Any;
 use std::convert::Infallible;

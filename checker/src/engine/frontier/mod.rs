@@ -123,7 +123,8 @@ fn search_with<const W: usize>(problem: &Problem<'_>) -> Result<Solution, Stop> 
             Swept::Stuck(op) => good = Some(op),
             Swept::TooLarge => {}
         }
-        // The relaxed sweep is the faster one, so it may find a contradiction even if the beam ran out of time.
+        // The relaxed sweep is the faster one, so it may find a contradiction even if the beam ran out of
+        // time.
         if let Swept::Stuck(op) = cheap_sweep::<W>(problem, Precision::Relaxed)? {
             if good == Some(op) {
                 return Ok(no_order(problem, good, op, true));

@@ -1,11 +1,12 @@
 //! Prechecks: linear passes that look for simple contradictions before the search.
 //!
-//! Each timeout multiplies the configurations of a search, but most violations don't depend on timeouts at all. For
-//! example, a register can't return 4 if every write of 4 was overwritten before the read began. A precheck tests
-//! such a property, which every linearizable history has.
+//! Each timeout multiplies the configurations of a search, but most violations don't depend on timeouts at
+//! all. For example, a register can't return 4 if every write of 4 was overwritten before the read began. A
+//! precheck tests such a property, which every linearizable history has.
 //!
-//! Unlike a [`Rule`](super::Rule), a precheck works on any history and any initial state, and never finds an order.
-//! It ignores the time limit, so its property can be reported as verified when the search doesn't finish.
+//! Unlike a [`Rule`](super::Rule), a precheck works on any history and any initial state, and never finds an
+//! order. It ignores the time limit, so its property can be reported as verified when the search doesn't
+//! finish.
 
 use std::fmt;
 

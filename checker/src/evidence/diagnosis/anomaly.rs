@@ -9,8 +9,9 @@
 //! | stale read | a read that misses a write, and a later op which shows that the write survived |
 //! | missed write | a read that misses a write, and nothing that says whether it was lost |
 //!
-//! One bug must not hide another, so the names come from the whole history. But one bug shouldn't be reported many times
-//! either, so a contradiction without a name counts only if it is independent of the named anomalies.
+//! One bug must not hide another, so the names come from the whole history. But one bug shouldn't be reported
+//! many times either, so a contradiction without a name counts only if it is independent of the named
+//! anomalies.
 
 use history::{Attempt, Key, Operation};
 use rustc_hash::FxHashSet;
@@ -30,7 +31,8 @@ pub(crate) const MISSED_WRITE: &str = "missed write";
 const LOST_UPDATE: &str = "lost update";
 const ABORTED_READ: &str = "aborted read";
 
-/// The number of misses whose figures we try for one name. Each try scans the history, and the first rarely fails.
+/// The number of misses whose figures we try for one name. Each try scans the history, and the first rarely
+/// fails.
 const MAX_FIGURES: usize = 16;
 
 type Keys<'a> = FxHashSet<&'a Option<Key>>;
@@ -75,7 +77,8 @@ impl<O: Operation> Evidence<'_, O> {
         let before_misses = anomalies.len();
         anomalies.extend(other_misses);
 
-        // A value that nobody wrote is worse than an outdated one. We don't know the harm of other contradictions.
+        // A value that nobody wrote is worse than an outdated one. We don't know the harm of other
+        // contradictions.
         let mut unlabeled = self.objections.iter().filter(|objection| objection.isolation.is_none());
         if anomalies.is_empty() {
             anomalies.push(unnamed(first));
@@ -96,15 +99,16 @@ impl<O: Operation> Evidence<'_, O> {
         anomalies
     }
 
-    /// Returns the keys on which a wrong read is most likely another missed write, if these anomalies include one.
+    /// Returns the keys on which a wrong read is most likely another missed write, if these anomalies include
+    /// one.
     pub(super) fn lagging_keys(&self, anomalies: &[Anomaly<'_>]) -> Keys<'_> {
         if !anomalies.iter().any(|anomaly| matches!(anomaly.example, Example::Miss(_))) {
             return Keys::default();
         }
         let mut keys: Keys<'_> = self.misses.iter().map(|miss| &miss.place.0).collect();
 
-        // Reads of a register can disagree on the order of concurrent writes without showing which of them missed one.
-        // Many keys may have that problem, and we can't afford to find them one at a time.
+        // Reads of a register can disagree on the order of concurrent writes without showing which of them
+        // missed one. Many keys may have that problem, and we can't afford to find them one at a time.
         let is_dispute =
             |objection: &Objection| !keys.contains(&objection.witness.key) && self.is_about_misses(objection);
         if self.objections.iter().any(is_dispute) {
@@ -113,7 +117,8 @@ impl<O: Operation> Evidence<'_, O> {
         keys
     }
 
-    /// Returns, for each op, whether these anomalies could explain a wrong result. That includes all reads of `lagging` keys.
+    /// Returns, for each op, whether these anomalies could explain a wrong result. That includes all reads of
+    /// `lagging` keys.
     pub(super) fn explained_ops(&self, anomalies: &[Anomaly<'_>], lagging: &Keys<'_>) -> Vec<bool> {
         let has = |name| anomalies.iter().any(|anomaly| anomaly.name == name);
         let attempts = &self.history.attempts;
@@ -154,7 +159,8 @@ impl<O: Operation> Evidence<'_, O> {
             .map(|result| result.flaw)
     }
 
-    /// Returns the first bad result with this name. Unless we know the model, the checker must have objected to it.
+    /// Returns the first bad result with this name. Unless we know the model, the checker must have objected
+    /// to it.
     fn bad_result(&self, name: &'static str) -> Option<Anomaly<'_>> {
         let mut results = self.bad_results.iter().filter(|result| result.flaw.name() == Some(name));
         let result = results.find(|result| {
@@ -244,8 +250,8 @@ impl<O: Operation> Evidence<'_, O> {
 
     /// A miss that may be a loss.
     ///
-    /// On a busy register, most missed writes are overwritten before anyone reads them again. If the same node has
-    /// provably served a stale read, we count those misses as more of the same.
+    /// On a busy register, most missed writes are overwritten before anyone reads them again. If the same
+    /// node has provably served a stale read, we count those misses as more of the same.
     fn undecided(&self) -> Option<Figure> {
         let stale = self.misses.iter().filter(|miss| miss.fate == Fate::Survived);
         let stale_nodes: FxHashSet<_> = stale.map(|miss| self.op(miss.read).node).collect();
@@ -258,7 +264,8 @@ impl<O: Operation> Evidence<'_, O> {
         }))
     }
 
-    /// Returns the label of the transactions in the verdict's witness, if the misses with this name are its cause.
+    /// Returns the label of the transactions in the verdict's witness, if the misses with this name are its
+    /// cause.
     pub(super) fn former_name(&self, name: &str) -> Option<String> {
         let first = &self.objections[0];
         let label = &first.isolation.as_ref()?.label;

@@ -1,7 +1,7 @@
 //! Finds the results that no missed write explains, on every key of a history.
 //!
-//! A checker stops at the first contradiction, which may be one of a thousand stale reads. These results need no search,
-//! so one pass finds them wherever they are. Transactions are left to their own checker.
+//! A checker stops at the first contradiction, which may be one of a thousand stale reads. These results need
+//! no search, so one pass finds them wherever they are. Transactions are left to their own checker.
 
 use history::{Asked, Attempt, History, Key, Operation};
 use rustc_hash::{FxHashMap, FxHashSet};
@@ -21,12 +21,13 @@ pub(super) struct BadResult {
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Flaw {
-    /// The `rival` replaced the same value. That value came from the `source`, or else it was the initial one.
+    /// The `rival` replaced the same value. That value came from the `source`, or else it was the initial
+    /// one.
     LostUpdate { rival: usize, source: Option<usize> },
     /// Only failed ops had tried to write the value. `write` is the latest.
     AbortedRead { write: usize },
-    /// A read has a value that nothing wrote, an element twice, or too large a sum. This is only a suspicion, which
-    /// the checker has to confirm.
+    /// A read has a value that nothing wrote, an element twice, or too large a sum. This is only a suspicion,
+    /// which the checker has to confirm.
     Garbage,
 }
 
@@ -50,7 +51,8 @@ pub(super) fn replaced<O: Operation>(op: &Attempt<O, O::Ret>) -> Option<Value> {
     (f == "cas" && succeeded(op).is_some() && value[0] != value[1]).then(|| value[0].clone())
 }
 
-/// Compares each result with the writes that were invoked before it. Returns `None` for a key that we don't understand.
+/// Compares each result with the writes that were invoked before it. Returns `None` for a key that we don't
+/// understand.
 fn scan_key<O: Operation>(
     attempts: &[Attempt<O, O::Ret>],
     ops: &[usize],

@@ -1,6 +1,7 @@
 //! Describes the faults and leader changes around a problem.
 //!
-//! A fault is named because of when it happened. That doesn't prove that it was the cause, so no sentence says so.
+//! A fault is named because of when it happened. That doesn't prove that it was the cause, so no sentence
+//! says so.
 
 use std::time::Duration;
 
@@ -39,13 +40,15 @@ impl Circumstances {
         Circumstances { faults, leadership: leadership.cloned(), names: names.clone(), clock }
     }
 
-    /// Returns a few sentences about a problem that showed at `to`, and that anything since `from` may have caused.
+    /// Returns a few sentences about a problem that showed at `to`, and that anything since `from` may have
+    /// caused.
     pub fn describe(&self, from: Duration, to: Duration) -> Vec<String> {
         let nanoseconds = |time: Duration| u64::try_from(time.as_nanos()).unwrap_or(u64::MAX);
         self.describe_period(Period { from: nanoseconds(from), to: nanoseconds(to) })
     }
 
-    /// Describes the fault of this kind that began at this time, for example `n1 was paused from 2.00 s to 7.00 s`.
+    /// Describes the fault of this kind that began at this time, for example
+    /// `n1 was paused from 2.00 s to 7.00 s`.
     pub fn describe_fault(&self, kind: &str, began: Duration) -> Option<String> {
         let mut matching = self
             .faults

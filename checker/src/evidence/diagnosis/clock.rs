@@ -32,7 +32,8 @@ impl Clock {
     /// A clock for evidence without a history. It gives line indexes instead of times.
     pub(super) const UNTIMED: Clock = Clock { has_times: false, has_indexes: true, decimals: DECIMALS };
 
-    /// Times are those of the history. An imported history also gets indexes, with which the user can find a line.
+    /// Times are those of the history. An imported history also gets indexes, with which the user can find a
+    /// line.
     pub(super) fn new<O: Operation>(history: &History<O, O::Ret>, is_own_run: bool) -> Clock {
         Clock { has_times: length(history).is_some(), has_indexes: !is_own_run, decimals: DECIMALS }
     }

@@ -17,8 +17,8 @@ pub(super) struct Evidence<'a, O: Operation> {
     /// The checker's contradictions. The first one belongs to the verdict.
     pub(super) objections: Vec<Objection>,
     pub(super) misses: Vec<Miss>,
-    /// One lost write for each key that the count of lost writes includes. That count also understands event streams and
-    /// counters that go down.
+    /// One lost write for each key that the count of lost writes includes. That count also understands event
+    /// streams and counters that go down.
     pub(super) counted_losses: Vec<Miss>,
     pub(super) bad_results: Vec<BadResult>,
 }
@@ -56,7 +56,8 @@ impl<'a, O: Operation> Evidence<'a, O> {
             evidence.add_objection(witness.clone(), None);
         }
 
-        // Only the user knows what the ops of an application mean, and only their own checker understands messages.
+        // Only the user knows what the ops of an application mean, and only their own checker understands
+        // messages.
         if witness.by.engine != By::INVARIANT
             && assessment.fates.is_none()
             && evidence.violated_rules().is_empty()

@@ -1,8 +1,9 @@
-//! Chooses the few operations that show a missed write, and verifies that they contradict each other by themselves.
+//! Chooses the few operations that show a missed write, and verifies that they contradict each other by
+//! themselves.
 //!
-//! A maintainer who finds a legal order for the operations in a figure will dismiss the report. For example, "write 1
-//! (timed out), write 2, read 1" is legal, unless the figure also has the earlier read that returned 1. So we try every
-//! order before we show a figure.
+//! A maintainer who finds a legal order for the operations in a figure will dismiss the report. For example,
+//! "write 1 (timed out), write 2, read 1" is legal, unless the figure also has the earlier read that
+//! returned 1. So we try every order before we show a figure.
 
 use history::{Attempt, Operation};
 use serde_json::Value;
@@ -84,7 +85,8 @@ impl<O: Operation> Evidence<'_, O> {
         let latest = sources.next_back().unwrap_or(first);
         accesses.push(Access { op: latest, is_write: true, value: content.clone() });
 
-        // If the first write of that value was slow or timed out, only a read proves that it took effect early enough.
+        // If the first write of that value was slow or timed out, only a read proves that it took effect
+        // early enough.
         let with_first =
             [&accesses[..], &[Access { op: first, is_write: true, value: content.clone() }]].concat();
         if self.has_order(&with_first, &self.assessment.initial) {
@@ -100,7 +102,8 @@ impl<O: Operation> Evidence<'_, O> {
         accesses
     }
 
-    /// The sum depends on every add that was acknowledged before the read, and on every negative add that it may include.
+    /// The sum depends on every add that was acknowledged before the read, and on every negative add that it
+    /// may include.
     fn counter_figure(&self, miss: &Miss, content: Value) -> Option<Figure> {
         let read = &self.history.attempts[miss.read];
         let mut floor = i128::from(self.assessment.initial.as_i64().unwrap_or(0));

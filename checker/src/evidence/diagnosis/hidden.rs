@@ -1,8 +1,8 @@
 //! Looks for violations that the first one hides.
 //!
-//! A checker stops at the first contradiction. So we pretend that the ops which the known anomalies explain have timed
-//! out, and run the checker again on all keys. A timeout is never wrong, so any contradiction that remains is real, and
-//! it has a different cause.
+//! A checker stops at the first contradiction. So we pretend that the ops which the known anomalies explain
+//! have timed out, and run the checker again on all keys. A timeout is never wrong, so any contradiction that
+//! remains is real, and it has a different cause.
 
 use std::time::Instant;
 
@@ -14,8 +14,8 @@ use crate::interface::{Budget, Checker};
 use crate::verdict::{By, Verdict, Why, Witness};
 
 impl Assessment {
-    /// Checks a history. If it is invalid, this spends the rest of the budget on further kinds of anomaly, which its
-    /// [`Diagnosis`](super::Diagnosis) then reports. If the budget runs out, a remark says so.
+    /// Checks a history. If it is invalid, this spends the rest of the budget on further kinds of anomaly,
+    /// which its [`Diagnosis`](super::Diagnosis) then reports. If the budget runs out, a remark says so.
     pub fn complete<O: Operation>(
         checker: &dyn Checker<O, O::Ret>,
         history: &History<O, O::Ret>,
@@ -35,8 +35,8 @@ impl Assessment {
         began: Instant,
     ) {
         let Some(witness) = self.witness() else { return };
-        // The checker of transactions reports all kinds at once. A checker of last reads would take an earlier read for
-        // the last one.
+        // The checker of transactions reports all kinds at once. A checker of last reads would take an
+        // earlier read for the last one.
         let needs_rerun = self.isolation_anomaly.is_none() && witness.by.engine != By::LAST_READS;
         let ends = history.attempts.iter().filter_map(|op| op.completed);
         self.checked_until = ends.max().map_or(0, |end| end.index);

@@ -1,7 +1,7 @@
 //! Which node led when an answer was given, as far as a run has observed it.
 //!
-//! A run asks the nodes a few times a second, so it sees each change late. The sentences therefore give the times of the
-//! observations, and also name a leader that was seen just afterwards.
+//! A run asks the nodes a few times a second, so it sees each change late. The sentences therefore give the
+//! times of the observations, and also name a leader that was seen just afterwards.
 
 use std::time::Duration;
 

@@ -1,7 +1,8 @@
 //! What is known about a contradiction beyond its ops: the name of the anomaly, the leader, and the faults.
 //!
-//! A wrong answer often comes long after its cause: the first read after a restart may fall into the next fault. So a
-//! diagnosis names every fault from the contradicted op to the contradiction, and does not choose among them.
+//! A wrong answer often comes long after its cause: the first read after a restart may fall into the next
+//! fault. So a diagnosis names every fault from the contradicted op to the contradiction, and does not choose
+//! among them.
 
 mod account;
 mod anomaly;
@@ -50,7 +51,8 @@ pub struct Diagnosis {
 impl Diagnosis {
     /// Examines an invalid history. Returns `None` for any other verdict.
     ///
-    /// A run passes its `leadership`, which may be empty. For other histories, the sentences also give indexes.
+    /// A run passes its `leadership`, which may be empty. For other histories, the sentences also give
+    /// indexes.
     pub fn from_assessment<O: Operation>(
         history: &History<O, O::Ret>,
         assessment: &Assessment,
@@ -92,24 +94,27 @@ impl Diagnosis {
         self.reports.iter().find(|report| report.name() == Some(anomaly))
     }
 
-    /// The name of the main anomaly, such as `stale read` or `G1c`. `None` unless the ops show which one it is.
+    /// The name of the main anomaly, such as `stale read` or `G1c`. `None` unless the ops show which one it
+    /// is.
     pub fn anomaly(&self) -> Option<&str> {
         self.anomaly.as_deref()
     }
 
-    /// The names of all anomalies that the history proves, with the main one first. That is `lost write` if there is one.
-    /// Next to named anomalies, any other contradiction is listed as `impossible result`.
+    /// The names of all anomalies that the history proves, with the main one first. That is `lost write` if
+    /// there is one. Next to named anomalies, any other contradiction is listed as `impossible result`.
     pub fn anomalies(&self) -> impl Iterator<Item = &str> {
         self.anomalies.iter().map(String::as_str)
     }
 
-    /// The name that earlier releases gave to one of the [anomalies](Diagnosis::anomalies), if it was different. For
-    /// example, a stale read of a list used to be `G-single-realtime`. This never returns `stale read`.
+    /// The name that earlier releases gave to one of the [anomalies](Diagnosis::anomalies), if it was
+    /// different. For example, a stale read of a list used to be `G-single-realtime`. This never returns
+    /// `stale read`.
     pub fn former_name(&self, anomaly: &str) -> Option<&str> {
         self.report(anomaly)?.former_name.as_deref()
     }
 
-    /// Describes one of the [anomalies](Diagnosis::anomalies). Returns `None` if the sentence of the witness does that.
+    /// Describes one of the [anomalies](Diagnosis::anomalies). Returns `None` if the sentence of the witness
+    /// does that.
     pub fn detail(&self, anomaly: &str) -> Option<&str> {
         self.report(anomaly)?.detail.as_deref()
     }
@@ -133,12 +138,14 @@ impl Diagnosis {
         self.synopses().next().cloned().unwrap_or_default()
     }
 
-    /// Returns a synopsis for each of the [anomalies](Diagnosis::anomalies), or a single one if none has a name.
+    /// Returns a synopsis for each of the [anomalies](Diagnosis::anomalies), or a single one if none has a
+    /// name.
     pub fn synopses(&self) -> impl Iterator<Item = &Synopsis> {
         self.reports.iter().map(AnomalyReport::synopsis)
     }
 
-    /// For each of the [synopses](Diagnosis::synopses), returns the indexes at which its operations were invoked.
+    /// For each of the [synopses](Diagnosis::synopses), returns the indexes at which its operations were
+    /// invoked.
     pub fn op_indexes(&self) -> impl Iterator<Item = Vec<u64>> {
         self.reports.iter().map(|report| report.witness().ops.iter().map(|op| op.invoked).collect())
     }

@@ -18,8 +18,8 @@ fn diagnosis<O: Operation>(
 
 /// One step after the other, such as `write 1, fail write 2, recover, at n2, read 1`.
 ///
-/// `at NODE` and `on KEY` apply to the ops that follow. `pause`, `heal`, `recover`, `stuck` and `interrupt` are lines of the
-/// nemesis.
+/// `at NODE` and `on KEY` apply to the ops that follow. `pause`, `heal`, `recover`, `stuck` and `interrupt`
+/// are lines of the nemesis.
 fn script(steps: &'static str) -> Script {
     let mut script = Script::default();
     add_steps(&mut script, steps, 0);
@@ -71,7 +71,8 @@ fn register_anomaly_is_named_only_if_the_history_proves_it() {
         // A later write hides what became of the missed one, even if it writes the same value.
         ("write 1, write 2, read 1, write 3, recover, read 3", "missed write"),
         ("write 1, write 2, read 1, write 2, recover, read 2", "missed write"),
-        // A write with an unknown outcome counts once a read has shown it, and may take effect late until then.
+        // A write with an unknown outcome counts once a read has shown it, and may take effect late until
+        // then.
         ("write 1, info write 2, read 2, read 1, read 2", "stale read"),
         ("write 1, info write 2, read 2, recover, read 1", "lost write"),
         ("write 1, info write 3, write 2, read 1, recover, read 3", "missed write"),
@@ -247,7 +248,8 @@ fn read_of_a_concurrent_write_is_stale_only_if_other_reads_have_ordered_the_writ
         ("read 2, read 1, recover, read 2", "stale read"),
         ("read 2, pause, heal, recover, read 1", "missed write"),
         ("read 1, read 2, recover, read 2", "missed write"),
-        // A stale read on another key accounts for the same node's reads, but not for what a fault may have erased.
+        // A stale read on another key accounts for the same node's reads, but not for what a fault may have
+        // erased.
         ("read 2, read 1, on b, write 3, read null, recover, read 3, on a, read 1", "stale read"),
         (
             "read 2, on b, write 3, read null, pause, heal, recover, read 3, on a, read 1",

@@ -1,5 +1,5 @@
-//! The measurements of a history, and the answers that they give to two questions: was anything lost, and how long did
-//! writes stop?
+//! The measurements of a history, and the answers that they give to two questions: was anything lost, and how
+//! long did writes stop?
 //!
 //! An answer claims no more than the history shows. A question that the workload can't answer is left out.
 

@@ -50,7 +50,8 @@ pub(super) struct Band<'a> {
     healing: Option<u64>,
     ended: Option<u64>,
     pub(super) error: Option<&'a str>,
-    /// True if the history shows that the fault is over. A band can also end because we guess that it's brief.
+    /// True if the history shows that the fault is over. A band can also end because we guess that it's
+    /// brief.
     pub(super) is_healed: bool,
 }
 

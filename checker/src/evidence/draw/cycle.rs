@@ -1,7 +1,8 @@
 //! Computes the figure that shows a cycle of transactions as a graph.
 //!
-//! The [`Witness`] has the transactions with their steps, and the [`IsolationAnomaly`](crate::IsolationAnomaly) has the
-//! dependencies between them. An anomaly without a cycle has no figure.
+//! The [`Witness`] has the transactions with their steps, and the
+//! [`IsolationAnomaly`](crate::IsolationAnomaly) has the dependencies between them. An anomaly without a
+//! cycle has no figure.
 
 use serde::Serialize;
 use serde_json::Value;

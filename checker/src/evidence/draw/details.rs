@@ -1,5 +1,5 @@
-//! The parts of a run's report that its [summary](super::run::RunSummary) has no fields for: findings, coverage, leaders
-//! and the nodes' logs.
+//! The parts of a run's report that its [summary](super::run::RunSummary) has no fields for: findings,
+//! coverage, leaders and the nodes' logs.
 
 use std::time::Duration;
 
@@ -26,7 +26,8 @@ impl RunDetails {
         RunDetails { coverage, leadership, ..RunDetails::default() }
     }
 
-    /// Adds an excerpt of the logs, in the order of time, and notes on them. The report has all of it, so it must be short.
+    /// Adds an excerpt of the logs, in the order of time, and notes on them. The report has all of it, so it
+    /// must be short.
     #[must_use]
     pub fn with_logs(self, logs: Vec<LogLine>, notes: Vec<String>) -> RunDetails {
         RunDetails { notes, logs, ..self }
@@ -73,7 +74,8 @@ impl ReportedFinding {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub enum FindingKind {
-    /// The witness proves the finding, so the report draws the witness in place of the figure of the synopsis.
+    /// The witness proves the finding, so the report draws the witness in place of the figure of the
+    /// synopsis.
     Contradiction,
     /// An invariant of a system file is violated. The witness has the ops that the invariant names, if any.
     Invariant,

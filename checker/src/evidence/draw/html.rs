@@ -1,10 +1,12 @@
-//! The HTML report of a history. It starts with the main finding and its evidence, and then shows the whole run.
+//! The HTML report of a history. It starts with the main finding and its evidence, and then shows the whole
+//! run.
 //!
-//! The report is one file with its style, scripts and data, and loads nothing else. Its size is bounded, however
-//! long the history is. The text is written here; the figures are drawn by scripts, from data in JSON.
+//! The report is one file with its style, scripts and data, and loads nothing else. Its size is bounded,
+//! however long the history is. The text is written here; the figures are drawn by scripts, from data in
+//! JSON.
 //!
-//! All text from a history or a log is escaped. In the data it is JSON without `<`, and the scripts only ever set
-//! text. So keys and values cannot inject markup.
+//! All text from a history or a log is escaped. In the data it is JSON without `<`, and the scripts only ever
+//! set text. So keys and values cannot inject markup.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -89,8 +91,8 @@ pub fn run_page_with_details<O: Operation>(
     report(title, history, &assessment, run, more)
 }
 
-/// Renders the HTML report of a history from everything that its checker has found. Only this function can draw a cycle
-/// of transactions. The remarks come from `run`, not from the assessment.
+/// Renders the HTML report of a history from everything that its checker has found. Only this function can
+/// draw a cycle of transactions. The remarks come from `run`, not from the assessment.
 pub fn report<O: Operation>(
     title: &str,
     history: &History<O, O::Ret>,
@@ -164,7 +166,8 @@ pub fn report<O: Operation>(
     beginning(title, word, &opening.headline(), "") + &filled(TEMPLATE, &parts)
 }
 
-/// Returns the HTML of the figure that proves the main finding, and of the other figures. Scripts fill them in.
+/// Returns the HTML of the figure that proves the main finding, and of the other figures. Scripts fill them
+/// in.
 fn figures(opening: &Opening, answers: &Answers<'_>, has_ops: bool, has_cycle: bool) -> (String, String) {
     let placeholder = |id: &str| format!("<figure id=\"{id}\" class=\"card\" hidden></figure>\n");
     // A missed write also causes a cycle, but that is only a symptom.
@@ -186,7 +189,8 @@ fn figures(opening: &Opening, answers: &Answers<'_>, has_ops: bool, has_cycle: b
     }
 }
 
-/// Returns the beginning of every HTML report: the style, the verdict, and the headline inside an open `<main>`.
+/// Returns the beginning of every HTML report: the style, the verdict, and the headline inside an open
+/// `<main>`.
 #[doc(hidden)]
 pub fn beginning(title: &str, verdict: &str, headline: &str, more_style: &str) -> String {
     let parts = [

@@ -1,8 +1,8 @@
 //! Finds the beginning and the end of each fault in a history that another tool has recorded.
 //!
 //! Jepsen's histories don't say which nemesis op ends which fault, so we go by the usual names. For example,
-//! `stop-partition` ends `start-partition`, `resume` ends `pause`, and `start` ends `kill`. An op that nothing in the
-//! history could end is shown as a brief event, unless its name says that it lasts.
+//! `stop-partition` ends `start-partition`, `resume` ends `pause`, and `start` ends `kill`. An op that
+//! nothing in the history could end is shown as a brief event, unless its name says that it lasts.
 
 use history::NemesisOp;
 use serde_json::Value;
@@ -12,7 +12,8 @@ use crate::evidence::proof;
 
 /// Verbs that end a fault with a matching subject: `reset-clock` ends `bump-clock`.
 const HEALS: [&str; 8] = ["stop", "heal", "recover", "end", "reset", "restore", "repair", "fix"];
-/// The verbs among [`HEALS`] that also end faults which have no end of their own: `heal` ends `isolate-leader`.
+/// The verbs among [`HEALS`] that also end faults which have no end of their own: `heal` ends
+/// `isolate-leader`.
 const HEALS_ALL: [&str; 3] = ["stop", "heal", "recover"];
 const KILLS: [&str; 4] = ["kill", "crash", "shutdown", "stop"];
 /// Verbs that end only certain faults, each with the verbs of those faults.
@@ -215,8 +216,8 @@ mod tests {
 
     use crate::evidence::draw::bands::faults;
 
-    /// Describes the faults of these ops, with the positions of the ops that begin and end them. Each op is `F` or
-    /// `F=VALUE`, and is written `copies` times.
+    /// Describes the faults of these ops, with the positions of the ops that begin and end them. Each op is
+    /// `F` or `F=VALUE`, and is written `copies` times.
     fn described(ops: &str, copies: u64) -> String {
         let mut lines = Vec::new();
         for (op, time) in ops.split(' ').zip(0..) {

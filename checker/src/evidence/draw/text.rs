@@ -243,8 +243,8 @@ fn in_bar(op: &WitnessOp) -> String {
     label(op, if op.f == "txn" { OF_TRANSACTION } else { IN_BAR })
 }
 
-/// The name of an op that is only known by a description. Its value and its result are strings that are shown without
-/// quotes. Anomalies are recognized by the names of ops, so none is ever claimed for such an op.
+/// The name of an op that is only known by a description. Its value and its result are strings that are shown
+/// without quotes. Anomalies are recognized by the names of ops, so none is ever claimed for such an op.
 pub(crate) const UNNAMED: &str = "";
 
 /// Returns the name of an op, or its description if it is [`UNNAMED`].

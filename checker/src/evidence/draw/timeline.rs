@@ -56,7 +56,8 @@ pub(super) struct Drawn {
     keys: BTreeSet<Option<Key>>,
 }
 
-/// Chooses the ops around the witness. If that has no ops, chooses those around the `time` of the main finding.
+/// Chooses the ops around the witness. If that has no ops, chooses those around the `time` of the main
+/// finding.
 pub(super) fn choose<O: Operation>(
     history: &History<O, O::Ret>,
     witness: Option<&Witness>,

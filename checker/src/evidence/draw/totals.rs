@@ -1,7 +1,7 @@
 //! The figures of a history that is too long to keep in memory.
 //!
-//! The report of such a history gets only the ops of a few keys. It takes its charts and counts from [`Totals`], which
-//! see every op once and have a bounded size.
+//! The report of such a history gets only the ops of a few keys. It takes its charts and counts from
+//! [`Totals`], which see every op once and have a bounded size.
 
 use std::collections::BTreeMap;
 

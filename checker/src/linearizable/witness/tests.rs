@@ -51,7 +51,8 @@ fn assert_is_true(history: &History<Op, Ret>, witness: &Witness, seed: u64) {
         witness.culprit().unwrap_or_else(|| panic!("seed {seed}: the culprit is not needed in {witness:#?}"));
     let blamed = witness.sentence.split(", ").next().unwrap();
     assert!(blamed.contains(&format!("(index {})", witness.prefix_ends)), "seed {seed}: {witness:#?}");
-    // A rule or a precheck blames the response that it objects to, even if the other ops contradict each other too.
+    // A rule or a precheck blames the response that it objects to, even if the other ops contradict each
+    // other too.
     let is_by_search = matches!(&*witness.by.engine, "frontier" | "wgl");
     if is_by_search || witness.shortest || witness.minimal {
         let is_guilty = is_part_of_contradiction(history, witness, culprit.invoked);
@@ -79,7 +80,8 @@ fn evidence_is_true_whenever_the_budget_runs_out() {
     );
 }
 
-/// The first probe of a bisection may use up its time, so the prefix can be much longer than the shortest one.
+/// The first probe of a bisection may use up its time, so the prefix can be much longer than the shortest
+/// one.
 #[test]
 fn culprit_is_found_without_the_shortest_prefix() {
     let checker = cas_register();

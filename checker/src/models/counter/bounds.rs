@@ -1,11 +1,11 @@
 //! Checks in one pass that each read of a counter is within its bounds, however many adds timed out.
 //!
-//! A read includes every add that was acknowledged before it began. It may include any other add that began before it
-//! ended. That gives a least and a greatest sum.
+//! A read includes every add that was acknowledged before it began. It may include any other add that began
+//! before it ended. That gives a least and a greatest sum.
 //!
-//! Each timeout widens these bounds for the rest of the history, so a read is also compared with earlier reads. For
-//! example, if a read returns 10 and then an add of 3 is invoked and acknowledged, the next read must return at
-//! least 13, unless there is a negative add that the first read may have missed.
+//! Each timeout widens these bounds for the rest of the history, so a read is also compared with earlier
+//! reads. For example, if a read returns 10 and then an add of 3 is invoked and acknowledged, the next read
+//! must return at least 13, unless there is a negative add that the first read may have missed.
 
 use rustc_hash::FxHashMap;
 
@@ -48,7 +48,8 @@ impl OutOfBounds {
     fn violation(&self, spans: &[Span<'_, Op>]) -> Violation {
         let began = spans[self.read as usize].from();
         let earlier = self.earlier.map(|earlier| &spans[earlier as usize]);
-        // The response of an add matters if the add would come closer to the sum by taking effect at another time.
+        // The response of an add matters if the add would come closer to the sum by taking effect at another
+        // time.
         let matters = |span: &Span<'_, Op>| {
             let Op::Add(delta) = span.attempt.op else { return false };
             if (delta > 0) == self.is_too_low {

@@ -41,8 +41,8 @@ fn contradicts_adds(refuted: &Refuted<'_, Counter>, found: &OutOfBounds) -> Expl
     }
 }
 
-/// Returns a failed add that would have moved the sum from `expected` toward the culprit's result. It prefers an add that
-/// makes up the whole difference, and then the latest.
+/// Returns a failed add that would have moved the sum from `expected` toward the culprit's result. It prefers
+/// an add that makes up the whole difference, and then the latest.
 fn suspected_failed_add(refuted: &Refuted<'_, Counter>, expected: i128) -> Option<usize> {
     let Some(Ret::Value(sum)) = refuted.culprit().ret() else { return None };
     let excess = i128::from(*sum) - expected;

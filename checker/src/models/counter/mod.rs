@@ -12,8 +12,9 @@
 //! | read | `"f":"read","value":null` | `"value":17` |
 //!
 //! `bounds` finds sums outside of the possible bounds, however many adds timed out. Whether a sum within the
-//! bounds can be made up of such adds is a knapsack problem. `sums` solves it greedily, which works best if the
-//! workload adds few different numbers. If that fails, the general search decides, and may end in *unknown*.
+//! bounds can be made up of such adds is a knapsack problem. `sums` solves it greedily, which works best if
+//! the workload adds few different numbers. If that fails, the general search decides, and may end in
+//! *unknown*.
 
 mod bounds;
 mod explain;

@@ -225,7 +225,8 @@ fn check_holders(history: &History<Op, Ret>, fenced: &HashSet<Option<&Key>>, mos
         return ordered::check(history, SINCE, |spans| held_twice(spans, fenced, most, order));
     }
 
-    // Don't search for the shortest prefix. One that ends among equal timestamps may lack a release that came in time.
+    // Don't search for the shortest prefix. One that ends among equal timestamps may lack a release that came
+    // in time.
     let spans: Vec<_> = history.attempts.iter().map(|attempt| span_at(attempt, u64::MAX)).collect();
     let Some(Clash { sentence, ops }) = held_twice(&spans, fenced, most, order) else {
         return Verdict::Valid { linearization: None };

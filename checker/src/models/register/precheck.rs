@@ -1,13 +1,14 @@
 //! Finds responses of a register that no write can explain, in one pass and for any values.
 //!
-//! An acknowledged op *shows* what the register held at some moment after the op began. Suppose that such an op
-//! shows 2, and ends before a read of 4 begins. Then a write of 4 took effect in between, so it must have begun
-//! before the read ended, and ended after the first op began. If there is no such write, the two ops contradict
-//! each other. A successful cas is checked like a read. A cas that found another value needs the opposite: an op
-//! that replaced the expected value.
+//! An acknowledged op *shows* what the register held at some moment after the op began. Suppose that such an
+//! op shows 2, and ends before a read of 4 begins. Then a write of 4 took effect in between, so it must have
+//! begun before the read ended, and ended after the first op began. If there is no such write, the two ops
+//! contradict each other. A successful cas is checked like a read. A cas that found another value needs the
+//! opposite: an op that replaced the expected value.
 //!
-//! A write that timed out may take effect at any later time, so it counts as never ending. There is one exception:
-//! if a response shows a value that only this write can have written, the write took effect before that response.
+//! A write that timed out may take effect at any later time, so it counts as never ending. There is one
+//! exception: if a response shows a value that only this write can have written, the write took effect before
+//! that response.
 //!
 //! Each response is checked separately, so the pass doesn't notice when two responses need the same write at
 //! different times. The search finds those contradictions.
@@ -149,7 +150,8 @@ struct Pass<'s, 'a> {
     shown: Greatest<u32>,
     /// The lines at which the invoked writes end, by their values. This doesn't include cas ops.
     writes: Greatest<u64>,
-    /// The *rival* of each op in flight: the latest op that ended before it began, and shows that its need wasn't met.
+    /// The *rival* of each op in flight: the latest op that ended before it began, and shows that its need
+    /// wasn't met.
     rivals: FxHashMap<u32, u32>,
     reserved: Reserved<'s>,
 }
@@ -256,8 +258,8 @@ impl Pass<'_, '_> {
     /// Collects the responses that contradict the culprit.
     ///
     /// Evidence ignores all other responses, so any other op may take effect late, or succeed although it was
-    /// rejected. So the evidence needs the response of each op that could then meet the culprit's need, unless it
-    /// ignores the part of the history in which that op ended.
+    /// rejected. So the evidence needs the response of each op that could then meet the culprit's need,
+    /// unless it ignores the part of the history in which that op ended.
     fn violation(&self, culprit: u32, need: Need, rival: Option<u32>) -> Violation {
         let span = |op: u32| &self.spans[op as usize];
         let in_time = (0..).zip(self.spans).take_while(|(_, other)| other.from() < span(culprit).end());
@@ -266,7 +268,8 @@ impl Pass<'_, '_> {
         let Some(rival) = rival else { return Violation { culprit, others: helpers, since: None } };
         let mut since = span(rival).from();
 
-        // A write can outlast the start of the rival only if a response has shown that it took effect earlier.
+        // A write can outlast the start of the rival only if a response has shown that it took effect
+        // earlier.
         let outlasts = |&op: &u32| span(op).end() > since && !is_rejected(span(op));
         if let (Some(position), Need::Holds(content)) = (helpers.iter().position(outlasts), need) {
             helpers.remove(position);

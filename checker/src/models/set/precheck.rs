@@ -1,7 +1,8 @@
-//! Checks each element of a set separately, in one pass. Unlike the rule, this allows a value to be added repeatedly.
+//! Checks each element of a set separately, in one pass. Unlike the rule, this allows a value to be added
+//! repeatedly.
 //!
-//! A read must show every element that was acknowledged or read before it began. It must not show an element whose
-//! first add began after the read ended.
+//! A read must show every element that was acknowledged or read before it began. It must not show an element
+//! whose first add began after the read ended.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

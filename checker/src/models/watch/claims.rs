@@ -66,7 +66,8 @@ struct Claims<'a, 'b> {
     by_group: BTreeMap<(Option<&'a Key>, u64), (Fact, usize)>,
     /// The revisions in a conflict. Either side may be wrong, so no watch is blamed for missing them.
     disputed: HashSet<u64>,
-    /// The revisions that each stream has delivered. They only tell rules apart, so a check of all rules omits them.
+    /// The revisions that each stream has delivered. They only tell rules apart, so a check of all rules
+    /// omits them.
     delivered: HashSet<(Stream, u64)>,
 }
 

@@ -1,8 +1,9 @@
 //! Finds a correct result for the culprit, and the operations that lead to it.
 //!
-//! We replay a legal order up to the culprit, and keep the last few operations that changed the model's state. The reader
-//! also needs the state before those, but states needn't implement `Debug`. We therefore describe it by a few operations
-//! that produce an equal state. For example, thousands of pushes and pops may leave the same queue as `Push(7)` alone.
+//! We replay a legal order up to the culprit, and keep the last few operations that changed the model's
+//! state. The reader also needs the state before those, but states needn't implement `Debug`. We therefore
+//! describe it by a few operations that produce an equal state. For example, thousands of pushes and pops may
+//! leave the same queue as `Push(7)` alone.
 
 use std::collections::BTreeMap;
 
@@ -29,7 +30,8 @@ pub(crate) struct Correction {
     pub summary: Option<Vec<u64>>,
 }
 
-/// Derives the result of the call at position `culprit` in a legal order. Returns `None` if the budget ran out.
+/// Derives the result of the call at position `culprit` in a legal order. Returns `None` if the budget ran
+/// out.
 pub(super) fn derive(
     partition: &dyn Partition,
     calls: &[Call],

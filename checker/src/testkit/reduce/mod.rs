@@ -1,10 +1,12 @@
 //! Reduces a history without an order to the few results that contradict each other.
 //!
-//! We first find the shortest prefix without an order. Its last result is the *culprit*. We then ignore as many other
-//! results as we can. Ignoring a result only allows more orders, so the remaining contradiction is real.
+//! We first find the shortest prefix without an order. Its last result is the *culprit*. We then ignore as
+//! many other results as we can. Ignoring a result only allows more orders, so the remaining contradiction is
+//! real.
 //!
-//! An operation whose result is ignored still takes effect within its interval. The reducer for built-in models also
-//! drops that constraint, but it relies on knowing the data type: twenty unordered pushes give a queue 20! states.
+//! An operation whose result is ignored still takes effect within its interval. The reducer for built-in
+//! models also drops that constraint, but it relies on knowing the data type: twenty unordered pushes give a
+//! queue 20! states.
 
 mod correction;
 
@@ -21,7 +23,8 @@ use crate::shared_sort::SharedSort as _;
 const TIME_LIMIT: Duration = Duration::from_secs(10);
 /// A probe has fewer constraints than the whole history, so it may take this many more rounds.
 const EXTRA_ROUNDS: u32 = 4;
-/// The number of operations before the culprit that are tested for being related, and the number that are reported.
+/// The number of operations before the culprit that are tested for being related, and the number that are
+/// reported.
 const RELATED_CANDIDATES: usize = 32;
 const MAX_RELATED: usize = 3;
 
@@ -129,7 +132,8 @@ impl Reducer<'_> {
         let (conflicting, ignored): (Vec<usize>, Vec<usize>) =
             earlier.iter().partition(|&&op| reduced[op].expect == Expect::RecordedResult);
 
-        // The result of a write says nothing, but the reader of a stale read wants to see which write it missed.
+        // The result of a write says nothing, but the reader of a stale read wants to see which write it
+        // missed.
         let candidates = ignored.into_iter().rev().take(RELATED_CANDIDATES);
         let related = candidates.filter(|&op| self.has_order_without_outcome(calls, op)).take(MAX_RELATED);
         Blame {
@@ -140,7 +144,8 @@ impl Reducer<'_> {
         }
     }
 
-    /// Ignores the results of as many candidates as possible, oldest first. Returns true if the rest are all needed.
+    /// Ignores the results of as many candidates as possible, oldest first. Returns true if the rest are all
+    /// needed.
     fn ignore_unneeded(&self, calls: &mut Vec<Call>, candidates: &[usize]) -> bool {
         if candidates.is_empty() || self.clock.left().is_zero() {
             return candidates.is_empty();

@@ -40,7 +40,8 @@ impl Barrier {
         Some(())
     }
 
-    /// Frees the core for a late thread. Unlike yielding, sleeping lets the scheduler move us to an idle core.
+    /// Frees the core for a late thread. Unlike yielding, sleeping lets the scheduler move us to an idle
+    /// core.
     fn sleep_until(&self, target: u64) -> Option<()> {
         let mut is_closed = lock(&self.is_closed);
         while !*is_closed {

@@ -10,7 +10,8 @@ use super::scenario::{Part, Scenario};
 use super::worker::{Activity, CONSTRUCTING, DROPPING};
 use crate::testkit::{CheckError, Model};
 
-/// A scenario is considered minimal once it has failed this many more times, and none of its variants has failed.
+/// A scenario is considered minimal once it has failed this many more times, and none of its variants has
+/// failed.
 const CONFIRMATIONS: u32 = 4;
 
 pub(super) enum Cause<Ret> {
@@ -23,8 +24,8 @@ pub(super) enum Cause<Ret> {
 
 /// Returns the simplest variant that was seen to fail in the same way. `test` returns `None` after a hang.
 ///
-/// A variant that passes may have been lucky. So the variants take turns with the scenario itself, whose failures show
-/// when they have had a fair chance. A rare race or a busy machine thus gets more attempts.
+/// A variant that passes may have been lucky. So the variants take turns with the scenario itself, whose
+/// failures show when they have had a fair chance. A rare race or a busy machine thus gets more attempts.
 pub(super) fn reduce<Op: Clone, Ret>(
     mut scenario: Arc<Scenario<Op>>,
     mut cause: Cause<Ret>,

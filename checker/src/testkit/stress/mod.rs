@@ -1,11 +1,11 @@
 //! Provokes races by running many short scenarios on real threads, like Lincheck's stress mode.
 //!
-//! A *scenario* says which operations each thread executes. A *round* runs it once on a new object, and a *batch*
-//! repeats it with different timing. Short scenarios are quick to check and easy to read.
+//! A *scenario* says which operations each thread executes. A *round* runs it once on a new object, and a
+//! *batch* repeats it with different timing. Short scenarios are quick to check and easy to read.
 //!
-//! We don't control the scheduler, so correct results mean little unless the threads really ran in parallel. A test
-//! therefore passes after a number of overlaps, not after a period of time. A busy machine makes it slower or
-//! inconclusive, but doesn't lower that number. See `rounds.rs` for what counts as an overlap.
+//! We don't control the scheduler, so correct results mean little unless the threads really ran in parallel.
+//! A test therefore passes after a number of overlaps, not after a period of time. A busy machine makes it
+//! slower or inconclusive, but doesn't lower that number. See `rounds.rs` for what counts as an overlap.
 
 mod barrier;
 mod failure;
@@ -58,8 +58,8 @@ const MAX_THREADS: usize = 8;
 /// .run(&model);
 /// ```
 ///
-/// Each scenario has up to four sequential operations, then two to five on each thread, and then up to two more
-/// sequential ones. To test a larger state, fill both the new object and the model's initial state.
+/// Each scenario has up to four sequential operations, then two to five on each thread, and then up to two
+/// more sequential ones. To test a larger state, fill both the new object and the model's initial state.
 ///
 /// Recording synchronizes the threads between operations, which can hide a memory ordering that is too weak.
 #[must_use = "call `run` to start the test"]
@@ -82,9 +82,11 @@ where
     /// Creates a test from three functions.
     ///
     /// - `constructor` creates an object in the model's initial state. Only one object exists at a time.
-    /// - `operations` lists the operations to choose from. Its argument is a random number from 1 to 99, for use as a
-    ///   key or a value. Half of the scenarios have unique numbers, and the others repeat 1, 2 and 3.
-    /// - `execute` calls the object. It must not wait for a later operation, so use `try_recv` instead of `recv`.
+    /// - `operations` lists the operations to choose from. Its argument is a random number from 1 to 99, for
+    ///   use as a key or a value. Half of the scenarios have unique numbers, and the others repeat 1, 2
+    ///   and 3.
+    /// - `execute` calls the object. It must not wait for a later operation, so use `try_recv` instead of
+    ///   `recv`.
     ///
     /// The bounds include `'static` because a thread that hangs outlives the test.
     pub fn new<Ops: IntoIterator<Item = Op>>(
@@ -103,7 +105,8 @@ where
         }
     }
 
-    /// Sets the number of threads, from 2 to 8. The default is 2. With more threads than cores, overlaps are rare.
+    /// Sets the number of threads, from 2 to 8. The default is 2. With more threads than cores, overlaps are
+    /// rare.
     #[track_caller]
     pub fn threads(mut self, threads: usize) -> Self {
         assert!((2..=MAX_THREADS).contains(&threads), "a stress test needs 2 to {MAX_THREADS} threads");
@@ -111,30 +114,35 @@ where
         self
     }
 
-    /// Sets the seed, which is random by default. A seed repeats the scenarios, but not the timing of the threads.
+    /// Sets the seed, which is random by default. A seed repeats the scenarios, but not the timing of the
+    /// threads.
     pub fn seed(mut self, seed: u64) -> Self {
         self.seed = seed;
         self
     }
 
-    /// Sets how many overlaps the test needs to pass. The default is 100,000, and a higher number finds rarer races.
+    /// Sets how many overlaps the test needs to pass. The default is 100,000, and a higher number finds rarer
+    /// races.
     ///
-    /// An overlap is a run of a scenario in which two threads started their calls at almost the same instant, on
-    /// different cores. With 0, the test can pass without any concurrency.
+    /// An overlap is a run of a scenario in which two threads started their calls at almost the same instant,
+    /// on different cores. With 0, the test can pass without any concurrency.
     ///
-    /// The count is a total, so a particular pair of operations may never overlap. Raise it if you list many operations.
+    /// The count is a total, so a particular pair of operations may never overlap. Raise it if you list many
+    /// operations.
     pub fn min_overlaps(mut self, overlaps: u64) -> Self {
         self.min_overlaps = overlaps;
         self
     }
 
-    /// Sets how long to look for a failure. The default is 30 seconds. Reducing a failure may take as long again.
+    /// Sets how long to look for a failure. The default is 30 seconds. Reducing a failure may take as long
+    /// again.
     pub fn time_limit(mut self, limit: Duration) -> Self {
         self.time_limit = limit;
         self
     }
 
-    /// Sets how long the threads may make no progress before the test reports a hang. The default is 10 seconds.
+    /// Sets how long the threads may make no progress before the test reports a hang. The default is 10
+    /// seconds.
     pub fn hang_timeout(mut self, timeout: Duration) -> Self {
         self.hang_timeout = timeout;
         self
@@ -146,9 +154,9 @@ where
     ///
     /// # Panics
     ///
-    /// Panics if the results aren't linearizable, or if a call panics or hangs. The message has the scenario and the
-    /// seed. Also panics if the test is inconclusive, because it had too few overlaps within the time limit.
-    /// A scenario that hangs isn't reduced.
+    /// Panics if the results aren't linearizable, or if a call panics or hangs. The message has the scenario
+    /// and the seed. Also panics if the test is inconclusive, because it had too few overlaps within the time
+    /// limit. A scenario that hangs isn't reduced.
     #[track_caller]
     #[expect(clippy::print_stderr, reason = "the test runner captures the summary")]
     pub fn run(self, model: &Model<Op, Ret>) {

@@ -1,7 +1,7 @@
 //! Catches the workers' panics, and numbers them in the order in which they began.
 //!
-//! A panic poisons a mutex while it unwinds, so a second thread can panic and be caught before the first. Only a panic
-//! hook sees the true order. The hook also silences the repeated panics of a reduction.
+//! A panic poisons a mutex while it unwinds, so a second thread can panic and be caught before the first.
+//! Only a panic hook sees the true order. The hook also silences the repeated panics of a reduction.
 
 use std::cell::{Cell, OnceCell};
 use std::panic::{self, AssertUnwindSafe};

@@ -18,13 +18,14 @@ use super::scenario::Scenario;
 use super::worker::{Activity, IDLE, Shared, Subject, Worker};
 use crate::testkit::Model;
 
-/// Polling this often is deliberate. If no core is spare, each wakeup interrupts a worker at a random instruction. Some
-/// races need one thread to stall while another completes several operations.
+/// Polling this often is deliberate. If no core is spare, each wakeup interrupts a worker at a random
+/// instruction. Some races need one thread to stall while another completes several operations.
 const MIN_POLL: Duration = Duration::from_micros(1);
 /// A poll never counts for longer than this, so a suspended or starved process doesn't look like a hang.
 const MAX_POLL: Duration = Duration::from_millis(20);
 
-/// The worker threads of one test. They are never joined, because one may hang. The others exit when this is dropped.
+/// The worker threads of one test. They are never joined, because one may hang. The others exit when this is
+/// dropped.
 pub(super) struct Pool<T, Op, Ret> {
     shared: Arc<Shared<T, Op, Ret>>,
     jobs: Vec<SyncSender<Arc<Scenario<Op>>>>,

@@ -1,8 +1,9 @@
 //! Checks the rounds of a batch, and counts their overlaps.
 //!
-//! Overlapping intervals are weak evidence of a race. They also occur on a single core, when a thread is preempted
-//! between its timestamp and its call. So a round counts only if two such calls also started closer together than a
-//! context switch allows. The real clock affects only this count, and never the order of a history.
+//! Overlapping intervals are weak evidence of a race. They also occur on a single core, when a thread is
+//! preempted between its timestamp and its call. So a round counts only if two such calls also started closer
+//! together than a context switch allows. The real clock affects only this count, and never the order of a
+//! history.
 
 use std::hash::Hash;
 use std::ops::Range;

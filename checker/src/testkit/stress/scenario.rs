@@ -36,7 +36,8 @@ impl<Op: Clone> Scenario<Op> {
         rng: &mut ChaCha8Rng,
     ) -> Self {
         let mut parts = vec![Part::Prefix; rng.random_range(0..=4)];
-        // The cost of a check grows exponentially with the concurrent operations, so more threads get fewer each.
+        // The cost of a check grows exponentially with the concurrent operations, so more threads get fewer
+        // each.
         let max_ops = (12 / threads).clamp(2, 5);
         for thread in 0..threads {
             parts.extend(vec![Part::Thread(thread); rng.random_range(2..=max_ops)]);

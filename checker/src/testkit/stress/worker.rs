@@ -1,8 +1,9 @@
 //! Executes scenarios. All code under test runs here, so that the test's own thread can report a hang.
 //!
-//! A worker increments a shared counter before and after each call. If one call's completion has a lower timestamp
-//! than another's invocation, it really happened first. Contention for the counter staggers the threads, so each one
-//! waits for a random time *after* its first timestamp. That only widens an interval, and can't cause a false alarm.
+//! A worker increments a shared counter before and after each call. If one call's completion has a lower
+//! timestamp than another's invocation, it really happened first. Contention for the counter staggers the
+//! threads, so each one waits for a random time *after* its first timestamp. That only widens an interval,
+//! and can't cause a false alarm.
 
 use std::hint::black_box;
 use std::sync::atomic::Ordering::{Relaxed, SeqCst};
@@ -24,7 +25,8 @@ const BATCH_TIME: Duration = Duration::from_millis(10);
 /// The longest delay of a thread's start is 2 to this power, in loop iterations.
 const MAX_JITTER_BITS: u32 = 10;
 
-/// The code that a worker is running: the index of an operation, or one of the constants below. It fits in an atomic.
+/// The code that a worker is running: the index of an operation, or one of the constants below. It fits in an
+/// atomic.
 pub(super) type Activity = usize;
 pub(super) const IDLE: Activity = usize::MAX;
 pub(super) const CONSTRUCTING: Activity = usize::MAX - 1;

@@ -1,12 +1,13 @@
-//! Explains a transaction anomaly, both as an English sentence and as structured data. The data is used to diagnose
-//! the cause and to build the HTML report.
+//! Explains a transaction anomaly, both as an English sentence and as structured data. The data is used to
+//! diagnose the cause and to build the HTML report.
 //!
-//! Most anomalies are dependency cycles. The sentence walks around the cycle and gives the reason for each edge,
-//! such as "T1 read x before T2 wrote it". Transactions are numbered in the order in which they were invoked. The
-//! data is collected while the sentence is written, so both describe the same dependencies.
+//! Most anomalies are dependency cycles. The sentence walks around the cycle and gives the reason for each
+//! edge, such as "T1 read x before T2 wrote it". Transactions are numbered in the order in which they were
+//! invoked. The data is collected while the sentence is written, so both describe the same dependencies.
 //!
-//! To keep the sentence short, a chain such as "T1 ended before T2 began, and T2 ended before T3 began" becomes "T1
-//! ended before T3 began". Very long paths are abbreviated. Detecting anomalies is out of scope for this module.
+//! To keep the sentence short, a chain such as "T1 ended before T2 began, and T2 ended before T3 began"
+//! becomes "T1 ended before T3 began". Very long paths are abbreviated. Detecting anomalies is out of scope
+//! for this module.
 
 mod cases;
 
@@ -145,9 +146,9 @@ struct Names<'a> {
 }
 
 impl<'a> Names<'a> {
-    /// Builds a sentence in which transactions are called T1, T2 and so on, as in [`Witness::name_of`]. Only the
-    /// transactions that the sentence mentions get a number. This takes two passes: the first finds out which
-    /// transactions are mentioned, and the second builds the sentence with their final names.
+    /// Builds a sentence in which transactions are called T1, T2 and so on, as in [`Witness::name_of`]. Only
+    /// the transactions that the sentence mentions get a number. This takes two passes: the first finds out
+    /// which transactions are mentioned, and the second builds the sentence with their final names.
     fn write(
         keys: &'a [&'a Key],
         transactions: &'a [&'a Transaction],
@@ -225,8 +226,8 @@ impl<'a> Names<'a> {
 
     /// Describes a path of dependencies that leads to the transaction `end`.
     fn path(&mut self, steps: &[Step], end: Node) -> String {
-        // Write order, session order and real-time order are transitive, so merge consecutive steps of the same
-        // kind.
+        // Write order, session order and real-time order are transitive, so merge consecutive steps of the
+        // same kind.
         let mut steps = steps.to_vec();
         steps.dedup_by(|next, step| continues(*step, *next));
         let targets = steps.iter().skip(1).map(|step| step.transaction).chain([end]);
@@ -264,8 +265,8 @@ fn cycle(steps: &[Step], names: &mut Names<'_>) -> String {
     let mut steps = steps.to_vec();
     steps.rotate_left(first);
     let beginning = steps[0].transaction;
-    // `path` merges consecutive steps of the same kind. If all steps are of one kind, that would collapse the cycle
-    // into "T1 precedes T1". Keep the last step separate to avoid that.
+    // `path` merges consecutive steps of the same kind. If all steps are of one kind, that would collapse the
+    // cycle into "T1 precedes T1". Keep the last step separate to avoid that.
     if steps.windows(2).all(|pair| continues(pair[0], pair[1])) {
         let last = steps.pop().expect("a cycle has steps");
         return listed(vec![names.path(&steps, last.transaction), names.step(last, beginning)]);

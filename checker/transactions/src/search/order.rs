@@ -10,7 +10,8 @@ use super::facts::{FactId, Facts};
 use crate::graph::{Graph, Paths, State, Why};
 use crate::inferred::number;
 
-/// A transaction or an auxiliary node. Under snapshot isolation each has two points: its start and its commit.
+/// A transaction or an auxiliary node. Under snapshot isolation each has two points: its start and its
+/// commit.
 pub(super) type Point = State;
 
 /// An edge, as seen from its target.
@@ -164,7 +165,8 @@ impl Order {
         if self.places[from as usize] < bound {
             return Ok(Vec::new());
         }
-        // Breadth first, so that a path is short. Each point but the first has the edge by which it was reached.
+        // Breadth first, so that a path is short. Each point but the first has the edge by which it was
+        // reached.
         self.searches += 1;
         let mut pulled = vec![from];
         let mut edges: Vec<(Link, Option<FactId>, Point)> = Vec::new();

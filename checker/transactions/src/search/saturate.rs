@@ -1,10 +1,10 @@
 //! Infers all that follows without an assumption, in one part of the order.
 //!
-//! The search asks a question only when the current order violates it, and by then assumptions are mixed into the answer.
-//! One stale read can then send it through countless orders of earlier writes, most of which the other reads exclude
-//! anyway. So where the search is stuck, every question about a read with a known source is asked beforehand, until no
-//! further answer follows. This is the pruning of Cobra (Tan et al., 2020). It needs the transitive closure, whose size
-//! is quadratic, so it is done only in a window.
+//! The search asks a question only when the current order violates it, and by then assumptions are mixed into
+//! the answer. One stale read can then send it through countless orders of earlier writes, most of which the
+//! other reads exclude anyway. So where the search is stuck, every question about a read with a known source
+//! is asked beforehand, until no further answer follows. This is the pruning of Cobra (Tan et al., 2020). It
+//! needs the transitive closure, whose size is quadratic, so it is done only in a window.
 
 use std::ops::Range;
 
@@ -65,7 +65,8 @@ impl Closure {
 }
 
 impl Search<'_> {
-    /// Saturates the points around this one. There must be no assumption yet. Returns the proof if no order exists.
+    /// Saturates the points around this one. There must be no assumption yet. Returns the proof if no order
+    /// exists.
     pub(super) fn saturate(
         &mut self,
         center: Point,
@@ -78,7 +79,8 @@ impl Search<'_> {
         let rows: Rows = self.order.points()[window.clone()].iter().copied().zip(0..).collect();
         let mut groups = self.questions_in(window.clone(), &rows, meter)?;
 
-        // The edges of near writers imply most others. So the closure is renewed before farther ones are looked at.
+        // The edges of near writers imply most others. So the closure is renewed before farther ones are
+        // looked at.
         'rounds: loop {
             // New edges move points only within the window.
             let mut closure = Closure::of(&self.order, window.clone(), &rows);
@@ -117,8 +119,8 @@ impl Search<'_> {
         Ok(())
     }
 
-    /// For each read of a register: whether each of the nearest other writers came before its source, or after it.
-    /// They are grouped by the distance of that writer.
+    /// For each read of a register: whether each of the nearest other writers came before its source, or
+    /// after it. They are grouped by the distance of that writer.
     fn questions_in(
         &self,
         window: Range<usize>,

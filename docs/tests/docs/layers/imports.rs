@@ -1,8 +1,8 @@
 //! Finds which top-level modules of a crate name each other.
 //!
-//! Each path that begins with `crate`, `super` or `self` counts, in a `use` or anywhere else. A name that `lib.rs`
-//! re-exports counts for the module that it comes from. Comments, strings and items with `#[cfg(test)]` do not count, as
-//! dev-dependencies do not among crates.
+//! Each path that begins with `crate`, `super` or `self` counts, in a `use` or anywhere else. A name that
+//! `lib.rs` re-exports counts for the module that it comes from. Comments, strings and items with
+//! `#[cfg(test)]` do not count, as dev-dependencies do not among crates.
 //!
 //! A `#[doc(hidden)] pub use crate::released::…` only keeps a released path working, so it is not an
 //! import. Any path to that alias counts as an import of `released`.
@@ -119,8 +119,8 @@ impl Scanner<'_> {
     }
 }
 
-/// Reads a path or a tree of them, such as `super::{a, b::c as d}`, relative to `base`. Returns each whole path with the
-/// name that it gets, and the tokens after the tree.
+/// Reads a path or a tree of them, such as `super::{a, b::c as d}`, relative to `base`. Returns each whole
+/// path with the name that it gets, and the tokens after the tree.
 fn leaves<'a, 'b>(mut rest: &'a [&'b str], base: &[String]) -> (Vec<(ItemPath, String)>, &'a [&'b str]) {
     let mut path = base.to_vec();
     loop {

@@ -20,8 +20,8 @@ use super::values::NodeCount;
 #[derive(Args, Clone, Default, PartialEq, Debug, Serialize, Deserialize)]
 #[serde(default, rename_all = "kebab-case")]
 pub(crate) struct Common {
-    /// System to test: a name [see: harness list systems], a system file such as ./system.toml, a Compose file,
-    /// or the URL of an external cluster such as `postgres://USER@HOST/DATABASE` [default: raft]
+    /// System to test: a name [see: harness list systems], a system file such as ./system.toml, a Compose
+    /// file, or the URL of an external cluster such as `postgres://USER@HOST/DATABASE` [default: raft]
     #[arg(long, value_name = "SYSTEM")]
     pub(crate) system: Option<String>,
 
@@ -47,7 +47,8 @@ pub(crate) struct Common {
     #[serde(skip)]
     pub(crate) usual_nodes: Option<u16>,
 
-    /// Number of concurrent clients, or a multiple of the number of nodes, such as 2n [default: 2n; SQL databases: 12]
+    /// Number of concurrent clients, or a multiple of the number of nodes, such as 2n [default: 2n; SQL
+    /// databases: 12]
     #[arg(long, value_name = "N|Nn", allow_hyphen_values = true)]
     pub(crate) concurrency: Option<String>,
 

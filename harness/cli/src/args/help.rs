@@ -1,8 +1,8 @@
 //! Lays out the text of `--help` and `-h`, and defines flag aliases.
 //!
-//! Commands use consistent flag names. For example, `--seed` means the same thing everywhere. The tables in this
-//! module can therefore identify a flag by its name alone. `--help` lists all flags under headings. For the larger
-//! commands, `-h` lists only the flags that a new user needs.
+//! Commands use consistent flag names. For example, `--seed` means the same thing everywhere. The tables in
+//! this module can therefore identify a flag by its name alone. `--help` lists all flags under headings. For
+//! the larger commands, `-h` lists only the flags that a new user needs.
 
 use std::fmt::Write as _;
 
@@ -60,8 +60,8 @@ const COMMON_FLAGS: &[(&str, &str)] = &[
     ("suite", "method only budget json"),
 ];
 
-/// Groups of equivalent flag names. The first name in a group is the preferred one. The others come from earlier
-/// releases or from Maelstrom.
+/// Groups of equivalent flag names. The first name in a group is the preferred one. The others come from
+/// earlier releases or from Maelstrom.
 const SPELLINGS: &[&[&str]] = &[
     &["nemesis", "faults", "fault"],
     &["no-shrink", "no-reduce"],
@@ -69,12 +69,13 @@ const SPELLINGS: &[&[&str]] = &[
     &["link-delay", "latency"],
     &["interval", "nemesis-interval"],
     &["isolation", "consistency-models"],
-    // `maelstrom test` is an exception. It follows Maelstrom, where `--nodes` takes node names instead of a count.
+    // `maelstrom test` is an exception. It follows Maelstrom, where `--nodes` takes node names instead of a
+    // count.
     &["nodes", "node-count"],
 ];
 
-/// The aliases that the help text lists. All others work but are hidden. An alias is listed if it is the harness's
-/// name for a Maelstrom flag, or if the harness uses the term in its output.
+/// The aliases that the help text lists. All others work but are hidden. An alias is listed if it is the
+/// harness's name for a Maelstrom flag, or if the harness uses the term in its output.
 const VISIBLE_SPELLINGS: &str = "concurrency link-delay interval isolation nodes faults";
 
 /// The commands that also accept the system as a positional argument, as in `harness run postgres`.
@@ -125,8 +126,8 @@ fn with_headings(mut command: Command) -> Command {
     let with_heading = |arg: &Arg| Some((heading_of(command.get_name(), arg)?, arg.get_id().clone()));
     let mut ids_below = command.get_arguments().filter_map(with_heading).into_group_map();
 
-    // clap orders headings by their first flag, and `mut_arg` moves a flag to the end. Visiting the flags in the
-    // order of `HEADINGS` therefore sorts the headings.
+    // clap orders headings by their first flag, and `mut_arg` moves a flag to the end. Visiting the flags in
+    // the order of `HEADINGS` therefore sorts the headings.
     for (heading, _) in HEADINGS {
         for id in ids_below.remove(heading).unwrap_or_default() {
             command = command.mut_arg(id, |arg| arg.help_heading(heading));
@@ -170,7 +171,8 @@ fn with_spellings(mut arg: Arg, taken: &[String]) -> Arg {
 
 /// True if the space-separated list `flags` contains `flag`.
 fn has_flag(flags: &str, flag: &str) -> bool {
-    // This runs for every flag at startup. The substring search rules out most lists much faster than splitting.
+    // This runs for every flag at startup. The substring search rules out most lists much faster than
+    // splitting.
     flags.contains(flag) && flags.split_whitespace().any(|name| name == flag)
 }
 

@@ -1,4 +1,5 @@
-//! Combines and renders [`RunFlags`]. This code works on their JSON form, so it needs no change for a new flag.
+//! Combines and renders [`RunFlags`]. This code works on their JSON form, so it needs no change for a new
+//! flag.
 
 use frontend::flag_words;
 use serde::Deserialize as _;
@@ -6,7 +7,8 @@ use serde_json::{Map, Value};
 
 use super::RunFlags;
 
-/// If an upper layer has the first flag, it cancels the others in the layers below, which would contradict it.
+/// If an upper layer has the first flag, it cancels the others in the layers below, which would contradict
+/// it.
 const CANCELS: [(&str, &[&str]); 5] = [
     ("nemesis", &["schedule"]),
     ("schedule", &["nemesis", "chain", "long-fault", "steer-elections"]),
@@ -27,7 +29,8 @@ impl RunFlags {
 
     /// Returns these flags, plus those of `lower` that they leave open.
     ///
-    /// A repeatable flag is replaced by name: `--set a=1` over `--set a=2 --set b=3` gives `--set b=3 --set a=1`.
+    /// A repeatable flag is replaced by name: `--set a=1` over `--set a=2 --set b=3` gives
+    /// `--set b=3 --set a=1`.
     pub(crate) fn over(&self, lower: &RunFlags) -> RunFlags {
         let upper = self.to_map();
         let mut merged = lower.to_map();
@@ -46,7 +49,8 @@ impl RunFlags {
         RunFlags::deserialize(Value::Object(merged)).expect("each value comes from valid flags")
     }
 
-    /// Returns these flags without those that `other` has. Each setting counts as a flag of its own, and stays.
+    /// Returns these flags without those that `other` has. Each setting counts as a flag of its own, and
+    /// stays.
     pub(crate) fn without(&self, other: &RunFlags) -> RunFlags {
         let given = other.to_map();
         let mut flags = self.to_map();

@@ -39,7 +39,8 @@ pub(crate) struct RecheckArgs {
     pub(crate) destination: Destination,
 }
 
-// The flags that point a recheck at the changed system. clap would use a doc comment as the description of the command.
+// The flags that point a recheck at the changed system. clap would use a doc comment as the description of
+// the command.
 #[derive(Args, Clone, Default, Debug)]
 pub(crate) struct Changes {
     /// Test this system or system file instead of the finding's

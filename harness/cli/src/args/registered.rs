@@ -18,8 +18,8 @@ use workload::registry::{Flag, Form, flags};
 
 use super::values::Network;
 
-/// The flags of workloads that were given. `IS_RUN` includes those that only change what clients do, and leaves out
-/// those that describe the clients of others.
+/// The flags of workloads that were given. `IS_RUN` includes those that only change what clients do, and
+/// leaves out those that describe the clients of others.
 #[derive(Clone, Default, PartialEq, Debug)]
 pub(crate) struct WorkloadFlags<const IS_RUN: bool>(pub(crate) Vec<Flag>);
 

@@ -54,7 +54,8 @@ impl RunArgs {
         help::with_all_spellings(RunArgs::augment_args(Command::new("run").no_binary_name(true)))
     }
 
-    /// Parses flags that come from a file: a system file's `defaults` and `vary`, or a case of an earlier release.
+    /// Parses flags that come from a file: a system file's `defaults` and `vary`, or a case of an earlier
+    /// release.
     pub(crate) fn parse(words: &[String]) -> Result<RunArgs, Refusal> {
         let matches = RunArgs::command().try_get_matches_from(words);
         matches.and_then(|matches| RunArgs::from_arg_matches(&matches)).map_err(|error| {

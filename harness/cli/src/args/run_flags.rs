@@ -1,11 +1,11 @@
 //! The flags that define a run.
 //!
-//! A new flag is declared here and nowhere else. Its field serves both as an argument of `run` and `search`, and as a
-//! key in `case.json`.
+//! A new flag is declared here and nowhere else. Its field serves both as an argument of `run` and `search`,
+//! and as a key in `case.json`.
 //!
-//! Flags are merged in layers: the user's choices override generated values, which override the defaults. A flag that
-//! was not given must therefore be `None`, false or empty, so that a lower layer can supply it. The `plan` module
-//! applies the defaults.
+//! Flags are merged in layers: the user's choices override generated values, which override the defaults. A
+//! flag that was not given must therefore be `None`, false or empty, so that a lower layer can supply it. The
+//! `plan` module applies the defaults.
 
 use std::ops::RangeInclusive;
 use std::path::{self, Path, PathBuf};
@@ -33,8 +33,8 @@ pub(crate) struct RunFlags {
     #[serde(flatten)]
     pub(crate) common: Common,
 
-    /// Duration of each fault, and of the fault-free period after it, in seconds; one number sets both. With this flag, faults do
-    /// not wait for a failover [default: 5,5]
+    /// Duration of each fault, and of the fault-free period after it, in seconds; one number sets both. With
+    /// this flag, faults do not wait for a failover [default: 5,5]
     #[arg(long, value_name = "ON[,OFF]")]
     pub(crate) interval: Option<String>,
 
@@ -52,13 +52,13 @@ pub(crate) struct RunFlags {
     #[arg(long)]
     pub(crate) steer_elections: bool,
 
-    /// How long a failover typically takes. A chain stretches its faults and waits to match [default: 1; a search
-    /// measures it]
+    /// How long a failover typically takes. A chain stretches its faults and waits to match [default: 1; a
+    /// search measures it]
     #[arg(long, value_name = "SECONDS", allow_negative_numbers = true, value_parser = in_seconds)]
     pub(crate) failover_time: Option<f64>,
 
-    /// How long the nodes typically take to recover from a fault. A chain waits up to twice that long between faults
-    /// [default: 5; a search measures it]
+    /// How long the nodes typically take to recover from a fault. A chain waits up to twice that long between
+    /// faults [default: 5; a search measures it]
     #[arg(long, value_name = "SECONDS", allow_negative_numbers = true, value_parser = in_seconds)]
     pub(crate) recovery_time: Option<f64>,
 
@@ -131,8 +131,8 @@ pub(crate) struct RunFlags {
     #[arg(long, value_name = "URL")]
     pub(crate) toxiproxy: Option<String>,
 
-    /// Set an option of the system, such as sync=on [see: harness list options], or pass a flag to its nodes, such as
-    /// election-timeout=300. A prefix selects a role or a node, as in n1:sync-delay=80; repeatable
+    /// Set an option of the system, such as sync=on [see: harness list options], or pass a flag to its nodes,
+    /// such as election-timeout=300. A prefix selects a role or a node, as in n1:sync-delay=80; repeatable
     #[arg(long = "set", value_name = "FLAG=VALUE")]
     #[serde(rename = "set")]
     pub(crate) settings: Vec<Setting>,
@@ -184,7 +184,8 @@ pub(crate) struct RunFlags {
 }
 
 impl RunFlags {
-    /// Rejects values that are out of range. clap checks most of them too, but a case file can have any value.
+    /// Rejects values that are out of range. clap checks most of them too, but a case file can have any
+    /// value.
     pub(crate) fn check_limits(&self) -> Result<(), Refusal> {
         for (flag, value, range) in [
             ("--chain", self.chain.map(u64::from), CHAIN_LENGTHS),
@@ -215,8 +216,8 @@ impl RunFlags {
         serde_json::to_value(self).map(drop).map_err(Refusal::wrong)
     }
 
-    /// Makes file paths absolute, so that the flags work from any directory. A name that is not an existing file is
-    /// left unchanged, because it is looked up elsewhere, for example on the `PATH`.
+    /// Makes file paths absolute, so that the flags work from any directory. A name that is not an existing
+    /// file is left unchanged, because it is looked up elsewhere, for example on the `PATH`.
     pub(crate) fn make_paths_absolute(&mut self) {
         let absolute = |file: &Path| {
             let absolute = if file.is_file() { path::absolute(file).ok() } else { None };
@@ -236,8 +237,8 @@ impl RunFlags {
         }
     }
 
-    /// Replaces each program path and each `--set` value with the result of `replace`. A value is left unchanged if
-    /// `replace` returns `None`.
+    /// Replaces each program path and each `--set` value with the result of `replace`. A value is left
+    /// unchanged if `replace` returns `None`.
     pub(crate) fn replace_paths(&mut self, replace: &mut dyn FnMut(&Path) -> Option<PathBuf>) {
         if let Some(new) = self.upgrade_to.as_deref().and_then(&mut *replace) {
             self.upgrade_to = Some(new);

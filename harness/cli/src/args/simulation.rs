@@ -37,8 +37,8 @@ pub(crate) struct SimArgs {
     #[command(flatten)]
     pub(crate) destination: Destination,
 
-    /// Set an option of the cache: placement=ring uses consistent hashing, and unsharded=true keeps all keys in one
-    /// shard [default: placement=balanced, unsharded=false]
+    /// Set an option of the cache: placement=ring uses consistent hashing, and unsharded=true keeps all keys
+    /// in one shard [default: placement=balanced, unsharded=false]
     #[arg(long = "set", value_name = "NAME=VALUE")]
     pub(crate) options: Vec<String>,
 

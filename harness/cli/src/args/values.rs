@@ -1,4 +1,5 @@
-//! The values of flags that have a syntax of their own. In `case.json`, each is written as on the command line.
+//! The values of flags that have a syntax of their own. In `case.json`, each is written as on the command
+//! line.
 
 use std::fmt;
 use std::num::ParseIntError;

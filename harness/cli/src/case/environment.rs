@@ -1,4 +1,5 @@
-//! The environment of a run in virtual time, which its case records so that a replay can restore or compare it.
+//! The environment of a run in virtual time, which its case records so that a replay can restore or compare
+//! it.
 //!
 //! A case may be published, so it never holds the value of a variable that could be a secret or a local path.
 
@@ -14,11 +15,12 @@ use serde::{Deserialize, Serialize};
 /// The variables that tune a language's runtime. A replay gives them their recorded values.
 const RESTORED: &str = "GODEBUG GOGC GOMAXPROCS GOMEMLIMIT LANG LANGUAGE LC_ALL LC_COLLATE LC_CTYPE LC_MESSAGES \
     LC_NUMERIC LC_TIME MALLOC_ARENA_MAX PYTHONHASHSEED PYTHONOPTIMIZE PYTHONUNBUFFERED RUST_BACKTRACE";
-/// The variables that describe a terminal or a login session. They differ between shells, so no run gets them. An entry
-/// such as `SSH_` matches every variable with that prefix.
+/// The variables that describe a terminal or a login session. They differ between shells, so no run gets
+/// them. An entry such as `SSH_` matches every variable with that prefix.
 const REMOVED: &str = "COLORTERM COLUMNS DBUS_ DISPLAY GNOME_ HARNESS_RUN_LOG ITERM_ KITTY_ KONSOLE_ LINES LS_COLORS \
     OLDPWD PWD SHLVL SSH_ STY TERM TERM_ TMUX TMUX_ VSCODE_ VTE_ WINDOW WINDOWID WT_ XDG_SESSION_ _";
-/// `PATH` is padded to a multiple of this length. Otherwise its length would move everything in a program's memory.
+/// `PATH` is padded to a multiple of this length. Otherwise its length would move everything in a program's
+/// memory.
 const PATH_LENGTH: usize = 2048;
 /// The number of names that a difference lists.
 const MAX_LISTED: usize = 5;
@@ -35,7 +37,8 @@ pub(crate) struct Environment {
     programs: BTreeMap<String, BTreeSet<String>>,
 }
 
-/// Returns the variables for a run, based on the current variables and on the environment that its case recorded.
+/// Returns the variables for a run, based on the current variables and on the environment that its case
+/// recorded.
 pub(crate) fn variables_for_run(mut variables: Variables, recorded: Option<&Environment>) -> Variables {
     variables.retain(|name, _| !is_listed(REMOVED, &name.to_string_lossy()));
     if let Some(recorded) = recorded {

@@ -58,7 +58,8 @@ fn join(name: &str, value: Option<String>) -> String {
 }
 
 impl Case {
-    /// Returns the content of this case's file. It holds no secret, and its paths are valid in any working directory.
+    /// Returns the content of this case's file. It holds no secret, and its paths are valid in any working
+    /// directory.
     pub(crate) fn to_json(&self) -> String {
         self.with_absolute_paths().to_json_with_own_paths()
     }
@@ -92,7 +93,8 @@ impl Case {
         Ok(folder.write(FILE, self.to_json())?)
     }
 
-    /// Reads a case from a file or a run directory. Its secrets are still [unresolved](Case::resolve_secrets).
+    /// Reads a case from a file or a run directory. Its secrets are still
+    /// [unresolved](Case::resolve_secrets).
     pub(crate) fn read(path: &Path) -> Result<Case, Refusal> {
         if path.is_dir() && !path.join(FILE).exists() && Folder::results_metadata(path).is_some() {
             return released::case_of_old_run(path);
@@ -146,8 +148,8 @@ fn is_permutation(one: &[String], other: &[String]) -> bool {
     itertools::sorted(one).eq(itertools::sorted(other))
 }
 
-/// A run or a bug report of an earlier release has the absolute path of its system file. If that path is gone, this
-/// looks for the file in the current checkout of the project, and then next to the case.
+/// A run or a bug report of an earlier release has the absolute path of its system file. If that path is
+/// gone, this looks for the file in the current checkout of the project, and then next to the case.
 fn find_moved_system_file(flags: &mut RunFlags, case_file: &Path) {
     let system = Path::new(flags.common.system());
     if !runner::system::is_file(flags.common.system()) {
@@ -168,8 +170,9 @@ fn find_moved_system_file(flags: &mut RunFlags, case_file: &Path) {
     }
 }
 
-/// Returns the counterpart of `system` in the Git checkout that holds the case, if both checkouts have that case.
-/// A committed run must test the code next to it, even if the checkout in which it was made still exists.
+/// Returns the counterpart of `system` in the Git checkout that holds the case, if both checkouts have that
+/// case. A committed run must test the code next to it, even if the checkout in which it was made still
+/// exists.
 fn in_other_checkout(system: &Path, case_file: &Path) -> Option<PathBuf> {
     let root_of = |file: &Path| file.ancestors().find(|base| base.join(".git").exists()).map(Path::to_owned);
     let case_file = case_file.canonicalize().ok()?;
@@ -180,7 +183,8 @@ fn in_other_checkout(system: &Path, case_file: &Path) -> Option<PathBuf> {
     (is_committed && file.is_file()).then_some(file)
 }
 
-/// Finds `/old/checkout/db/system.toml` as `db/system.toml`, for example. It must have the same name as the `copy`.
+/// Finds `/old/checkout/db/system.toml` as `db/system.toml`, for example. It must have the same name as the
+/// `copy`.
 fn find_in_project(system: &Path, copy: &Path) -> Option<PathBuf> {
     let copy = copy.canonicalize().ok()?;
     let parts: Vec<_> = system.strip_prefix("/").ok()?.iter().collect();

@@ -1,11 +1,12 @@
 //! A case: one serializable value that fully describes a run.
 //!
-//! A case has two layers of flags. The user *chose* one, and the harness *generated* the other: the seed, and whatever a
-//! search sampled or the reducer changed. Keeping them apart lets the reducer drop a sampled setting without touching the
-//! user's. The defaults of the system file form a third layer below these two, and are not part of the case.
+//! A case has two layers of flags. The user *chose* one, and the harness *generated* the other: the seed, and
+//! whatever a search sampled or the reducer changed. Keeping them apart lets the reducer drop a sampled
+//! setting without touching the user's. The defaults of the system file form a third layer below these two,
+//! and are not part of the case.
 //!
-//! Every run saves its case as `case.json`. Child processes, `search`, `reduce` and `--replay` pass the value around, and
-//! the commands that we print are rendered from it.
+//! Every run saves its case as `case.json`. Child processes, `search`, `reduce` and `--replay` pass the value
+//! around, and the commands that we print are rendered from it.
 
 mod environment;
 mod file;
@@ -40,14 +41,16 @@ pub(crate) struct Case {
     pub(crate) generated: RunFlags,
     /// The faults, in the format of `--schedule`.
     pub(crate) schedule: Option<String>,
-    /// True if the case was saved before chains had crashes during recovery. Its seed must still give the same steps.
+    /// True if the case was saved before chains had crashes during recovery. Its seed must still give the
+    /// same steps.
     #[serde(default)]
     pub(crate) has_old_chain: bool,
     /// The only operations to execute, instead of those that the workload generates.
     pub(crate) ops: Option<Vec<ScriptedOp>>,
     /// The extra seconds that invariants with `eventually` get, because a recheck has lengthened the faults.
     pub(crate) catch_up_s: Option<u16>,
-    /// The faults at requests that earlier runs have injected. Case files omit them, because `schedule.toml` repeats a run.
+    /// The faults at requests that earlier runs have injected. Case files omit them, because `schedule.toml`
+    /// repeats a run.
     #[serde(default)]
     pub(crate) earlier_requests: engine::RequestTable,
     /// The checksum of the run that saved the case, if that run repeats exactly.

@@ -1,9 +1,10 @@
 //! The case in a bug report, whose paths are relative and whose directory has a copy of the system's files.
 //!
-//! A replay tests the files that the user is working on. That is the project's system file if it can be found, so that a
-//! committed finding tests today's code. It is the copy only if the project isn't there.
+//! A replay tests the files that the user is working on. That is the project's system file if it can be
+//! found, so that a committed finding tests today's code. It is the copy only if the project isn't there.
 //!
-//! The copies have placeholders instead of secrets. Before a run, they are [unpacked](Unpacked) into a temporary directory.
+//! The copies have placeholders instead of secrets. Before a run, they are [unpacked](Unpacked) into a
+//! temporary directory.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::os::unix::fs::symlink;
@@ -47,8 +48,9 @@ pub(crate) fn checksum(text: &str) -> u32 {
     crc32c::crc32c(text.replace("\r\n", "\n").as_bytes())
 }
 
-/// Returns an absolute path in a form that names no user, and that is valid in another checkout of the project: relative
-/// to the working directory, to a directory that it shares with the `report`, or to the home directory.
+/// Returns an absolute path in a form that names no user, and that is valid in another checkout of the
+/// project: relative to the working directory, to a directory that it shares with the `report`, or to the
+/// home directory.
 pub(crate) fn portable(file: &Path, report: &Path) -> Option<String> {
     let depth =
         |directory: &Path| directory.components().filter(|part| matches!(part, Component::Normal(_))).count();
@@ -159,8 +161,8 @@ impl Case {
     }
 }
 
-/// Recreates the directory `inner` of a report below `root`. The copies get their `values`, and all else is linked, such
-/// as a key file that the reader has supplied.
+/// Recreates the directory `inner` of a report below `root`. The copies get their `values`, and all else is
+/// linked, such as a key file that the reader has supplied.
 fn unpack(
     report: &Path,
     root: &Path,
@@ -198,7 +200,8 @@ pub(crate) fn escaped(text: &str) -> String {
     quoted[1..quoted.len() - 1].to_owned()
 }
 
-/// The files of a bug report with their secrets. They are deleted when the process that unpacked them is done.
+/// The files of a bug report with their secrets. They are deleted when the process that unpacked them is
+/// done.
 #[derive(Clone, Serialize, Deserialize)]
 pub(crate) struct Unpacked {
     /// The path of the system file.

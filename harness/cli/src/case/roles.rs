@@ -1,7 +1,7 @@
 //! Keeps the faults of a saved case on the same roles after the system has changed.
 //!
-//! The schedule of a run, or of a bug report from 0.1.5, can have node numbers. Their roles come from the run's
-//! record, or from the report's copy of the system file or its history.
+//! The schedule of a run, or of a bug report from 0.1.5, can have node numbers. Their roles come from the
+//! run's record, or from the report's copy of the system file or its history.
 
 use std::collections::BTreeMap;
 use std::fs::File;

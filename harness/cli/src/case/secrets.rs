@@ -34,7 +34,8 @@ fn is_redacted(value: &str) -> bool {
     value.contains("[redacted]") || value.split("secret-").skip(1).any(starts_with_hash)
 }
 
-/// Returns the value of a setting for the runner. The case keeps the variable's name, because it gets printed.
+/// Returns the value of a setting for the runner. The case keeps the variable's name, because it gets
+/// printed.
 pub(crate) fn resolved_value(
     Setting { name, value }: &Setting,
     system: &dyn System,
@@ -63,7 +64,8 @@ impl Case {
     /// Checks that the settings that a saved case leaves out are available.
     pub(super) fn resolve_secrets(&mut self) -> Result<(), Refusal> {
         let Some(file) = self.file.clone() else { return Ok(()) };
-        // The runner resolves the options that the system file declares secret, and keeps them out of all output.
+        // The runner resolves the options that the system file declares secret, and keeps them out of all
+        // output.
         let system = runner::system::find(self.chosen.common.system()).ok();
         let is_declared = |name: &str| system.as_ref().is_some_and(|system| system.is_secret_setting(name));
 
@@ -89,8 +91,8 @@ impl Case {
         Ok(())
     }
 
-    /// Returns the password for the system's URL: the one that was `given` on the command line, or else that of the
-    /// case's variable. Without either, the client looks in its usual places, such as `PGPASSWORD`.
+    /// Returns the password for the system's URL: the one that was `given` on the command line, or else that
+    /// of the case's variable. Without either, the client looks in its usual places, such as `PGPASSWORD`.
     pub(crate) fn take_password(&mut self, given: Option<Password>) -> Option<Password> {
         if given.is_some() {
             self.password_variable = Some(PASSWORD_VARIABLE.to_owned());

@@ -84,7 +84,8 @@ pub(super) fn load<O: Operation>(
     Ok(Loaded { path, history, lines, remarks })
 }
 
-/// Passes each line to `keep`. Returns how many there were, the reader at its end, and the remarks about the file.
+/// Passes each line to `keep`. Returns how many there were, the reader at its end, and the remarks about the
+/// file.
 pub(super) fn read_lines<O: Operation>(
     model: &str,
     args: &CheckArgs,

@@ -1,4 +1,5 @@
-//! Reads transactions in their packed form. Most histories of lists are proven valid in it, and are never unpacked.
+//! Reads transactions in their packed form. Most histories of lists are proven valid in it, and are never
+//! unpacked.
 
 use std::ops::ControlFlow;
 use std::time::Instant;

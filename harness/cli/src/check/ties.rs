@@ -1,12 +1,13 @@
 //! Keeps a violation from resting on the order of lines that have equal timestamps.
 //!
-//! `--together` merges files into one order that fits their timestamps. If that order is valid, so is the history. A
-//! violation in it proves nothing yet, because the lines of different clients may have happened in another order. So we
-//! check again, in two ways:
+//! `--together` merges files into one order that fits their timestamps. If that order is valid, so is the
+//! history. A violation in it proves nothing yet, because the lines of different clients may have happened in
+//! another order. So we check again, in two ways:
 //!
-//! - [`Checker::check_by_time`] considers every possible order. Only some checkers support it, and its evidence is poor.
-//! - We *widen* the ops, so that all ops that share a timestamp overlap. This only removes constraints, so a violation
-//!   that remains is real, and its evidence is as good as usual.
+//! - [`Checker::check_by_time`] considers every possible order. Only some checkers support it, and its
+//!   evidence is poor.
+//! - We *widen* the ops, so that all ops that share a timestamp overlap. This only removes constraints, so a
+//!   violation that remains is real, and its evidence is as good as usual.
 
 use std::time::Duration;
 
@@ -71,8 +72,8 @@ enum EventKind {
     Timeout,
 }
 
-/// Returns a copy of the history in which equal timestamps order no ops of different clients, or `None` if the history
-/// already is like that.
+/// Returns a copy of the history in which equal timestamps order no ops of different clients, or `None` if
+/// the history already is like that.
 fn widen<O: Operation>(history: &History<O, O::Ret>, witness: &Witness) -> Option<History<O, O::Ret>> {
     let ops = widened_ops(&history.untyped(), witness)?;
     let mut attempts = Vec::with_capacity(ops.len());
@@ -125,8 +126,8 @@ fn widened_ops(history: &History<Untyped<'_>, ()>, witness: &Witness) -> Option<
 
 /// Returns the lines that must be reordered, each with its new index.
 ///
-/// At each timestamp, the ops of one client can stay in sequence while all other ops span them. We prefer the clients
-/// in `suspects`, because the violation may depend on their own order.
+/// At each timestamp, the ops of one client can stay in sequence while all other ops span them. We prefer the
+/// clients in `suspects`, because the violation may depend on their own order.
 fn moves(mut events: Vec<Event>, suspects: &[Process]) -> Vec<(Event, u64)> {
     events.sort_unstable_by_key(|event| event.index);
     let mut moves = Vec::new();

@@ -1,7 +1,8 @@
 //! Rewrites the short forms that people type into the full command line.
 //!
-//! `harness run postgres` becomes `harness run --system postgres`, and `harness list runs` becomes `harness runs`. This
-//! happens before anything else reads the arguments, so repeat commands and the hiding of secrets see only one form.
+//! `harness run postgres` becomes `harness run --system postgres`, and `harness list runs` becomes
+//! `harness runs`. This happens before anything else reads the arguments, so repeat commands and the hiding
+//! of secrets see only one form.
 
 use std::ffi::OsString;
 

@@ -1,7 +1,8 @@
 //! Suggests what a user meant by an unknown flag or command.
 //!
-//! clap suggests any name with enough letters in common, such as `--isolation` for `--duration`. A wrong suggestion is
-//! worse than none, so this module replaces clap's. It suggests only a known synonym, or a name that differs by a typo.
+//! clap suggests any name with enough letters in common, such as `--isolation` for `--duration`. A wrong
+//! suggestion is worse than none, so this module replaces clap's. It suggests only a known synonym, or a name
+//! that differs by a typo.
 
 use std::ffi::OsString;
 
@@ -10,7 +11,8 @@ use clap::{Arg, Command, Error};
 
 use super::Harness;
 
-/// Flags of other tools, and our flags for the same purpose. The first of those that the command has is suggested.
+/// Flags of other tools, and our flags for the same purpose. The first of those that the command has is
+/// suggested.
 const FLAG_SYNONYMS: &[(&str, &[&str])] = &[
     ("duration time runtime seconds timeout for d t", &["for", "time-limit", "budget"]),
     ("test-count count runs iterations repeat tests", &["seeds"]),

@@ -1,4 +1,5 @@
-//! Compares faults at requests in their three forms: steps, recorded faults, and rows of a run's table of requests.
+//! Compares faults at requests in their three forms: steps, recorded faults, and rows of a run's table of
+//! requests.
 
 use engine::{RecordedFault, RequestTable};
 use frontend::recheck::SavedFinding;
@@ -74,8 +75,8 @@ pub(super) fn can_hit(kind: &str, target: &str, row: &RequestCounts) -> bool {
 
 /// True if a fault of this `kind` at this request may trigger the saved bug.
 ///
-/// The request's name is ignored, because one bug has many triggers. For example, a missing outbox loses a job after a
-/// fault at the commit, at the publish, or at any request in between.
+/// The request's name is ignored, because one bug has many triggers. For example, a missing outbox loses a
+/// job after a fault at the commit, at the publish, or at any request in between.
 pub(crate) fn may_trigger(saved: &SavedFinding, kind: &str, request: &RequestCounts) -> bool {
     let has_same_sender = saved.requests.rows().iter().any(|row| row.from == request.from);
     let has_similar_fault = saved
@@ -85,8 +86,8 @@ pub(crate) fn may_trigger(saved: &SavedFinding, kind: &str, request: &RequestCou
     has_same_sender || has_similar_fault || needs(saved, kind, &request.from)
 }
 
-/// Returns a finding without the faults for which a run had a substitute. A fault at a request can replace a similar
-/// timed fault, and vice versa. It can also replace a fault at another request of its sender.
+/// Returns a finding without the faults for which a run had a substitute. A fault at a request can replace a
+/// similar timed fault, and vice versa. It can also replace a fault at another request of its sender.
 pub(crate) fn without_substituted_faults(saved: &SavedFinding, run: &RealRun) -> SavedFinding {
     let hit = faulted(run);
     let was_hit = |row: &RequestCounts| {

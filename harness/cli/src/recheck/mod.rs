@@ -1,4 +1,5 @@
-//! `harness recheck`: finds the saved findings, has each one's engine supply its variations, and prints the results.
+//! `harness recheck`: finds the saved findings, has each one's engine supply its variations, and prints the
+//! results.
 //!
 //! [`frontend::recheck`] decides when a finding counts as fixed.
 

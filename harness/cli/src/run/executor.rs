@@ -43,7 +43,8 @@ impl Job {
         Job { case, out, keep, is_trial: false, repeats_failures: true, images: BTreeMap::new(), argv }
     }
 
-    /// Builds the system's images, unless this process has done that before. Its children then all test the same build.
+    /// Builds the system's images, unless this process has done that before. Its children then all test the
+    /// same build.
     pub(crate) fn prepare_system(&mut self) -> Result<(), Refusal> {
         let (plan, settings) = plan::resolve(&self.case)?;
         let system = plan.check_with(&settings.overrides).map_err(Refusal::wrong)?;
@@ -70,8 +71,8 @@ pub(super) fn runtime() -> io::Result<Runtime> {
 }
 
 impl Executor {
-    /// Prepares this process for a job, and returns the plan of its run. The process must have no other thread yet,
-    /// because it may have to enter a private network.
+    /// Prepares this process for a job, and returns the plan of its run. The process must have no other
+    /// thread yet, because it may have to enter a private network.
     pub(crate) fn prepare(job: Job, password: Option<Password>) -> Result<(Executor, Plan), Refusal> {
         let (plan, mut settings) = plan::resolve(&job.case)?;
         let mut plan = Plan { out: job.out.clone(), keep: job.keep.into(), argv: job.argv.clone(), ..plan };

@@ -1,4 +1,5 @@
-//! The result of a run, as the commands need it. It is plain data, since the run may have been in another process.
+//! The result of a run, as the commands need it. It is plain data, since the run may have been in another
+//! process.
 
 use std::fmt::Display;
 use std::path::Path;

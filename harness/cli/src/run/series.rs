@@ -145,8 +145,9 @@ pub(super) fn outcome(settings: &Settings, plan: &Plan, record: &RealRun) -> Out
     outcome
 }
 
-/// True if the leader changed during a fault. A requested transfer doesn't count, and neither does an election after
-/// the nodes were restarted, because neither shows that the system replaces a leader that is unreachable.
+/// True if the leader changed during a fault. A requested transfer doesn't count, and neither does an
+/// election after the nodes were restarted, because neither shows that the system replaces a leader that is
+/// unreachable.
 fn has_takeover(record: &RealRun) -> bool {
     let requested = [nemesis::Kind::Transfer.name(), nemesis::Kind::Membership.name()];
     let mut faults = record.faults.iter().filter(|fault| !requested.contains(&fault.kind.as_str()));
@@ -174,8 +175,8 @@ fn definition(executor: &Executor, plan: &Plan, seeds: Range<u64>) -> Definition
     Definition::new(command, files, seeds, rule)
 }
 
-/// Returns a command with these flags, but without a seed and without paths. Paths may differ between machines, so files
-/// count by their [content](checksum_of_files).
+/// Returns a command with these flags, but without a seed and without paths. Paths may differ between
+/// machines, so files count by their [content](checksum_of_files).
 pub(crate) fn portable_command(command: &str, plan: &Plan, mut flags: RunFlags) -> String {
     let system = runner::system::find(&plan.system);
     flags.common.system = Some(system.map_or_else(|_| plan.system.clone(), |found| found.name().to_owned()));

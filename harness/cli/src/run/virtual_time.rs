@@ -4,12 +4,12 @@
 //! harness run ─ starts ─▶ harness-machine ─ traces ─▶ harness-traced ─ starts ─▶ nodes and client programs
 //! ```
 //!
-//! The tracer, which the code also calls the *machine*, controls the run's clock and network. Both the tracer and the
-//! traced process are copies of this binary. Each takes one argument, which names its role, and reads a [`Request`]
-//! from standard input. The traced process prints the result of the run as JSON.
+//! The tracer, which the code also calls the *machine*, controls the run's clock and network. Both the tracer
+//! and the traced process are copies of this binary. Each takes one argument, which names its role, and reads
+//! a [`Request`] from standard input. The traced process prints the result of the run as JSON.
 //!
-//! A seed should always produce the same history and node logs. To verify this, a run that finds a bug is normally
-//! executed a second time, and the files of the two runs are compared.
+//! A seed should always produce the same history and node logs. To verify this, a run that finds a bug is
+//! normally executed a second time, and the files of the two runs are compared.
 
 use std::io::{self, Read as _, Seek as _, Write as _};
 use std::os::unix::process::CommandExt as _;
@@ -46,12 +46,12 @@ struct Request {
     job: Job,
 }
 
-/// The result of a run, and the programs that it executed. The error explains why the run could not finish under the
-/// tracer.
+/// The result of a run, and the programs that it executed. The error explains why the run could not finish
+/// under the tracer.
 type Ended = Result<(Finished, Vec<PathBuf>), String>;
 
-/// Executes a run in virtual time. To verify that the run is reproducible, executes it a second time in two cases:
-/// when `--check` was given, and when the run found a bug and the job has `repeats_failures` set.
+/// Executes a run in virtual time. To verify that the run is reproducible, executes it a second time in two
+/// cases: when `--check` was given, and when the run found a bug and the job has `repeats_failures` set.
 pub(super) fn execute(executor: &Executor, plan: &Plan) -> Result<Finished, Failure> {
     reject_hidden_paths(plan)?;
     let case = executor.case_of(plan);
@@ -87,8 +87,8 @@ pub(super) fn execute(executor: &Executor, plan: &Plan) -> Result<Finished, Fail
     }
     finished.outcome.checksum = checksum(folder.path()).map_err(broken)?;
 
-    // Verify that the seed really reproduces this run before telling the user so. If the second run is interrupted,
-    // ignore its result.
+    // Verify that the seed really reproduces this run before telling the user so. If the second run is
+    // interrupted, ignore its result.
     let mut repetition = None;
     if executor.job.is_trial || !finished.record.findings.is_empty() && executor.job.repeats_failures {
         let repeated = repeat(executor, plan, &request, &folder)?;
@@ -108,8 +108,8 @@ pub(super) fn execute(executor: &Executor, plan: &Plan) -> Result<Finished, Fail
     Ok(finished)
 }
 
-/// Rejects paths under [`FILES`]. The tracer replaces that directory with a private one, which hides any files that
-/// the user has there.
+/// Rejects paths under [`FILES`]. The tracer replaces that directory with a private one, which hides any
+/// files that the user has there.
 fn reject_hidden_paths(plan: &Plan) -> Result<(), Failure> {
     let paths = [Path::new("."), &plan.out, Path::new(&plan.system)].into_iter().chain(plan.bin.as_deref());
     match paths.filter_map(|path| path::absolute(path).ok()).find(|path| path.starts_with(FILES)) {
@@ -136,8 +136,8 @@ fn start_machine(
     let mut output = tempfile::tempfile().map_err(broken)?;
     let mut command = Command::new("/proc/self/exe");
     command.arg0("harness").arg(MACHINE).env_clear().envs(variables(executor));
-    // The tracer exits when its standard input closes. Give it its own process group, so that Ctrl-C reaches only
-    // this process. The loop below then stops the tracer by closing the pipe.
+    // The tracer exits when its standard input closes. Give it its own process group, so that Ctrl-C reaches
+    // only this process. The loop below then stops the tracer by closing the pipe.
     command
         .stdin(Stdio::piped())
         .stdout(output.try_clone().map_err(broken)?)
@@ -160,7 +160,8 @@ fn start_machine(
 
     let mut text = String::new();
     output.rewind().and_then(|()| output.read_to_string(&mut text)).map_err(broken)?;
-    // The child process prints its result as JSON. Missing output is an error, unless the user interrupted the run.
+    // The child process prints its result as JSON. Missing output is an error, unless the user interrupted
+    // the run.
     match serde_json::from_str::<Result<Ended, Failure>>(&text) {
         Ok(ended) => ended,
         Err(_) if executor.cancel.is_cancelled() => Ok(Err("it was interrupted".to_owned())),
@@ -181,8 +182,8 @@ fn checksum(folder: &Path) -> io::Result<u32> {
 /// `Ok` if the second run was identical to the first. The error describes the first difference.
 type Repetition = Result<(), String>;
 
-/// Runs the request again, and compares the new output files with the first run's files in `folder`. The new files are
-/// kept only if they differ.
+/// Runs the request again, and compares the new output files with the first run's files in `folder`. The new
+/// files are kept only if they differ.
 fn repeat(
     executor: &Executor,
     plan: &Plan,
@@ -240,8 +241,9 @@ fn describe(
     let sentence = result.repetition();
     let summary = [format!("checksum {checksum}")].into_iter().chain(sentence.clone()).join("; ");
 
-    // With `--check`, print the checksum and whether the second run matched the first. Without `--check`, print only
-    // the checksum. When replaying a saved case, also add a note if the checksum differs from the saved one.
+    // With `--check`, print the checksum and whether the second run matched the first. Without `--check`,
+    // print only the checksum. When replaying a saved case, also add a note if the checksum differs from the
+    // saved one.
     let mut lines = Lines::default();
     if executor.job.is_trial {
         lines.add(format_args!("virtual time: {summary}"));
@@ -277,8 +279,8 @@ fn explain_divergence(environment: &Environment, recorded: Option<&Environment>)
     differences.join("; ")
 }
 
-/// Runs this process as the tracer (the *machine*) or as the traced process, if the arguments name one of those
-/// roles. Otherwise returns `None`.
+/// Runs this process as the tracer (the *machine*) or as the traced process, if the arguments name one of
+/// those roles. Otherwise returns `None`.
 pub(crate) fn helper(words: &[String]) -> Option<Exit> {
     let ended = match words {
         [_, role] if role == MACHINE => match run_machine() {
@@ -293,8 +295,8 @@ pub(crate) fn helper(words: &[String]) -> Option<Exit> {
     Some(render::json(&ended).map_or_else(Refusal::tell, |()| Exit::Valid))
 }
 
-/// Reads the request from standard input. Also returns the raw line, so that the tracer can forward it to the traced
-/// process.
+/// Reads the request from standard input. Also returns the raw line, so that the tracer can forward it to the
+/// traced process.
 fn read_request() -> Result<(Request, String), Failure> {
     let mut line = String::new();
     io::stdin().read_line(&mut line).map_err(broken)?;

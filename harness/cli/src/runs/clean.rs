@@ -18,8 +18,9 @@ use super::{OutputDirectory, name, to_json, totals};
 
 /// Delete valid runs and searches, and keep the failures.
 ///
-/// It never deletes a run that is in progress, has pending cleanup, or contains a file that the harness didn't
-/// create. To keep any other run, rename its own directory. It never deletes a resumable part, and never follows a symbolic link.
+/// It never deletes a run that is in progress, has pending cleanup, or contains a file that the harness
+/// didn't create. To keep any other run, rename its own directory. It never deletes a resumable part, and
+/// never follows a symbolic link.
 #[derive(Args, Debug)]
 #[command(after_help = "Exit code: 0 done, 254 wrong arguments, 255 a run could not be deleted.
 Example:   harness clean --all --older-than 7d --dry-run")]

@@ -1,12 +1,13 @@
 //! Starts as many concurrent runs as the machine can handle.
 //!
-//! A cluster that is starved of CPU time keeps electing leaders and serves nothing, so more runs can mean fewer
-//! findings. How much a run needs depends on the system and the case, so the next run only starts when the cores have
-//! time to spare. That alone isn't enough, because a run can be quiet for a long time, for example while it waits for an
-//! election. So the average usage of the runs so far must also leave room for one more.
+//! A cluster that is starved of CPU time keeps electing leaders and serves nothing, so more runs can mean
+//! fewer findings. How much a run needs depends on the system and the case, so the next run only starts when
+//! the cores have time to spare. That alone isn't enough, because a run can be quiet for a long time, for
+//! example while it waits for an election. So the average usage of the runs so far must also leave room for
+//! one more.
 //!
-//! Other programs may keep the cores busy all the time. The scheduler still gives the search a share of them, so runs
-//! that mostly wait can start anyway, as long as they fit into that share.
+//! Other programs may keep the cores busy all the time. The scheduler still gives the search a share of them,
+//! so runs that mostly wait can start anyway, as long as they fit into that share.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -24,7 +25,8 @@ const MIN_IDLE_PERCENT: u64 = 25;
 const MAX_BUSY_PERCENT: u64 = 95;
 /// The runs may use this share of the cores even if none of them is idle.
 const FAIR_SHARE_PERCENT: u64 = 40;
-/// The number of runs per core that may start before the first one has ended and shown how much CPU time it needs.
+/// The number of runs per core that may start before the first one has ended and shown how much CPU time it
+/// needs.
 const FIRST_RUNS_PER_CORE: u64 = 2;
 
 /// Admits runs in the order of their seeds.
@@ -116,8 +118,8 @@ impl Admission {
 }
 
 impl<'a> Ticket<'a> {
-    /// Exchanges this ticket for the right to run alone, and waits until the other runs have ended. Returns `None` if
-    /// the search `must_stop` before that.
+    /// Exchanges this ticket for the right to run alone, and waits until the other runs have ended. Returns
+    /// `None` if the search `must_stop` before that.
     pub(super) fn make_exclusive(self, must_stop: &dyn Fn() -> bool) -> Option<Ticket<'a>> {
         let admission = self.admission;
         admission.usage().exclusive += 1;
@@ -166,7 +168,8 @@ impl Usage {
         if !self.has_finished_run {
             return self.running < FIRST_RUNS_PER_CORE * cores;
         }
-        // Round to the nearest number of runs. Otherwise a run that needs half of the cores would always run alone.
+        // Round to the nearest number of runs. Otherwise a run that needs half of the cores would always run
+        // alone.
         let half_runs = 2 * self.running + 1;
         100 * half_runs * self.busy_ticks <= 2 * MAX_BUSY_PERCENT * self.run_ticks
     }

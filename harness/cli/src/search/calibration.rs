@@ -1,8 +1,8 @@
 //! Measures how fast the system starts, fails over and recovers, so that the search can fit its faults to it.
 //!
-//! A fault that ends before the system has replaced its leader doesn't test the failover, which is when most writes get
-//! lost. So before the first seed, one extra run takes the leader away until another node accepts writes. It then kills
-//! the leader briefly, to measure the recovery. The verdict of that run is ignored.
+//! A fault that ends before the system has replaced its leader doesn't test the failover, which is when most
+//! writes get lost. So before the first seed, one extra run takes the leader away until another node accepts
+//! writes. It then kills the leader briefly, to measure the recovery. The verdict of that run is ignored.
 
 use std::fmt::{self, Write as _};
 use std::time::Duration;
@@ -19,13 +19,14 @@ use super::recorded::record_of;
 use crate::args::KeepArg;
 use crate::run::Job;
 
-/// The bounds of the wait for a failover, unless the system has its own timeout. Between them, the wait is as long as
-/// the search itself.
+/// The bounds of the wait for a failover, unless the system has its own timeout. Between them, the wait is as
+/// long as the search itself.
 const MIN_WAIT: Duration = Duration::from_secs(4);
 const MAX_WAIT: Duration = Duration::from_mins(1);
 /// The time that the run may take apart from that wait.
 const SLACK: Duration = Duration::from_secs(30);
-/// The faults that can take a leader away, in order of preference. A partition usually takes longest to detect.
+/// The faults that can take a leader away, in order of preference. A partition usually takes longest to
+/// detect.
 const LEADER_FAULTS: [Kind; 5] = [Kind::Partition, Kind::Pause, Kind::Kill, Kind::Power, Kind::Restart];
 
 /// The measured speed of a system. The default describes a system that is fast in every respect.
@@ -49,15 +50,15 @@ pub(super) enum Failover {
     NoneWithin(Duration),
 }
 
-/// True if the search should be calibrated. It isn't if the user has fixed the timing of faults, or if longer faults
-/// could disturb other users of the cluster.
+/// True if the search should be calibrated. It isn't if the user has fixed the timing of faults, or if longer
+/// faults could disturb other users of the cluster.
 pub(super) fn is_needed(mix: &Mix) -> bool {
     let has_fixed_timing = ["interval", "schedule", "failover-time"].iter().any(|flag| mix.is_fixed(flag));
     !has_fixed_timing && !mix.has_running_nodes() && LEADER_FAULTS.iter().any(|kind| mix.has_fault(*kind))
 }
 
-/// Makes the calibration run, and returns its times and the calls between its nodes. Returns `None` if it has no
-/// result, which the runs of the search will then explain.
+/// Makes the calibration run, and returns its times and the calls between its nodes. Returns `None` if it has
+/// no result, which the runs of the search will then explain.
 pub(super) fn calibrate(
     mix: &Mix,
     launcher: &Launcher,

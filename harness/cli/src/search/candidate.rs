@@ -39,10 +39,12 @@ pub(super) fn lasting(step: &AnyStep) -> Duration {
 /// A case whose faults are a list of steps.
 #[derive(Clone)]
 pub(super) struct Candidate {
-    /// Everything but the faults and the time limit. The reducer changes only its generated flags and its operations.
+    /// Everything but the faults and the time limit. The reducer changes only its generated flags and its
+    /// operations.
     pub(super) base: Case,
     pub(super) steps: Vec<AnyStep>,
-    /// The roles that give the node numbers in `steps` their meaning, even after the cluster was made smaller.
+    /// The roles that give the node numbers in `steps` their meaning, even after the cluster was made
+    /// smaller.
     pub(super) roles: Roles,
     pub(super) time_limit: Duration,
 }
@@ -62,8 +64,8 @@ impl Candidate {
         case
     }
 
-    /// Returns a case in which these steps at requests take turns, and which lasts at least `min_time`. The steps
-    /// repeat, because a single fault may hit a harmless request, such as a duplicate.
+    /// Returns a case in which these steps at requests take turns, and which lasts at least `min_time`. The
+    /// steps repeat, because a single fault may hit a harmless request, such as a duplicate.
     pub(super) fn repeating(&self, mut steps: Vec<AnyStep>, min_time: Duration) -> Candidate {
         // A kill can hide the reaction to another fault, so kills come last.
         let is_kill = |step: &AnyStep| step.request_fault() == Some(RequestFault::Kill);
@@ -114,7 +116,8 @@ impl Candidate {
         }
     }
 
-    /// Keeps these steps. If they go by the clock, it closes the gaps between them, and ends the run after them.
+    /// Keeps these steps. If they go by the clock, it closes the gaps between them, and ends the run after
+    /// them.
     pub(super) fn set_steps(&mut self, steps: &[AnyStep]) {
         self.replace_steps(steps);
         let time_of = |step: &AnyStep| if let Start::At(at) = step.start { Some(at) } else { None };

@@ -1,7 +1,8 @@
 //! Measures how much of the CPU time that this process may use is still free.
 //!
-//! Two things can limit that time to less than the whole machine. The process may be pinned to some cores, and its
-//! cgroup may have a quota, as in a container. A container can be starved while its host is idle, so both count.
+//! Two things can limit that time to less than the whole machine. The process may be pinned to some cores,
+//! and its cgroup may have a quota, as in a container. A container can be starved while its host is idle, so
+//! both count.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -110,7 +111,8 @@ impl Sample {
             let throttled = quota.throttled_periods.saturating_sub(before.throttled_periods);
             2 * throttled > quota.periods.saturating_sub(before.periods)
         });
-        // The load average alone isn't enough. Threads that wake up together raise it, even if the cores are often idle.
+        // The load average alone isn't enough. Threads that wake up together raise it, even if the cores are
+        // often idle.
         was_throttled || (self.has_long_queue() && self.idle_percent_since(earlier) < SATURATED_IDLE_PERCENT)
     }
 }
@@ -192,7 +194,8 @@ fn counter(stat: &str, name: &str) -> u64 {
 mod tests {
     use super::*;
 
-    /// Samples a machine with four cores after `seconds`. Its first core is always busy, and the others are idle.
+    /// Samples a machine with four cores after `seconds`. Its first core is always busy, and the others are
+    /// idle.
     fn sample(seconds: u64, files: &[(&str, String)]) -> Sample {
         let ticks = 100 * seconds;
         let idle =

@@ -1,7 +1,8 @@
-//! Removes the faults of known findings from a run, to show whether its other faults cause the same violation.
+//! Removes the faults of known findings from a run, to show whether its other faults cause the same
+//! violation.
 //!
-//! Suppose that killing the API is known to lose an order, and a run kills both the API and the worker. If orders are
-//! still lost when only the worker is killed, there is a second bug.
+//! Suppose that killing the API is known to lose an order, and a run kills both the API and the worker. If
+//! orders are still lost when only the worker is killed, there is a second bug.
 
 use engine::Targets;
 use frontend::exit::Refusal;
@@ -14,7 +15,8 @@ use super::reduce::first_candidate;
 use crate::case::Case;
 use crate::conditions::{link_target, needs, node_target, requests, target_names, without_unused_links};
 
-/// Returns the case of a run without the faults that the `known` findings need, or `None` if that would prove nothing.
+/// Returns the case of a run without the faults that the `known` findings need, or `None` if that would prove
+/// nothing.
 pub(super) fn without_known_faults(
     case: &Case,
     run: &RealRun,
@@ -40,7 +42,8 @@ pub(super) fn without_known_faults(
     Ok(Some(candidate.to_case()))
 }
 
-/// Returns the case of a run without flipped bits, and without the `posix` crash model if the search chose it.
+/// Returns the case of a run without flipped bits, and without the `posix` crash model if the search chose
+/// it.
 pub(super) fn without_damage(case: &Case, run: &RealRun) -> Result<Case, Refusal> {
     let (mut candidate, ..) = first_candidate(case, run)?;
     let mut steps = candidate.steps.clone();

@@ -1,7 +1,8 @@
 //! `search --known`: separates the findings that a team has already saved from new ones.
 //!
-//! A finding *matches* a saved one if it has the same name, [system, settings](Identity) and [conditions]. If its run
-//! had [further faults](super::further_faults), it is known only if those faults alone don't cause it too.
+//! A finding *matches* a saved one if it has the same name, [system, settings](Identity) and [conditions]. If
+//! its run had [further faults](super::further_faults), it is known only if those faults alone don't cause it
+//! too.
 
 use std::path::PathBuf;
 
@@ -19,7 +20,8 @@ use crate::case::{self, Case, Identity};
 use crate::conditions::{self, requests};
 use crate::saved_findings::{self, Located};
 
-/// How often a run is repeated without the known faults. In real time, a second bug may not appear in every run.
+/// How often a run is repeated without the known faults. In real time, a second bug may not appear in every
+/// run.
 const REPEATS: usize = 2;
 
 /// The saved findings that a search compares its runs with.
@@ -41,7 +43,8 @@ enum Repetition {
 }
 
 impl KnownFindings {
-    /// Reads the directories of `--known`. The findings of other engines can't occur in a search, and are left out.
+    /// Reads the directories of `--known`. The findings of other engines can't occur in a search, and are
+    /// left out.
     pub(super) fn read(paths: &[PathBuf]) -> Result<KnownFindings, Refusal> {
         let findings = saved_findings::find_all(paths);
         let mut findings =
@@ -74,7 +77,8 @@ impl KnownFindings {
                 saved.name = name;
                 let path = directory.to_string_lossy().into_owned();
                 let mut identity = Identity::read(&directory)?;
-                // A report of 0.1.5 was known whatever the search sampled, so the same search must still pass.
+                // A report of 0.1.5 was known whatever the search sampled, so the same search must still
+                // pass.
                 identity.requires_sampled = saved.naming != Naming::Former;
                 known.push(KnownFinding { path, saved, identity });
             }
@@ -116,8 +120,8 @@ impl KnownFindings {
 
     /// Moves the known findings of the run with this seed out of its findings. `run` executes a case.
     ///
-    /// If the run also fails without the known faults, that repetition replaces the case and the outcome, so that
-    /// the reducer doesn't end up with the known bug.
+    /// If the run also fails without the known faults, that repetition replaces the case and the outcome, so
+    /// that the reducer doesn't end up with the known bug.
     pub(super) fn separate(
         &self,
         seed: u64,
@@ -182,8 +186,9 @@ impl KnownFindings {
         Ok(())
     }
 
-    /// Returns the findings with a precondition that recur as known findings when the run is repeated without the
-    /// damage. Removing only the known faults wouldn't settle this, because the `posix` model acts through them.
+    /// Returns the findings with a precondition that recur as known findings when the run is repeated without
+    /// the damage. Removing only the known faults wouldn't settle this, because the `posix` model acts
+    /// through them.
     fn known_without_damage(
         &self,
         case: &Case,
@@ -231,8 +236,8 @@ impl KnownFindings {
             self.move_out(&matches, 0, &mut outcome);
             // Without the known faults, the requests of their error handlers no longer occur.
             allow_missed_steps(&mut outcome);
-            // Faults that were injected without any effect can't have caused the finding. Any other doubt means
-            // that the run may have missed a second bug.
+            // Faults that were injected without any effect can't have caused the finding. Any other doubt
+            // means that the run may have missed a second bug.
             let has_skipped_fault = record_of(&outcome)?.is_some_and(|run| !run.details.skipped.is_empty());
             if outcome.findings().all(|doubt| doubt.signature == FAULT_NOT_TESTED && !has_skipped_fault) {
                 result = Repetition::Passed;
@@ -253,8 +258,8 @@ impl KnownFindings {
         let mut new =
             outcome.findings().filter(|finding| !is_matched(finding, matches)).cloned().collect_vec();
 
-        // A known bug is no reason to call a run inconclusive. A known outage also explains its suspicions, such as final
-        // reads that have failed.
+        // A known bug is no reason to call a run inconclusive. A known outage also explains its suspicions,
+        // such as final reads that have failed.
         let known: Vec<&Finding> = outcome.findings().filter(|finding| !new.contains(finding)).collect();
         let has_outage =
             known.iter().any(|finding| matches!(finding.kind, Kind::Crash | Kind::Restart | Kind::Liveness));
@@ -296,8 +301,8 @@ mod tests {
         coverage
     }
 
-    /// Returns the new findings of a run and the verdict of its search, if a stale read, a crash, and a lost write
-    /// under a partition are known.
+    /// Returns the new findings of a run and the verdict of its search, if a stale read, a crash, and a lost
+    /// write under a partition are known.
     fn new_findings(faults: &[&str], findings: &[(Kind, &str)]) -> (Vec<String>, Verdict) {
         let known = [("stale read", &[][..]), ("crash", &[]), ("lost write", &["partition"])].map(
             |(name, faults)| KnownFinding {

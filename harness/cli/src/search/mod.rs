@@ -1,17 +1,19 @@
-//! `harness search` and `harness reduce`: look for bugs in many short runs of real processes, and reduce each finding
-//! to a small run that still reproduces it.
+//! `harness search` and `harness reduce`: look for bugs in many short runs of real processes, and reduce each
+//! finding to a small run that still reproduces it.
 //!
 //! A search has four steps:
 //!
 //! 1. One run [measures](calibration) how fast the system starts, fails over and recovers.
-//! 2. A [`Mix`] generates a case from each seed, and [adjusts the timing](Mix::set_pace) of its faults to those measurements.
+//! 2. A [`Mix`] generates a case from each seed, and [adjusts the timing](Mix::set_pace) of its faults to
+//!    those measurements.
 //! 3. Each case runs in its own [process], as soon as the machine [has spare capacity](admission).
-//! 4. Each new finding is [reduced](reduce) and gets a [bug report](bug_report). The search then runs [variations] of
-//!    the case to measure how often it fails. Findings that the user listed with [`--known`](known) skip this step.
+//! 4. Each new finding is [reduced](reduce) and gets a [bug report](bug_report). The search then runs
+//!    [variations] of the case to measure how often it fails. Findings that the user listed with
+//!    [`--known`](known) skip this step.
 //!
-//! Real processes are not deterministic. Unless the search uses virtual time, the timing of a case differs from run to
-//! run. The case itself depends on the seed, on the seed's position in the search, and on the measured speed.
-//! Runs with faults at requests also depend on which requests the earlier runs have tested.
+//! Real processes are not deterministic. Unless the search uses virtual time, the timing of a case differs
+//! from run to run. The case itself depends on the seed, on the seed's position in the search, and on the
+//! measured speed. Runs with faults at requests also depend on which requests the earlier runs have tested.
 
 mod admission;
 mod bug_report;
@@ -60,12 +62,14 @@ use crate::args::{RunArgs, SearchArgs};
 use crate::case::Case;
 use crate::plan::Settings;
 
-/// The number of seeds when `--seeds` is not given. It is large enough that the time budget always runs out first.
+/// The number of seeds when `--seeds` is not given. It is large enough that the time budget always runs out
+/// first.
 const DEFAULT_SEED_COUNT: u64 = 1_000_000_000;
-/// The number of runs that must pass before the search can report a valid verdict. Fewer runs aren't enough evidence.
+/// The number of runs that must pass before the search can report a valid verdict. Fewer runs aren't enough
+/// evidence.
 const MIN_VALID_RUNS: u64 = 5;
-/// The default number of concurrent runs per core. A run spends most of its time waiting, so several can share a
-/// core.
+/// The default number of concurrent runs per core. A run spends most of its time waiting, so several can
+/// share a core.
 const RUNS_PER_CORE: usize = 4;
 /// Runs `harness search`.
 pub(crate) fn search(args: &SearchArgs, password: Option<Password>) -> Result<Exit, Refusal> {
@@ -85,12 +89,12 @@ pub(crate) fn search(args: &SearchArgs, password: Option<Password>) -> Result<Ex
     // Reading a failed run starts the thread pool, so its size must be set first.
     use_threads(args.threads, mix.settings())?;
     let known = KnownFindings::read(&args.known)?;
-    // With `--known` or `--ignore`, a run continues after its first violation. That violation may be one that the user
-    // has listed, and stopping the run there would hide new violations.
+    // With `--known` or `--ignore`, a run continues after its first violation. That violation may be one that
+    // the user has listed, and stopping the run there would hide new violations.
     mix.stops_at_violation = known.is_empty() && args.ignore.is_empty();
 
-    // All parts of a split search must use the same seed range. Other searches start at a random seed by default, so
-    // that each one tries new cases.
+    // All parts of a split search must use the same seed range. Other searches start at a random seed by
+    // default, so that each one tries new cases.
     let given = args.run.seeds.as_deref().map(seeds).transpose()?;
     let part = part.part(given.as_ref().unwrap_or(&(0..DEFAULT_SEED_COUNT)))?;
     let first = flags.seed.unwrap_or_else(|| if part.is_some() { 0 } else { rand::random::<u32>().into() });
@@ -127,8 +131,8 @@ pub(crate) fn search(args: &SearchArgs, password: Option<Password>) -> Result<Ex
             .map(|found| attempts = found);
     }
 
-    // If the search ended in an error, still print the summary of any findings. If there are no findings, report only
-    // the error.
+    // If the search ended in an error, still print the summary of any findings. If there are no findings,
+    // report only the error.
     let summary = series.summary_saved_in(&directory);
     let error = match ended {
         Err(error) if summary.totals().failures.is_empty() => {
@@ -169,7 +173,8 @@ fn calibrate(mix: &mut Mix, launcher: &Launcher, budget: Duration) -> Result<Opt
 
 /// Sets how many runs may be active concurrently. `given` is the value of `--threads`.
 fn use_threads(given: Option<usize>, settings: &Settings) -> Result<(), Refusal> {
-    // Concurrent runs would interfere with each other on an external cluster, because they would share its nodes.
+    // Concurrent runs would interfere with each other on an external cluster, because they would share its
+    // nodes.
     let count =
         if settings.layout.has_running_nodes() { 1 } else { given.unwrap_or(default_threads(settings)) };
     threads::use_threads(Some(count))
@@ -187,8 +192,8 @@ fn rule_for(mix: &Mix) -> Rule {
     rule.min_valid_runs = MIN_VALID_RUNS;
     rule.requires_failover = mix.expects_failover();
     if !mix.listed_faults().is_empty() {
-        // Every fault listed in `--nemesis` must take effect at least once. By default, this is only checked after 100
-        // runs. Most searches of real processes end sooner, so lower the threshold to one run.
+        // Every fault listed in `--nemesis` must take effect at least once. By default, this is only checked
+        // after 100 runs. Most searches of real processes end sooner, so lower the threshold to one run.
         rule.enough_runs = 1;
     }
     rule

@@ -1,7 +1,7 @@
 //! Tells whether a search still reaches anything new.
 //!
-//! Without instrumentation, the nodes' output is the nearest thing to code coverage: with numbers, addresses and paths left
-//! out, a new kind of line marks a path that no earlier run has taken.
+//! Without instrumentation, the nodes' output is the nearest thing to code coverage: with numbers, addresses
+//! and paths left out, a new kind of line marks a path that no earlier run has taken.
 
 use std::collections::BTreeSet;
 use std::fmt;

@@ -5,7 +5,8 @@ use std::path::Path;
 use runner::ScriptedOp;
 use serde::Deserialize;
 
-/// The workloads in which any part of the ops makes sense by itself. In the others, an op relies on earlier ones.
+/// The workloads in which any part of the ops makes sense by itself. In the others, an op relies on earlier
+/// ones.
 pub(super) const REDUCIBLE: [&str; 6] =
     ["cas-register", "counter", "list-append", "register", "set", "unique-ids"];
 
@@ -19,8 +20,8 @@ struct Line {
     op: ScriptedOp,
 }
 
-/// Lists of ops that may show the failure of the run in this folder, the shortest first: those of its evidence, those of
-/// the same key, and all up to the failure.
+/// Lists of ops that may show the failure of the run in this folder, the shortest first: those of its
+/// evidence, those of the same key, and all up to the failure.
 pub(super) fn suspects(run: &Path, witness: Option<&checker::Witness>) -> Vec<Vec<ScriptedOp>> {
     let end = witness.map_or(u64::MAX, |witness| witness.prefix_ends);
     let text = history::read_text(&run.join("history.jsonl")).unwrap_or_default();

@@ -1,13 +1,15 @@
 //! Decides whether a timeout was caused by a bug or by an overloaded machine.
 //!
-//! A correct system can miss a deadline if it gets no CPU time. But overload must not cancel a finding automatically,
-//! because a system that is stuck in a busy loop can cause that overload. So the search repeats such a run alone.
+//! A correct system can miss a deadline if it gets no CPU time. But overload must not cancel a finding
+//! automatically, because a system that is stuck in a busy loop can cause that overload. So the search
+//! repeats such a run alone.
 
 use engine::{Finding, Kind, Outcome, Verdict};
 
 use super::process::{Ended, Response};
 
-/// Returns the result of a seed, given its `first` run on an overloaded machine and its `rerun` with no other runs.
+/// Returns the result of a seed, given its `first` run on an overloaded machine and its `rerun` with no other
+/// runs.
 pub(super) fn settle(first: Ended, rerun: Response) -> Ended {
     let Ended::Outcome(mut first) = first else { return first };
     let Ended::Outcome(mut second) = rerun.ended else {

@@ -1,7 +1,8 @@
 //! The ways in which the reducer tries to make a case smaller.
 //!
-//! They change the faults, the time limit, the operations and the flags that the harness generated. They never change
-//! another flag that the user chose: without `--set appendfsync=always`, a lost write is no longer a bug.
+//! They change the faults, the time limit, the operations and the flags that the harness generated. They
+//! never change another flag that the user chose: without `--set appendfsync=always`, a lost write is no
+//! longer a bug.
 
 use std::ops::Range;
 use std::time::Duration;
@@ -18,7 +19,8 @@ use super::tries::Tries;
 use crate::args::NodeCount;
 use crate::plan::{Settings, resolve};
 
-/// In virtual time, any change to a case changes its timing. So each list of operations is tried with this many seeds.
+/// In virtual time, any change to a case changes its timing. So each list of operations is tried with this
+/// many seeds.
 const SEEDS: u64 = 2;
 /// A finding may have come early by luck, so the first try without faults isn't shortened to less than this.
 const MIN_TIME_WITHOUT_FAULTS: Duration = Duration::from_secs(10);
@@ -75,7 +77,8 @@ fn drop_steps(reducer: &mut Reducer<'_, Tries<'_>>) {
 
 fn keep_steps(case: &mut Candidate, kept: &[AnyStep], longest_failed_run: Duration) {
     case.set_steps(kept);
-    // The time limit may be far longer than the finding needs, and a passing run without faults would use all of it.
+    // The time limit may be far longer than the finding needs, and a passing run without faults would use all
+    // of it.
     if kept.is_empty() {
         let limit = MIN_TIME_WITHOUT_FAULTS.max(2 * longest_failed_run);
         case.time_limit = case.time_limit.min(limit);
@@ -118,7 +121,8 @@ fn drop_ops(reducer: &mut Reducer<'_, Tries<'_>>) {
     reducer.drop_items(&steps, |_| 1, |case, kept| case.steps = kept.to_vec());
 }
 
-/// Another node may lead next time, so a fault that has hit the leader by chance fails more often if it aims there.
+/// Another node may lead next time, so a fault that has hit the leader by chance fails more often if it aims
+/// there.
 fn aim_at_leader(reducer: &mut Reducer<'_, Tries<'_>>, layout: &Layout) {
     let mut has_new_aims = false;
     for index in 0..reducer.case().steps.len() {
@@ -146,7 +150,8 @@ pub(super) fn aimed_at_leader(step: &AnyStep, layout: &Layout) -> Option<Aim> {
     })
 }
 
-/// Tries to do without the settings, the latency, the crash model and the kind of disk that a search has sampled.
+/// Tries to do without the settings, the latency, the crash model and the kind of disk that a search has
+/// sampled.
 pub(super) fn drop_sampled_flags(reducer: &mut Reducer<'_, Tries<'_>>) {
     let sampled = reducer.case().base.generated.clone();
     reducer.drop_items(&sampled.settings, |_| 1, |case, kept| case.base.generated.settings = kept.to_vec());

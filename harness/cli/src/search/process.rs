@@ -1,7 +1,8 @@
 //! Runs one case in its own process, because a private network applies to a whole process.
 //!
-//! The child is this program under the name [`NAME`]. It reads a [`Request`] from its input, and prints a [`Response`]
-//! as JSON. It stops its run when its input is closed, so no cluster outlives a search that was killed.
+//! The child is this program under the name [`NAME`]. It reads a [`Request`] from its input, and prints a
+//! [`Response`] as JSON. It stops its run when its input is closed, so no cluster outlives a search that was
+//! killed.
 
 use std::fs::File;
 use std::io::{self, Read as _, Seek as _, Write as _};
@@ -38,7 +39,8 @@ pub(super) enum Ended {
 #[derive(Serialize, Deserialize)]
 pub(super) struct Response {
     pub(super) ended: Ended,
-    /// True if the run has a finding that is based on a timeout, and the machine was overloaded in the meantime.
+    /// True if the run has a finding that is based on a timeout, and the machine was overloaded in the
+    /// meantime.
     pub(super) may_be_overload: bool,
 }
 
@@ -66,8 +68,8 @@ impl Launcher {
         Launcher { password }
     }
 
-    /// Executes a job, and discounts the timeouts that an overloaded machine may have caused. The run is interrupted
-    /// as soon as it `must_stop`.
+    /// Executes a job, and discounts the timeouts that an overloaded machine may have caused. The run is
+    /// interrupted as soon as it `must_stop`.
     pub(super) fn run(&self, job: Job, must_stop: &dyn Fn() -> bool) -> Result<Ended, Refusal> {
         let Response { mut ended, may_be_overload } = self.run_unfiltered(job, must_stop)?;
         if let (Ended::Outcome(outcome), true) = (&mut ended, may_be_overload) {
@@ -168,7 +170,8 @@ fn execute() -> Result<Response, Refusal> {
     Ok(Response { ended: Ended::Outcome(Box::new(outcome)), may_be_overload: has_timeout && was_overloaded })
 }
 
-/// Turns the bugs that `is_discounted` selects into notes. A run without any other finding is then inconclusive.
+/// Turns the bugs that `is_discounted` selects into notes. A run without any other finding is then
+/// inconclusive.
 pub(super) fn discount(outcome: &mut Outcome, why: &str, is_discounted: impl Fn(&Finding) -> bool) {
     let mut findings: Vec<Finding> = outcome.findings().cloned().collect();
     for finding in

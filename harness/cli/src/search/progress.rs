@@ -16,8 +16,8 @@ use frontend::signals::is_interrupted;
 
 const REFRESH_INTERVAL: Duration = Duration::from_millis(200);
 
-/// Prints each finding when the first run has it. A series takes results in the order of their seeds, which can be a whole
-/// run later.
+/// Prints each finding when the first run has it. A series takes results in the order of their seeds, which
+/// can be a whole run later.
 #[derive(Default)]
 pub(super) struct Announcer {
     pub(super) board: Board,
@@ -59,8 +59,8 @@ fn relative(path: &Path) -> String {
     quote(&path.strip_prefix(working_directory).unwrap_or(path).to_string_lossy())
 }
 
-/// Does the `work` of a reduction, and shows its time and the number of `faults` that are left. A candidate can run for
-/// minutes, so another thread updates the line.
+/// Does the `work` of a reduction, and shows its time and the number of `faults` that are left. A candidate
+/// can run for minutes, so another thread updates the line.
 pub(super) fn while_reducing<T>(faults: &AtomicUsize, work: impl FnOnce() -> T) -> T {
     let board = Board::new();
     let started = Instant::now();

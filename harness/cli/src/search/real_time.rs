@@ -1,4 +1,5 @@
-//! Repeats the results of a search in virtual time with real processes, to show whether the tracer caused them.
+//! Repeats the results of a search in virtual time with real processes, to show whether the tracer caused
+//! them.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -40,7 +41,8 @@ impl fmt::Display for Attempt {
     }
 }
 
-/// Runs the smallest case of each finding in real time, until the finding occurs. The search began with `original`.
+/// Runs the smallest case of each finding in real time, until the finding occurs. The search began with
+/// `original`.
 pub(super) fn try_findings(
     totals: &Totals,
     original: &Case,
@@ -86,8 +88,8 @@ fn run(case: &Case, out: &Path, launcher: &Launcher) -> Result<Option<Box<Outcom
     }
 }
 
-/// Returns the same case in real time, if its run in virtual time had no verdict. A node may have failed because the
-/// tracer lacks a feature, but its failure counts if it also occurs without the tracer.
+/// Returns the same case in real time, if its run in virtual time had no verdict. A node may have failed
+/// because the tracer lacks a feature, but its failure counts if it also occurs without the tracer.
 pub(super) fn second_opinion(case: &Case, ended: &Ended) -> Option<Case> {
     let Ended::Outcome(outcome) = ended else { return None };
     if !case.flags().virtual_time || outcome.finding.as_ref()?.kind != Kind::Undecided {

@@ -1,8 +1,9 @@
 //! `harness reduce`: makes a failed run of real processes smaller, as long as it keeps one of its findings.
 //!
-//! The reduction first confirms the original case, then applies its [passes] until the time budget is over, and finally
-//! measures how often variations of the result fail. If a few faults at [requests] reproduce the finding, they replace the
-//! original case. Only the search for those faults and the passes count toward the budget.
+//! The reduction first confirms the original case, then applies its [passes] until the time budget is over,
+//! and finally measures how often variations of the result fail. If a few faults at [requests] reproduce the
+//! finding, they replace the original case. Only the search for those faults and the passes count toward the
+//! budget.
 
 mod requests;
 
@@ -38,11 +39,12 @@ use crate::conditions;
 use crate::fault_sentences::{instruction, stated_start};
 use crate::plan::{Settings, resolve};
 
-/// The limits of measuring the failure rate of the result. The budget of the reduction applies if it is longer.
+/// The limits of measuring the failure rate of the result. The budget of the reduction applies if it is
+/// longer.
 const MAX_MEASURED_RUNS: u64 = 40;
 const MIN_MEASURING_TIME: Duration = Duration::from_mins(2);
-/// How often the original case is tried. If it repeats exactly, each try has another seed, because turning its faults into
-/// a schedule changes the timing.
+/// How often the original case is tried. If it repeats exactly, each try has another seed, because turning
+/// its faults into a schedule changes the timing.
 const FIRST_TRIES: u64 = 2;
 const FIRST_EXACT_TRIES: u64 = 6;
 /// The steps of a reduced case include its operations if there are at most this many.
@@ -139,7 +141,8 @@ pub(super) fn reduce_run(
 
     let name = report.file_name().unwrap_or_default().to_string_lossy();
     let folder = Folder::create(report.parent().unwrap_or(run), &name)?;
-    // The tries have the nodes' data, so they stay outside the bug report. After an error, `harness heal` may need one of them.
+    // The tries have the nodes' data, so they stay outside the bug report. After an error, `harness heal` may
+    // need one of them.
     let mut scratch = folder.path().to_owned();
     scratch.as_mut_os_string().push("-runs");
     let tries = Tries::new(&settings, launcher, &scratch, threads::count(), target, &recorded);
@@ -154,7 +157,8 @@ pub(super) fn reduce_run(
             &faults_left,
             &mut reduction,
         )?;
-        // Neither Ctrl-C nor rare timing may lose the finding, so report the original run if there is no other.
+        // Neither Ctrl-C nor rare timing may lose the finding, so report the original run if there is no
+        // other.
         if smallest.is_none() && (must_report || is_interrupted()) {
             smallest = tries.with_target(outcome_of(&recorded)).map(|outcome| (candidate, outcome));
         }
@@ -244,7 +248,8 @@ fn measure(
     Ok(saved)
 }
 
-/// Returns the smallest case and one of its failed runs, or None if the original case doesn't fail again. Notes in `reduction` why the search ended.
+/// Returns the smallest case and one of its failed runs, or None if the original case doesn't fail again.
+/// Notes in `reduction` why the search ended.
 fn find_smallest(
     tries: &Tries<'_>,
     original: &Candidate,
@@ -295,7 +300,8 @@ fn find_smallest(
 fn steps_in_words(candidate: &Candidate, roles: &nemesis::Roles, plan: &Plan, run: &RealRun) -> Vec<String> {
     let ops = candidate.base.ops.as_deref().filter(|ops| ops.len() <= MAX_LISTED_OPS).unwrap_or_default();
     let decimals = if ops.is_empty() { 1 } else { 3 };
-    // A step may wait for the system, so only a run knows its time. A run that has skipped a step doesn't say which.
+    // A step may wait for the system, so only a run knows its time. A run that has skipped a step doesn't say
+    // which.
     let mut periods = run.faults.iter().map(|fault| (fault.began, fault.heal_requested)).collect_vec();
     if periods.len() != candidate.steps.len() || candidate.steps.iter().any(repeats_at_request) {
         periods.clear();
@@ -308,7 +314,8 @@ fn steps_in_words(candidate: &Candidate, roles: &nemesis::Roles, plan: &Plan, ru
     for (index, step) in candidate.steps.iter().enumerate() {
         let observed = periods.get(index).copied();
         let mut text = instruction(step, roles, observed, decimals);
-        // Readers need this to reproduce the failure, and to see why the logs show the kill later than this step.
+        // Readers need this to reproduce the failure, and to see why the logs show the kill later than this
+        // step.
         if first_power_failure == Some(index) {
             text.push_str(
                 " A power failure starts with a short period in which syncs hang, and the kill follows.",

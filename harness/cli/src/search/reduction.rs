@@ -204,7 +204,8 @@ impl Reduction {
         })
     }
 
-    /// Makes the reduced run the example of its finding. `recorded_path` converts a path into the form that the series saves.
+    /// Makes the reduced run the example of its finding. `recorded_path` converts a path into the form that
+    /// the series saves.
     pub(super) fn update(&self, example: &mut Example, recorded_path: impl Fn(&Path) -> PathBuf) {
         example.reduction = Some(self.sentence());
         let (Some(after), Some(finding)) = (&self.after, self.finding()) else { return };

@@ -29,13 +29,13 @@ use crate::args::{KeepArg, SearchArgs};
 use crate::case::{Case, run_command};
 use crate::run::{Failure, Job};
 
-/// The search aborts if this many runs end in an error before any run produces a result. That usually means that the
-/// system or a flag is misconfigured.
+/// The search aborts if this many runs end in an error before any run produces a result. That usually means
+/// that the system or a flag is misconfigured.
 const MAX_EARLY_ERRORS: u64 = 3;
 /// The maximum number of failed runs that the reducer tries as a starting point for one finding.
 const MAX_REDUCED_RUNS: usize = 3;
-/// The maximum number of inconclusive runs whose directories are kept. A few are enough to see why they tested
-/// nothing.
+/// The maximum number of inconclusive runs whose directories are kept. A few are enough to see why they
+/// tested nothing.
 const MAX_KEPT_INCONCLUSIVE_RUNS: u64 = 5;
 
 /// The state of a search. It implements [`Engine`] by running the generated case for each seed.
@@ -88,7 +88,8 @@ impl<'a> Search<'a> {
         }
     }
 
-    /// Runs the remaining seeds of the series, until the search runs out of time or has a reason to stop early.
+    /// Runs the remaining seeds of the series, until the search runs out of time or has a reason to stop
+    /// early.
     pub(super) fn fill(&self, series: &mut Series, novelty: &mut Novelty) -> Result<(), Refusal> {
         let mut has_finding = false;
         let mut errors = Vec::new();
@@ -99,8 +100,8 @@ impl<'a> Search<'a> {
                     novelty.add(&outcome.coverage, line_kinds);
                     has_finding |= outcome.findings().any(|finding| finding.verdict() == Verdict::Invalid);
                 }
-                // A fault from the failed run may still be active on the external cluster, so it isn't safe to
-                // continue.
+                // A fault from the failed run may still be active on the external cluster, so it isn't safe
+                // to continue.
                 Ended::Failure(failure) if self.mix.has_running_nodes() => return Err(self.abort(&failure)),
                 Ended::Failure(failure) => errors.push(failure),
                 Ended::Interrupted | Ended::NotStarted => {}
@@ -122,8 +123,8 @@ impl<'a> Search<'a> {
         }
     }
 
-    /// Runs the case for a seed. Retries if the system doesn't support a sampled choice, or if the run timed out while
-    /// the machine was overloaded.
+    /// Runs the case for a seed. Retries if the system doesn't support a sampled choice, or if the run timed
+    /// out while the machine was overloaded.
     fn run_case(
         &self,
         seed: u64,
@@ -141,7 +142,8 @@ impl<'a> Search<'a> {
         let mut case = self.choose_case(seed)?;
         let mut response = run(&case)?;
 
-        // Rerun the seed with the defaults if the system can't run the sampled workload, or can't run on one node.
+        // Rerun the seed with the defaults if the system can't run the sampled workload, or can't run on one
+        // node.
         let board = &self.announcer.board;
         while self.unsupported.explain(&case, &response.ended, self.mix, self.launcher, board, &must_stop) {
             case = self.unsupported.avoid(case);
@@ -157,14 +159,16 @@ impl<'a> Search<'a> {
             if has_no_bug || outcome.coverage.requests().totals().tested_faults > 0 {
                 self.sweeps().add(outcome.coverage.requests());
             }
-            // Roles that only talk during their startup must not cost the search a run that it needs for a verdict.
+            // Roles that only talk during their startup must not cost the search a run that it needs for a
+            // verdict.
             let is_futile = self.sweeps().is_futile();
             if is_futile && has_no_bug && self.skips_sweep(seed) {
                 board.line("note: skipping faults at requests, because a whole run found no request to hit");
                 return self.run_case(seed, folder, ticket);
             }
         }
-        // An operation can lose every race for a few seconds. That is only suspicious in a run of full length.
+        // An operation can lose every race for a few seconds. That is only suspicious in a run of full
+        // length.
         if let Some(longer) = self.mix.lengthened(&case)
             && lacks_successes(&response.ended)
         {
@@ -221,8 +225,8 @@ impl<'a> Search<'a> {
         Ok(ended)
     }
 
-    /// Returns the case that was run for a seed. A resumed search no longer has it in memory, and may have a different
-    /// calibration, so it reads the generated flags from the run's directory.
+    /// Returns the case that was run for a seed. A resumed search no longer has it in memory, and may have a
+    /// different calibration, so it reads the generated flags from the run's directory.
     fn case_of(&self, seed: u64, folder: Option<&Path>) -> Result<Case, Refusal> {
         if let Some(case) = self.cases.lock().unwrap_or_else(PoisonError::into_inner).get(&seed) {
             return Ok(case.clone());
@@ -259,8 +263,8 @@ impl<'a> Search<'a> {
         self.ignored.iter().any(|pattern| finding.matches(pattern))
     }
 
-    /// Reduces one failed run for each finding, and adds the results to `reductions`. With `--part`, an interrupted
-    /// reduction isn't saved, so it starts over when the search is resumed.
+    /// Reduces one failed run for each finding, and adds the results to `reductions`. With `--part`, an
+    /// interrupted reduction isn't saved, so it starts over when the search is resumed.
     pub(super) fn reduce_findings(
         &self,
         series: &mut Series,
@@ -272,13 +276,14 @@ impl<'a> Search<'a> {
             .ordered_failures()
             .map(|(name, group)| (name.clone(), group.clone()))
             .collect_vec();
-        // Reduce crashes and outages first, in case the user stops the search early. They are bugs in any system,
-        // while a consistency violation may be a documented weakness.
+        // Reduce crashes and outages first, in case the user stops the search early. They are bugs in any
+        // system, while a consistency violation may be a documented weakness.
         let is_violation = |kind| matches!(kind, Some(Kind::History | Kind::Invariant));
         let numbered = (1..).zip(groups).sorted_by_key(|(_, (_, group))| {
             (group.smallest.precondition.is_some(), is_violation(group.smallest.kind))
         });
-        // If the user interrupts the reducer, each remaining finding still gets the bug report of its original run.
+        // If the user interrupts the reducer, each remaining finding still gets the bug report of its
+        // original run.
         let skips_after_interrupt = is_interrupted() || series.is_part();
         for (number, (signature, group)) in numbered {
             let Example { seed, folder, minimized, reduced_run, .. } = group.smallest;
@@ -305,8 +310,8 @@ impl<'a> Search<'a> {
                 Ok::<_, Refusal>(reduction)
             };
 
-            // If that run doesn't fail again, it may have depended on lucky timing. Try other runs with the same
-            // finding. The last one gets a bug report in any case.
+            // If that run doesn't fail again, it may have depended on lucky timing. Try other runs with the
+            // same finding. The last one gets a bug report in any case.
             let others = group.seeds.iter().filter(|other| **other != seed).filter_map(|other| {
                 Some((*other, run_directory(series.out(), *other).join(Folder::LATEST).canonicalize().ok()?))
             });
@@ -331,7 +336,8 @@ impl<'a> Search<'a> {
 }
 
 impl Engine for Search<'_> {
-    /// The result of the run, and the distinct messages in its node logs (without numbers, addresses and paths).
+    /// The result of the run, and the distinct messages in its node logs (without numbers, addresses and
+    /// paths).
     type Run = (Ended, BTreeSet<String>);
 
     fn run(&self, seed: u64, out: &Path) -> Result<Self::Run, Refusal> {
@@ -378,7 +384,8 @@ impl Engine for Search<'_> {
                 let is_invalid = outcome.finding.as_ref().map(Finding::verdict) == Some(Verdict::Invalid);
                 self.is_over.fetch_or(is_invalid && self.fails_fast, Ordering::Relaxed);
             }
-            // Keep the directory, because `harness heal` needs it to undo any faults that the run left behind.
+            // Keep the directory, because `harness heal` needs it to undo any faults that the run left
+            // behind.
             Ended::Failure(_) => is_kept = true,
             Ended::Interrupted | Ended::NotStarted => {}
         }
@@ -394,8 +401,8 @@ impl Engine for Search<'_> {
         match ended {
             Ended::Outcome(finished) => outcome = with_listed_faults(finished, self.mix),
             Ended::NotStarted => return None,
-            // Count an interrupted run as inconclusive. Results are processed in seed order up to the first `None`, so
-            // returning `None` here would discard the findings from later seeds.
+            // Count an interrupted run as inconclusive. Results are processed in seed order up to the first
+            // `None`, so returning `None` here would discard the findings from later seeds.
             Ended::Interrupted => {
                 outcome.set_findings([Finding::new(
                     Kind::Inconclusive,
@@ -403,8 +410,9 @@ impl Engine for Search<'_> {
                     "the run was interrupted",
                 )]);
             }
-            // A run whose settings were rejected tested nothing, so it is `Inconclusive`. Any other error might hide a
-            // violation, so that run is `Undecided`: a violation was neither confirmed nor ruled out.
+            // A run whose settings were rejected tested nothing, so it is `Inconclusive`. Any other error
+            // might hide a violation, so that run is `Undecided`: a violation was neither confirmed nor ruled
+            // out.
             Ended::Failure(Failure { why, is_users, is_rejected_setting, .. })
                 if *is_users || *is_rejected_setting =>
             {
@@ -426,8 +434,8 @@ impl Engine for Search<'_> {
     }
 }
 
-/// Marks every fault listed in `--nemesis` as requested, even if this run didn't sample it. This lets the search report
-/// a listed fault that was never injected in any run.
+/// Marks every fault listed in `--nemesis` as requested, even if this run didn't sample it. This lets the
+/// search report a listed fault that was never injected in any run.
 pub(super) fn with_listed_faults(outcome: &Outcome, mix: &Mix) -> Outcome {
     let mut outcome = outcome.clone();
     outcome.requested_faults.extend(mix.listed_faults());

@@ -1,12 +1,13 @@
 //! Runs the candidates of one reduction, and decides whether each still has the finding.
 //!
-//! Real runs do not repeat, so a candidate runs several times. One that fails once by luck would lead to a case that hardly
-//! ever does. So if the original case fails often, a candidate must fail twice.
+//! Real runs do not repeat, so a candidate runs several times. One that fails once by luck would lead to a
+//! case that hardly ever does. So if the original case fails often, a candidate must fail twice.
 //!
-//! One of these failures must have the exact name of the finding. Otherwise, the case of a `lost write` could shrink to
-//! one with only stale reads, because both bugs can appear as a `missed write`.
+//! One of these failures must have the exact name of the finding. Otherwise, the case of a `lost write` could
+//! shrink to one with only stale reads, because both bugs can appear as a `missed write`.
 //!
-//! A finding loses its precondition, such as `after a flipped bit`, once a candidate shows it without that damage.
+//! A finding loses its precondition, such as `after a flipped bit`, once a candidate shows it without that
+//! damage.
 
 use std::ops::ControlFlow;
 use std::path::Path;
@@ -34,7 +35,8 @@ const NEEDED_FAILURES: usize = 2;
 /// The finding that a reduction must keep.
 pub(super) enum Target {
     Signature(String),
-    /// A run of an earlier release has only this verdict. The first finding that would give it becomes the target.
+    /// A run of an earlier release has only this verdict. The first finding that would give it becomes the
+    /// target.
     Verdict(Verdict),
 }
 
@@ -107,8 +109,9 @@ impl<'a> Tries<'a> {
         self.needed.store(usize::try_from(TRIES).expect("the number is small"), Ordering::Relaxed);
     }
 
-    /// Runs each case once, concurrently, until `visit` breaks. In the order of the cases, `visit` gets each one's
-    /// index, and its outcome if it certainly has the target. After the `deadline`, it gets no more calls.
+    /// Runs each case once, concurrently, until `visit` breaks. In the order of the cases, `visit` gets each
+    /// one's index, and its outcome if it certainly has the target. After the `deadline`, it gets no more
+    /// calls.
     pub(super) fn probe(
         &self,
         cases: &[Case],
@@ -288,7 +291,8 @@ impl Reducible for Tries<'_> {
         let tries = if self.settings.place.repeats_exactly() { 1 } else { TRIES };
         let is_original = self.deadline.get().is_none();
         let enough = if is_original { NEEDED_FAILURES } else { self.needed.load(Ordering::Relaxed) };
-        // The reducer discards a result that arrives after the deadline, so there is no point in waiting for one.
+        // The reducer discards a result that arrives after the deadline, so there is no point in waiting for
+        // one.
         self.batch(candidate, tries, enough, &|| self.is_stopped())
     }
 

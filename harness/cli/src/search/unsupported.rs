@@ -1,8 +1,9 @@
 //! Finds out which of the sampled choices the system can't run.
 //!
-//! A client knows the protocol, but not the server. For example, a Redis clone may lack `EVAL`. When an operation never
-//! succeeds in a run, either the workload doesn't work there, or the faults have exposed a bug. A short trial without
-//! faults tells the two apart. Likewise, a system file may accept `--nodes 1` although its server needs a peer.
+//! A client knows the protocol, but not the server. For example, a Redis clone may lack `EVAL`. When an
+//! operation never succeeds in a run, either the workload doesn't work there, or the faults have exposed a
+//! bug. A short trial without faults tells the two apart. Likewise, a system file may accept `--nodes 1`
+//! although its server needs a peer.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
@@ -44,7 +45,8 @@ impl Unsupported {
         case
     }
 
-    /// True if the run of this case went wrong only because a sampled choice can't run. Says so the first time.
+    /// True if the run of this case went wrong only because a sampled choice can't run. Says so the first
+    /// time.
     pub(super) fn explain(
         &self,
         case: &Case,
@@ -118,7 +120,8 @@ impl Unsupported {
     }
 }
 
-/// Returns the reason why the workload of a case can't run. If in doubt it returns `None`, so that the run still counts.
+/// Returns the reason why the workload of a case can't run. If in doubt it returns `None`, so that the run
+/// still counts.
 fn try_workload(case: &Case, mix: &Mix, launcher: &Launcher, must_stop: &dyn Fn() -> bool) -> Option<String> {
     let mut trial = mix.plain_case();
     trial.generated.common.workload.clone_from(&case.generated.common.workload);
@@ -140,8 +143,8 @@ fn try_single_node(
     compare(trial, control, outage, launcher, must_stop)
 }
 
-/// Runs two cases briefly. Returns the `problem` of the trial, unless the control has a problem too. In that case,
-/// the cause is the system or its setup.
+/// Runs two cases briefly. Returns the `problem` of the trial, unless the control has a problem too. In that
+/// case, the cause is the system or its setup.
 fn compare(
     trial: Case,
     control: Case,
@@ -165,8 +168,8 @@ pub(super) fn has_single_node(case: &Case) -> bool {
     case.generated.common.chosen_nodes() == Some(1)
 }
 
-/// Describes how the system failed to start or to serve. Returns `None` if the run has a wrong result or a crash under
-/// load, which is a bug on any number of nodes.
+/// Describes how the system failed to start or to serve. Returns `None` if the run has a wrong result or a
+/// crash under load, which is a bug on any number of nodes.
 fn outage(ended: &Ended) -> Option<String> {
     match ended {
         Ended::Failure(failure) => Some(failure.why.replace('\n', " ")),

@@ -1,7 +1,7 @@
 //! The variations of a case of real processes, which measure its failure rate and test a fix.
 //!
-//! A variation has another seed, and its faults come up to a second later. It never uses a reduced list of operations,
-//! because such a list fails only as long as the system's timing stays the same.
+//! A variation has another seed, and its faults come up to a second later. It never uses a reduced list of
+//! operations, because such a list fails only as long as the system's timing stays the same.
 
 mod requests;
 
@@ -118,8 +118,9 @@ impl RunVariations {
         case.generated.fail_on_crash = true;
         let launcher = Launcher::new(case.take_password(password.cloned()));
 
-        // With another seed, `--nemesis` would choose other targets. So vary the faults that a run really had.
-        // Steps that repeat at a request already name their targets, and the failure rate was measured with them.
+        // With another seed, `--nemesis` would choose other targets. So vary the faults that a run really
+        // had. Steps that repeat at a request already name their targets, and the failure rate was measured
+        // with them.
         let (plan, settings) = resolve(&case)?;
         let faults = settings.overrides.requested_faults(&plan);
         let repeats = faults.schedule().is_some_and(|schedule| schedule.steps.iter().any(repeats_at_request));
@@ -144,7 +145,8 @@ impl RunVariations {
         let mut case = self.case.clone();
         case.schedule = Some(long.schedule.to_toml_by_role(self.settings.layout.roles()));
         case.chosen.common.time_limit = Some((self.time_limit + long.extra_time).as_secs_f64());
-        // A longer outage leaves a longer backlog, which a correct system can't clear within the usual deadline.
+        // A longer outage leaves a longer backlog, which a correct system can't clear within the usual
+        // deadline.
         case.catch_up_s = Some(long.extra_time.as_secs().try_into().unwrap_or(u16::MAX));
         let mut variations = RunVariations::new(case, self.finding.clone(), self.launcher.clone(), 0)?;
         variations.admission = Arc::clone(&self.admission);
@@ -188,7 +190,8 @@ impl RunVariations {
         self.survey.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Returns a case with these steps at requests instead of its own faults. Each `round` has a different seed.
+    /// Returns a case with these steps at requests instead of its own faults. Each `round` has a different
+    /// seed.
     fn with_steps(&self, case: &Case, steps: Vec<AnyStep>, round: u64) -> Case {
         let seed = case.flags().seed.unwrap_or_default().wrapping_add(round);
         let mut base = Case { ops: None, checksum: None, file: None, ..case.with_seed(seed) };
@@ -238,7 +241,8 @@ impl RunVariations {
             }
             // One of its faults may still be active.
             Ended::Failure(failure) if self.settings.layout.has_running_nodes() => Err(failure.refusal()),
-            // A program is missing, for example. A system that doesn't start is a result of the change instead.
+            // A program is missing, for example. A system that doesn't start is a result of the change
+            // instead.
             Ended::Failure(failure) if number == 0 && failure.is_users && !failure.is_of_system => {
                 Err(failure.refusal())
             }
@@ -254,7 +258,8 @@ impl RunVariations {
     }
 }
 
-/// Removes the doubt about steps that never fired. A generated schedule can name requests that occur in few runs.
+/// Removes the doubt about steps that never fired. A generated schedule can name requests that occur in few
+/// runs.
 pub(super) fn allow_missed_steps(outcome: &mut Outcome) {
     let findings: Vec<Finding> =
         outcome.findings().filter(|doubt| doubt.signature != STEP_NEVER_FIRED).cloned().collect();

@@ -109,7 +109,8 @@ impl Arguments {
         })
     }
 
-    /// Returns the arguments for the variations of a finding. The plan comes from a file, so its limits are checked.
+    /// Returns the arguments for the variations of a finding. The plan comes from a file, so its limits are
+    /// checked.
     pub(super) fn for_variations(plan: AnyPlan, schedule: Option<PathBuf>) -> Result<Arguments, Refusal> {
         let base = plan.base();
         let is_in_range = (1..=MOST_NODES).contains(&base.nodes)

@@ -41,7 +41,8 @@ pub(super) fn steps(file: &ReplayFile, result: &RunResult) -> Vec<String> {
     settings::describe(&file.settings).into_iter().chain(events.into_iter().map(|(_, step)| step)).collect()
 }
 
-/// Returns this many of the last events of a trace. It omits routine messages, and the faults, which a synopsis names.
+/// Returns this many of the last events of a trace. It omits routine messages, and the faults, which a
+/// synopsis names.
 pub(super) fn last_events(trace: &str, count: usize) -> String {
     let is_routine = |line: &str| is_heartbeat(line) || line.contains(" Matched ");
     let is_fault = |line: &str| ["s fault: ", "s healed: "].iter().any(|mark| line.contains(mark));
@@ -57,8 +58,8 @@ fn is_heartbeat(line: &str) -> bool {
         && [" Heartbeat ", " HeartbeatReply ", " Acked "].iter().any(|kind| line.contains(kind))
 }
 
-/// The last lines of a trace, without heartbeats; the whole trace is in `file`. Of the earlier lines, those about
-/// clients and faults are included, since a violation often contradicts one of them.
+/// The last lines of a trace, without heartbeats; the whole trace is in `file`. Of the earlier lines, those
+/// about clients and faults are included, since a violation often contradicts one of them.
 pub(super) fn trace(trace: &str, file: &str) -> String {
     let lines = collapse(trace);
     let mut out = String::new();

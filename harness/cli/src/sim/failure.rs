@@ -41,7 +41,8 @@ pub(super) struct Failure {
     object: Value,
 }
 
-/// Saves a failed run in a new directory in `out`, and reduces and describes the selected one of its failures.
+/// Saves a failed run in a new directory in `out`, and reduces and describes the selected one of its
+/// failures.
 pub(super) fn investigate(
     arguments: &Arguments,
     out: &Path,

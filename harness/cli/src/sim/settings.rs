@@ -1,7 +1,8 @@
 //! The unusual settings of a run, in words.
 //!
-//! A reduced run has few ops and faults, or none. The rest of its cause is in the settings: membership changes,
-//! frequent snapshots, reordered messages. Plain settings do not matter for the failure, and are left out.
+//! A reduced run has few ops and faults, or none. The rest of its cause is in the settings: membership
+//! changes, frequent snapshots, reordered messages. Plain settings do not matter for the failure, and are
+//! left out.
 
 use frontend::flags::count;
 use nemesis::Span;

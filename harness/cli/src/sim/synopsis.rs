@@ -15,11 +15,12 @@ use crate::fault_sentences::{in_past_tense, length};
 
 /// A synopsis names this many of the last faults.
 const MAX_FAULTS: usize = 3;
-/// The figure of a synopsis has this many of the last events. More might be cut from a summary, the last one first.
+/// The figure of a synopsis has this many of the last events. More might be cut from a summary, the last one
+/// first.
 const TRACE_LINES: usize = 4;
 
-/// Returns the synopsis of a failed run that was recorded with a trace. A reduced run passes its `settings`, because the
-/// unusual ones that are left are part of the cause.
+/// Returns the synopsis of a failed run that was recorded with a trace. A reduced run passes its `settings`,
+/// because the unusual ones that are left are part of the cause.
 pub(super) fn synopsis(recorded: &RecordedRun, settings: Option<&Settings>) -> Result<Synopsis, ReadError> {
     let RecordedRun { result, history } = recorded;
     let settings = settings.and_then(settings::describe);
@@ -70,7 +71,8 @@ pub(super) fn assessment(RecordedRun { result, history }: &RecordedRun) -> Asses
     assessment
 }
 
-/// The cycle behind an invalid verdict on transactions. A run keeps only the witness, so the check is repeated.
+/// The cycle behind an invalid verdict on transactions. A run keeps only the witness, so the check is
+/// repeated.
 fn isolation_anomaly(lines: &[u8], verdict: &checker::Verdict) -> Option<IsolationAnomaly> {
     let history = Reader::<_, Txn>::new(lines).read_all().ok()?;
     let assessment = Check::new(Isolation::StrictSerializable).assess(&history, &Budget::default());

@@ -1,7 +1,8 @@
 //! The variations of a failed simulation, for `harness recheck`.
 //!
-//! A reduced run depends on exact timing, which any change to the code alters, so no variation uses its list of operations.
-//! The odd variations inject its faults under the normal workload. The even ones are the original sweep with another seed.
+//! A reduced run depends on exact timing, which any change to the code alters, so no variation uses its list
+//! of operations. The odd variations inject its faults under the normal workload. The even ones are the
+//! original sweep with another seed.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -25,7 +26,8 @@ use crate::long_faults::LongFaults;
 /// The limits of measuring a failure rate.
 const MAX_MEASURED_RUNS: u64 = 1000;
 const MEASURING_TIME: Duration = Duration::from_secs(10);
-/// How much longer than the reduced run a variation lasts. Its operations are generated, so they need more time.
+/// How much longer than the reduced run a variation lasts. Its operations are generated, so they need more
+/// time.
 const EXTRA_TIME: Duration = Duration::from_secs(2);
 
 /// The flags of a sweep, and the seed that has failed.
@@ -101,7 +103,8 @@ pub(crate) fn variations(
     }))
 }
 
-/// Writes `finding.json` into the directory of a failure. `run` is the coverage of the smallest run that has it.
+/// Writes `finding.json` into the directory of a failure. `run` is the coverage of the smallest run that has
+/// it.
 pub(super) fn save_finding(
     arguments: &Arguments,
     seed: u64,

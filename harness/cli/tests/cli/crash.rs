@@ -211,7 +211,8 @@ fn equal_states_are_checked_once() {
     if !has_fuse() {
         return;
     }
-    // Rewriting a file with the same bytes leaves four states: no file, and one with nothing, zeros or the text.
+    // Rewriting a file with the same bytes leaves four states: no file, and one with nothing, zeros or the
+    // text.
     let place = Place::new();
     let script = "for i in 1 2 3; do echo same > {data}/file; echo $i; done; sync {data}/file";
     let report = place.report("valid", &[], "echo {data} >> checked", script);

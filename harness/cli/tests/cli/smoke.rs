@@ -1,15 +1,15 @@
 //! The real runs of `cargo smoke`: a correct cluster is *valid*, and a node that loses writes is *invalid*.
 //!
-//! Unlike the other tests of the program, these work with the first `cargo harness` build. They need no third-party
-//! software, user namespaces or FUSE.
+//! Unlike the other tests of the program, these work with the first `cargo harness` build. They need no
+//! third-party software, user namespaces or FUSE.
 
 use std::fs;
 use std::process::Command;
 
 use serde_json::{Value, json};
 
-/// The kill waits for 30 invocations. There are only three clients, and no operation times out, so most of those
-/// operations have completed by then, even on a slow machine.
+/// The kill waits for 30 invocations. There are only three clients, and no operation times out, so most of
+/// those operations have completed by then, even on a slow machine.
 const SCHEDULE: &str = "
 [[step]]
 after = 30
@@ -20,7 +20,8 @@ nodes = 'all'
 
 /// Kills all nodes once, on disks that lose unsynced data. Returns the exit code and the report.
 ///
-/// On a busy machine, a short run can end before it has tested anything. Only such a run is followed by a longer one.
+/// On a busy machine, a short run can end before it has tested anything. Only such a run is followed by a
+/// longer one.
 fn run(flags: &str) -> (Option<i32>, Value) {
     let (code, report) = run_for("6", flags);
     let doubts = report["doubts"].as_array().map_or(&[][..], Vec::as_slice);

@@ -26,7 +26,8 @@ pub(crate) struct Verification {
     pub(crate) remaining: Vec<Arc<Complaint>>,
 }
 
-/// Merges the syncs of several remedies into one list without duplicates. Returns `None` if no remedy has any.
+/// Merges the syncs of several remedies into one list without duplicates. Returns `None` if no remedy has
+/// any.
 pub(crate) fn combine<'a>(
     remedies: impl Iterator<Item = &'a Remedy>,
     recording: &Recording,
@@ -50,7 +51,8 @@ pub(crate) fn combine<'a>(
     };
     let mut verification = verify(&candidates)?;
 
-    // A sync for one failure can make a sync for another failure unnecessary. A single list is already minimal.
+    // A sync for one failure can make a sync for another failure unnecessary. A single list is already
+    // minimal.
     if lists.len() > 1 {
         for index in (0..candidates.len()).rev() {
             let Some(with_all) = &verification else { break };
@@ -69,7 +71,8 @@ pub(crate) fn combine<'a>(
 }
 
 impl Verification {
-    /// True if no further failure remains. A sample proves too little for that, since it may just have missed one.
+    /// True if no further failure remains. A sample proves too little for that, since it may just have missed
+    /// one.
     fn is_as_good_as(&self, other: &Verification) -> bool {
         let remains_in_other = |kind: &str| other.remaining.iter().any(|complaint| complaint.kind == kind);
         self.is_complete && self.remaining.iter().all(|complaint| remains_in_other(&complaint.kind))

@@ -1,4 +1,5 @@
-//! Adds syncs to a recording as a change to the program's code would: after one op, and after all similar ops.
+//! Adds syncs to a recording as a change to the program's code would: after one op, and after all similar
+//! ops.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeSet, HashMap};

@@ -6,7 +6,8 @@
 //! is gone, and returns without that sync. We report that no sync helps only if the failure remains with a
 //! sync after every op.
 //!
-//! Each kind of failure has its own search. [`combine`] then merges the results into one list, and verifies that list.
+//! Each kind of failure has its own search. [`combine`] then merges the results into one list, and verifies
+//! that list.
 
 mod combined;
 mod editor;

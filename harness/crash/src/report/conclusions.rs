@@ -40,7 +40,8 @@ impl Serialize for Note {
     }
 }
 
-/// A confirmed failure is a violation, whatever else went wrong. Without one, any doubt makes the verdict unknown.
+/// A confirmed failure is a violation, whatever else went wrong. Without one, any doubt makes the verdict
+/// unknown.
 pub(super) fn conclude(
     recorded: &Recorded,
     findings: &Findings,
@@ -203,7 +204,8 @@ fn unrecorded(recorded: &Recorded) -> Vec<String> {
 
 /// Says why the check could not notice the loss of an acknowledged write, if it couldn't.
 fn untested_durability(recorded: &Recorded, findings: &Findings, checker: &Checker<'_>) -> Option<String> {
-    // Output that is not flushed arrives at the end. The program may print a banner before, and clean up afterwards.
+    // Output that is not flushed arrives at the end. The program may print a banner before, and clean up
+    // afterwards.
     let steps = &recorded.recording.steps;
     let last_sync = steps.iter().rfind(|step| step.op.is_sync()).or(steps.last());
     let [before, until_sync] = [steps.first(), last_sync].map(|step| step.map_or(0, |step| step.printed));

@@ -109,7 +109,8 @@ impl Failure {
         }
     }
 
-    /// A lost write can leave an empty file or one with zeros, for example, and a check may describe those differently.
+    /// A lost write can leave an empty file or one with zeros, for example, and a check may describe those
+    /// differently.
     fn has_same_cause(&self, other: &Failure) -> bool {
         self.after_op == other.after_op
             && self.lost_ops == other.lost_ops

@@ -1,8 +1,10 @@
-//! The operations of the program as a short list, with what it printed in between and what a power failure lost.
+//! The operations of the program as a short list, with what it printed in between and what a power failure
+//! lost.
 //!
-//! A program can make thousands of calls, and a reader needs about five of them. So consecutive writes to one file become
-//! one row, and the rows are ranked. Lost ops come first, then the truncation or rename of the files involved, and only
-//! then the most recent ops. Each report shows as many of the best rows as it has room for.
+//! A program can make thousands of calls, and a reader needs about five of them. So consecutive writes to one
+//! file become one row, and the rows are ranked. Lost ops come first, then the truncation or rename of the
+//! files involved, and only then the most recent ops. Each report shows as many of the best rows as it has
+//! room for.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -92,8 +94,8 @@ pub(super) fn of_program(recorded: &Recorded, max_rows: usize) -> Vec<Row> {
     rows
 }
 
-/// Returns the position of the op that started the change which is in progress after `end` ops: the last truncation,
-/// rename, removal or creation of the file that the next op changes.
+/// Returns the position of the op that started the change which is in progress after `end` ops: the last
+/// truncation, rename, removal or creation of the file that the next op changes.
 pub(super) fn start_of_change(steps: &[Step], end: usize) -> Option<usize> {
     let file = steps.get(end)?.subject?;
     let starts_change = |step: &Step| step.action.is_destructive() || step.action == Action::Create;
@@ -116,7 +118,8 @@ impl Trace {
         Trace { ranked: rank(&entries, steps, example).into_iter().map(place).collect() }
     }
 
-    /// Returns the most important rows in their order, with a gap wherever ops are left out. Gaps are not counted.
+    /// Returns the most important rows in their order, with a gap wherever ops are left out. Gaps are not
+    /// counted.
     pub(super) fn rows(&self, max_rows: usize) -> Vec<Row> {
         let mut rows = Vec::new();
         let mut next = 0;
@@ -130,7 +133,8 @@ impl Trace {
         rows
     }
 
-    /// Returns the most important rows without gaps and missing syncs, for a summary that lists those syncs anyway.
+    /// Returns the most important rows without gaps and missing syncs, for a summary that lists those syncs
+    /// anyway.
     pub(super) fn compact_rows(&self, max_rows: usize) -> Vec<Row> {
         let events = self.ranked.iter().filter(|placed| !matches!(placed.row, Row::MissingSync(_)));
         events.take(max_rows).sorted_by_key(|placed| placed.index).map(|placed| placed.row.clone()).collect()

@@ -1,7 +1,7 @@
 //! Decides which trace or message in the output explains an exit.
 //!
-//! A server may print a stack trace and keep running. A trace therefore counts only if it fits the exit status and
-//! little output follows it.
+//! A server may print a stack trace and keep running. A trace therefore counts only if it fits the exit
+//! status and little output follows it.
 
 use super::exit::{Exit, SIGABRT};
 use super::lines::{Level, Line};
@@ -34,7 +34,8 @@ pub(super) fn find_trace(outputs: &[Vec<Line>], exit: Exit) -> Option<(Trace, &[
             candidates.push((trace, &lines[..]));
         }
     }
-    // A shell prints `Segmentation fault` after the real trace. Of equally good traces, the last one printed wins.
+    // A shell prints `Segmentation fault` after the real trace. Of equally good traces, the last one printed
+    // wins.
     candidates.into_iter().min_by_key(|(trace, _)| {
         (trace.cause.is_none() && !trace.has_site(), trace.effect == Effect::MayContinue)
     })
@@ -81,7 +82,8 @@ fn announces_exit(line: &Line) -> bool {
 
 /// Returns the error message that explains an exit without a trace, and the lines after the message.
 pub(super) fn find_message(outputs: &[Vec<Line>], exit: Exit) -> Option<&[Line]> {
-    // A segfault or a kill can follow any line. Naming the crash after that line would give a new name on every run.
+    // A segfault or a kill can follow any line. Naming the crash after that line would give a new name on
+    // every run.
     let accepts_any_error = match exit {
         Exit::Signal(signal) if signal.is_deliberate() => false,
         Exit::Code(1..) => true,

@@ -8,7 +8,8 @@ use super::trace::{Effect, Frame, MAX_GAP, Trace, file_name, find_line, skip_lin
 const MAX_HEADER_LINES: usize = 40;
 const PANIC_EXIT_CODE: i32 = 2;
 
-/// The standard packages that appear in stacks. Other import paths without a domain belong to the application.
+/// The standard packages that appear in stacks. Other import paths without a domain belong to the
+/// application.
 const STANDARD_PACKAGES: &str = "bufio bytes container context encoding fmt internal io log maps math net os reflect runtime slices sort strconv \
     strings sync syscall time";
 /// Logging libraries panic on behalf of their callers.

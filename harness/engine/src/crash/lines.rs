@@ -112,7 +112,8 @@ fn parse_prefix(line: &str) -> (usize, Option<Level>) {
     for _ in 0..MAX_PREFIX_WORDS {
         let (word, after) = next_word(rest);
         let word_level = parse_level(word, after, end > 0);
-        // A host or logger name looks like any other word. Only the word after it shows that the prefix continues.
+        // A host or logger name looks like any other word. Only the word after it shows that the prefix
+        // continues.
         let ends_name =
             word == "|" || word.ends_with("]:") || (end > 0 && (word == "-" || word_level.is_some()));
         if word.is_empty() || (follows_name && !ends_name) {
@@ -181,7 +182,8 @@ fn is_timestamp(word: &str) -> bool {
     word.starts_with(|c: char| c.is_ascii_digit()) && has_separator && word.chars().all(is_allowed)
 }
 
-/// True for `[n1]` and the `store.cc:12]` of glog. Go's `[signal SIGSEGV ...]` and the like are part of a trace.
+/// True for `[n1]` and the `store.cc:12]` of glog. Go's `[signal SIGSEGV ...]` and the like are part of a
+/// trace.
 fn is_tag(word: &str) -> bool {
     let is_frame = word.contains("[0x") || word.starts_with("[signal ") || word.starts_with("[Previous ");
     word.ends_with(']') && !is_frame && (word.starts_with('[') || !word.contains('['))

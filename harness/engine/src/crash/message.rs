@@ -21,7 +21,8 @@ const ABORT_MESSAGES: [&str; 12] = [
     "*** buffer overflow detected",
 ];
 
-/// Returns the level in the prefix of a line, in a field such as `level=fatal`, or in a label such as `error:`.
+/// Returns the level in the prefix of a line, in a field such as `level=fatal`, or in a label such as
+/// `error:`.
 pub(super) fn level(line: &Line) -> Option<Level> {
     let text = line.text();
     if ABORT_MESSAGES.iter().any(|start| text.starts_with(start)) {
@@ -65,7 +66,8 @@ pub(super) fn shortened(text: &str) -> String {
     words.join(" ")
 }
 
-/// Turns `'/a/b/c/log':` into `'…/log':`. Short paths such as `/dev/fuse`, URLs and relative paths stay as they are.
+/// Turns `'/a/b/c/log':` into `'…/log':`. Short paths such as `/dev/fuse`, URLs and relative paths stay as
+/// they are.
 fn without_directories(word: String) -> String {
     match word.trim_end_matches('/').split('/').collect::<Vec<_>>()[..] {
         [opening, _, _, _, .., name] if !opening.ends_with(|c: char| c.is_alphanumeric() || c == ':') => {

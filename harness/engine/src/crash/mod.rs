@@ -1,16 +1,18 @@
-//! Identifies a crash from the output and the exit status of a process, so that crashes can be grouped by bug.
+//! Identifies a crash from the output and the exit status of a process, so that crashes can be grouped by
+//! bug.
 //!
-//! Two crashes count as the same bug if they have the same *signature*, which consists of the signal or exception,
-//! the top stack frames in application code, and the source line. The error message in a stack trace is ignored,
-//! because it often contains keys and addresses.
+//! Two crashes count as the same bug if they have the same *signature*, which consists of the signal or
+//! exception, the top stack frames in application code, and the source line. The error message in a stack
+//! trace is ignored, because it often contains keys and addresses.
 //!
-//! Each language runtime has its own parser, which turns a printed stack trace into a [`Trace`]. [`blame`] then
-//! decides which trace, if any, explains the exit. Without a trace, the signature is the signal or exit code,
-//! followed by the last error message. Words that vary between runs are removed from that message.
+//! Each language runtime has its own parser, which turns a printed stack trace into a [`Trace`]. [`blame`]
+//! then decides which trace, if any, explains the exit. Without a trace, the signature is the signal or exit
+//! code, followed by the last error message. Words that vary between runs are removed from that message.
 //!
 //! All of this is a heuristic, because a program can print anything.
 //!
-//! The running time is linear in the size of the output, since each line is examined a bounded number of times.
+//! The running time is linear in the size of the output, since each line is examined a bounded number of
+//! times.
 
 mod blame;
 mod exit;
@@ -53,8 +55,8 @@ struct ErrorMessage {
 }
 
 impl Crash {
-    /// Identifies why a process exited. `outputs` holds everything that the process printed: stderr first, then
-    /// stdout.
+    /// Identifies why a process exited. `outputs` holds everything that the process printed: stderr first,
+    /// then stdout.
     pub fn identify(outputs: &[&str], status: ExitStatus) -> Crash {
         let exit = Exit::from_status(status);
         let outputs: Vec<Vec<Line>> = outputs.iter().map(|output| lines::split(output)).collect();
@@ -66,8 +68,8 @@ impl Crash {
             return crash;
         }
 
-        // Without a stack trace, look for an error message. If there is none, only the exit status identifies the
-        // crash.
+        // Without a stack trace, look for an error message. If there is none, only the exit status identifies
+        // the crash.
         let Some(lines) = blame::find_message(&outputs, exit) else {
             let lines = outputs.iter().find(|lines| !lines.is_empty());
             let last_lines = lines.map(|lines| blame::last_lines(lines)).unwrap_or_default();
@@ -97,8 +99,9 @@ impl Crash {
         newest_first.find_map(|trace| Some((trace.headline?, lines[trace.end - 1].position)))
     }
 
-    /// Returns a short name for the crash. The same bug gets the same name on every run, node and machine. Examples
-    /// are `KeyError in handle, main (node.py:12)`, `panic at log.rs:40:9` and `exit 3: cannot open the log`.
+    /// Returns a short name for the crash. The same bug gets the same name on every run, node and machine.
+    /// Examples are `KeyError in handle, main (node.py:12)`, `panic at log.rs:40:9` and
+    /// `exit 3: cannot open the log`.
     pub fn signature(&self) -> String {
         self.signature.clone()
     }
@@ -108,8 +111,8 @@ impl Crash {
         self.former_signature.as_deref()
     }
 
-    /// Describes the crash for a headline. Unlike the signature, this keeps the values in an error message, which is
-    /// hard to read without them.
+    /// Describes the crash for a headline. Unlike the signature, this keeps the values in an error message,
+    /// which is hard to read without them.
     pub fn description(&self) -> String {
         match &self.message {
             Some(ErrorMessage { exit, line }) => format!("{exit}: {}", message::shortened(line)),
@@ -122,8 +125,8 @@ impl Crash {
         &self.trace
     }
 
-    /// True for a fatal signal, a panic, a sanitizer report or a fatal runtime error. False for an error exit code
-    /// or an uncaught exception, which may just be the server's way of rejecting an invalid setting.
+    /// True for a fatal signal, a panic, a sanitizer report or a fatal runtime error. False for an error exit
+    /// code or an uncaught exception, which may just be the server's way of rejecting an invalid setting.
     pub fn is_signal_or_panic(&self) -> bool {
         self.is_signal_or_panic
     }
@@ -148,8 +151,9 @@ impl Crash {
     }
 }
 
-/// Shortens each placeholder of a redacted secret to `secret`, because its hash differs between runs. A stack frame has
-/// such a placeholder if, for example, the password is `inventory` and the crash is in `inventory.py`.
+/// Shortens each placeholder of a redacted secret to `secret`, because its hash differs between runs. A stack
+/// frame has such a placeholder if, for example, the password is `inventory` and the crash is in
+/// `inventory.py`.
 fn without_secret_hashes(name: &str) -> String {
     const HASH_DIGITS: usize = 16;
     let is_hash = |text: &str| text.bytes().all(|byte| byte.is_ascii_hexdigit());
@@ -165,14 +169,15 @@ fn without_secret_hashes(name: &str) -> String {
     stable
 }
 
-/// Makes a name safe to print and limits its length. A shortened name ends with a hash of the full name, so that
-/// names with the same prefix stay distinct.
+/// Makes a name safe to print and limits its length. A shortened name ends with a hash of the full name, so
+/// that names with the same prefix stay distinct.
 fn to_signature(name: &str) -> String {
     let safe = name.chars().map(message::printable);
     if name.chars().count() <= MAX_SIGNATURE_CHARS {
         return safe.collect();
     }
-    // Use FNV-1a, because signatures must stay stable and the standard library's hash may change between releases.
+    // Use FNV-1a, because signatures must stay stable and the standard library's hash may change between
+    // releases.
     let hash =
         name.bytes().fold(0x811c_9dc5_u32, |hash, byte| (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193));
     let suffix = format!("... {hash:08x}");

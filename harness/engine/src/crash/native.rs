@@ -1,6 +1,8 @@
-//! Crash reports of C and C++ programs: failed assertions, uncaught exceptions, signal handlers and sanitizers.
+//! Crash reports of C and C++ programs: failed assertions, uncaught exceptions, signal handlers and
+//! sanitizers.
 //!
-//! These have no common format. A report has one or more lines that name the error, or a stack, or both in that order.
+//! These have no common format. A report has one or more lines that name the error, or a stack, or both in
+//! that order.
 
 use super::exit::Signal;
 use super::lines::{Line, is_number};
@@ -26,7 +28,8 @@ const ASSERTION_MARKERS: [&str; 7] = [
     "Guru Meditation: ",
     "Check failed: ",
 ];
-/// Words that show that a signal has arrived. A line such as `installed a handler for SIGSEGV` has none of them.
+/// Words that show that a signal has arrived. A line such as `installed a handler for SIGSEGV` has none of
+/// them.
 const SIGNAL_VERBS: [&str; 7] = ["caught", "got", "received", "crashed", "terminated", "killed", "fatal"];
 
 pub(super) fn parse(lines: &[Line], start: usize) -> Option<Trace> {
@@ -40,7 +43,8 @@ pub(super) fn parse(lines: &[Line], start: usize) -> Option<Trace> {
     }
     let mut trace = parse_error(lines, start)?;
 
-    // A failed assertion raises a signal, whose handler prints the stack. Any other error starts a new report.
+    // A failed assertion raises a signal, whose handler prints the stack. Any other error starts a new
+    // report.
     let mut from = trace.end;
     let is_boundary = |line: &Line| is_frame(line) || parse_error(std::slice::from_ref(line), 0).is_some();
     while let Some(index) =
@@ -79,7 +83,8 @@ fn skip_trailer(lines: &[Line], trace: &Trace) -> usize {
         let summary_end = find(trace.end, "SUMMARY: ").unwrap_or(trace.end);
         return find(summary_end, "==ABORTING").unwrap_or(summary_end);
     }
-    // The trailer of MySQL and MariaDB has no fixed last line. It ends when the server logs again after a restart.
+    // The trailer of MySQL and MariaDB has no fixed last line. It ends when the server logs again after a
+    // restart.
     if report
         .iter()
         .any(|line| line.full.contains("my_print_stacktrace") || line.full.contains("stack_bottom = "))
@@ -101,8 +106,8 @@ fn parse_redis_report(lines: &[Line], start: usize) -> Trace {
     let error = (start..first_frame).find_map(|index| parse_error(report, index));
     let mut trace = error.unwrap_or_default();
 
-    // Newer versions print all threads, and mark the one that crashed with a star. The `EIP` section before the
-    // backtrace repeats one frame.
+    // Newer versions print all threads, and mark the one that crashed with a star. The `EIP` section before
+    // the backtrace repeats one frame.
     let marked_thread = find(first_frame.saturating_sub(1), |line| line.full.ends_with(" *"));
     let marked_thread = marked_thread.filter(|index| report.get(index + 1).is_some_and(is_frame));
     let heading = marked_thread.or_else(|| find(start, |line| line.text() == "Backtrace:"));
@@ -157,7 +162,8 @@ fn parse_sanitizer(line: &str) -> Option<&str> {
     Some(&rest[..ends.min().unwrap_or(rest.len())])
 }
 
-/// Finds the signal in lines such as `mysqld got signal 11 ;`, `Caught SIGSEGV` and `Bus error (core dumped)`.
+/// Finds the signal in lines such as `mysqld got signal 11 ;`, `Caught SIGSEGV` and
+/// `Bus error (core dumped)`.
 fn parse_signal(text: &str) -> Option<Signal> {
     // A shell puts its own name and the process ID first.
     let after_shell = text.rsplit_once(": ").map_or(text, |(_, rest)| rest);

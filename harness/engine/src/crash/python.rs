@@ -97,7 +97,8 @@ fn parse_error(line: &Line) -> Option<(&str, &str)> {
     (is_path && is_class).then_some((class, message))
 }
 
-/// Parses `File "/srv/node.py", line 12, in handle`. The second comma is missing in the output of `faulthandler`.
+/// Parses `File "/srv/node.py", line 12, in handle`. The second comma is missing in the output of
+/// `faulthandler`.
 fn parse_frame(line: &Line) -> Option<Frame> {
     let (path, rest) = line.text().strip_prefix("File \"")?.split_once("\", line ")?;
     let (number, function) = rest.split_once(" in ").unwrap_or((rest, "<module>"));

@@ -1,4 +1,5 @@
-//! Rust panics. A panic is named after its source location, which is printed with and without `RUST_BACKTRACE`.
+//! Rust panics. A panic is named after its source location, which is printed with and without
+//! `RUST_BACKTRACE`.
 
 use super::lines::{Line, is_number};
 use super::native_frames::short_function;
@@ -26,7 +27,8 @@ pub(super) fn parse(lines: &[Line], start: usize) -> Option<Trace> {
     let (thread, rest) = lines[start].full.split_once(MARKER)?;
     let location = parse_location(rest)?;
 
-    // The message is on the following lines, except before Rust 1.73. A note or the backtrace shows where it ends.
+    // The message is on the following lines, except before Rust 1.73. A note or the backtrace shows where it
+    // ends.
     let message_end = if rest.ends_with(':') { lines.len().min(start + 2) } else { start + 1 };
     let is_boundary = |line: &Line| is_footer(line) || line.full.contains(MARKER);
     let footer =

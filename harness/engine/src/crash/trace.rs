@@ -94,7 +94,8 @@ impl Trace {
         let cause = self.cause.as_deref().or(self.signal.map(|signal| signal.name)).unwrap_or(default_cause);
         let mut frames = self.application_frames();
 
-        // A stack overflows at an arbitrary point of the recursion, so only the functions in the cycle are stable.
+        // A stack overflows at an arbitrary point of the recursion, so only the functions in the cycle are
+        // stable.
         if ["RecursionError", "StackOverflowError", "stack overflow", "stack-overflow"].contains(&cause) {
             let cycle = recursive_functions(&frames);
             if !cycle.is_empty() {
@@ -134,7 +135,8 @@ fn is_helper(function: &str) -> bool {
     HELPERS.split(' ').any(|helper| helper.eq_ignore_ascii_case(&name))
 }
 
-/// Returns the first few functions, in alphabetical order, that appear more than once near the top of a stack.
+/// Returns the first few functions, in alphabetical order, that appear more than once near the top of a
+/// stack.
 fn recursive_functions<'a>(frames: &[&'a Frame]) -> Vec<&'a str> {
     let mut seen = BTreeSet::new();
     let functions = frames.iter().take(OVERFLOW_FRAMES).map(|frame| &*frame.function);

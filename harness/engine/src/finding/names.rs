@@ -1,8 +1,8 @@
 //! Compares a finding with a name that was saved from another run, perhaps by an earlier release.
 //!
-//! `--known` hides a finding, so it needs a certain match: [`Finding::has_name`]. The reducer and `recheck` repeat a
-//! case that is known to fail, so they also accept a possible match: [`Outcome::recurrence_of`]. For example, a
-//! `lost write` becomes a `missed write` if a client overwrites the key before the final reads.
+//! `--known` hides a finding, so it needs a certain match: [`Finding::has_name`]. The reducer and `recheck`
+//! repeat a case that is known to fail, so they also accept a possible match: [`Outcome::recurrence_of`]. For
+//! example, a `lost write` becomes a `missed write` if a client overwrites the key before the final reads.
 
 use serde::{Deserialize, Serialize};
 
@@ -24,7 +24,8 @@ const TIMING_DEPENDENT: [(&str, &str); 4] = [
 
 /// The rules by which a saved finding was named.
 ///
-/// A name can change its meaning. For example, `history: set` included aborted reads in 0.1.5, but no longer does.
+/// A name can change its meaning. For example, `history: set` included aborted reads in 0.1.5, but no longer
+/// does.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum Naming {
@@ -67,8 +68,8 @@ impl Finding {
         self.strip_precondition(&self.signature).unwrap_or(&self.signature)
     }
 
-    /// Release 0.1.5 was the first to save names. If it no longer gave this finding the `former` name, a saved
-    /// finding with that name is a different bug.
+    /// Release 0.1.5 was the first to save names. If it no longer gave this finding the `former` name, a
+    /// saved finding with that name is a different bug.
     fn was_renamed_before_0_1_5(&self, former: &str) -> bool {
         let is_miss = |name: &str| name.strip_prefix(HISTORY).is_some_and(|name| MISSES.contains(&name));
         match self.kind {

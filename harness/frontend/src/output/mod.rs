@@ -38,7 +38,8 @@ impl Output {
         if self.json { Ok(()) } else { render::text(text) }
     }
 
-    /// Prints the summary of a command, unless `--json` was given. With `--verbose`, prints `details` before it.
+    /// Prints the summary of a command, unless `--json` was given. With `--verbose`, prints `details` before
+    /// it.
     pub fn print_summary(&self, details: &str, summary: &TerminalSummary) -> Result<(), Refusal> {
         if self.json {
             return Ok(());
@@ -49,15 +50,16 @@ impl Output {
         summary.print(self.verbose)
     }
 
-    /// Writes the CI report files after a command has printed its result or failed. Returns the command's exit
-    /// status, which also reflects any failure to write the files.
+    /// Writes the CI report files after a command has printed its result or failed. Returns the command's
+    /// exit status, which also reflects any failure to write the files.
     pub fn report(
         &self,
         title: &str,
         mut cases: Vec<TestCase>,
         result: Result<Exit, Refusal>,
     ) -> Result<Exit, Refusal> {
-        // If the command failed, add the error to the report as a test case, so that CI doesn't show a success.
+        // If the command failed, add the error to the report as a test case, so that CI doesn't show a
+        // success.
         if let Err(error) = &result {
             cases.push(TestCase::of_error("the harness can run the test", error));
         }

@@ -43,7 +43,8 @@ pub fn escape_lines(text: &str) -> String {
     itertools::join(text.lines().map(escape), "\n")
 }
 
-/// Escapes a line of text for HTML or XML. Characters that XML forbids are removed, and invisible ones are written out.
+/// Escapes a line of text for HTML or XML. Characters that XML forbids are removed, and invisible ones are
+/// written out.
 pub fn escape(text: &str) -> String {
     let mut out = String::with_capacity(text.len());
     for letter in text.chars() {

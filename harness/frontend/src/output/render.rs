@@ -76,7 +76,8 @@ pub fn verbatim(text: &str) -> Result<(), Refusal> {
     ignore_closed_pipe(out.write_all(text.as_bytes()).and_then(|()| out.flush()))
 }
 
-/// Converts the result of a write to standard output. A reader that has seen enough, such as `head`, is not an error.
+/// Converts the result of a write to standard output. A reader that has seen enough, such as `head`, is not
+/// an error.
 pub(super) fn ignore_closed_pipe(result: io::Result<()>) -> Result<(), Refusal> {
     match result {
         Err(error) if error.kind() != io::ErrorKind::BrokenPipe => {

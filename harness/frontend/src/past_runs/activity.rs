@@ -6,8 +6,8 @@ use std::path::{Path, PathBuf};
 
 /// True if a process holds the lock of a run, a search or a part.
 pub(super) fn is_locked(directory: &Path) -> bool {
-    // A part locks a file, and the others lock the directory itself. The probe is shared, so that two listings don't
-    // mistake each other for a run.
+    // A part locks a file, and the others lock the directory itself. The probe is shared, so that two
+    // listings don't mistake each other for a run.
     let is_held = |path: &Path| {
         File::open(path).is_ok_and(|file| matches!(file.try_lock_shared(), Err(TryLockError::WouldBlock)))
     };
@@ -15,8 +15,8 @@ pub(super) fn is_locked(directory: &Path) -> bool {
     is_held(directory) || (lock_file.is_file() && is_held(&lock_file))
 }
 
-/// The files that processes on this machine are writing. Earlier releases don't lock their directories, and some
-/// filesystems have no locks, but a run always has its history or the output of its nodes open.
+/// The files that processes on this machine are writing. Earlier releases don't lock their directories, and
+/// some filesystems have no locks, but a run always has its history or the output of its nodes open.
 #[derive(Debug, Default)]
 pub(super) struct Activity(OnceCell<Vec<PathBuf>>);
 
@@ -30,7 +30,8 @@ impl Activity {
 fn files_being_written() -> Vec<PathBuf> {
     let entries = |directory: PathBuf| fs::read_dir(directory).into_iter().flatten().flatten();
     let descriptors = entries("/proc".into()).flat_map(|process| entries(process.path().join("fd")));
-    // The permissions of such a link show the mode in which the file was opened. A user who reads a log doesn't count.
+    // The permissions of such a link show the mode in which the file was opened. A user who reads a log
+    // doesn't count.
     let writable =
         descriptors.filter(|link| link.metadata().is_ok_and(|metadata| !metadata.permissions().readonly()));
     writable.filter_map(|link| fs::read_link(link.path()).ok()).collect()

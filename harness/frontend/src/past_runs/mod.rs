@@ -1,8 +1,8 @@
 //! The runs, searches and series that an output directory contains.
 //!
-//! There is no database. Each directory is recognized by its place and by its small files, so runs of earlier releases
-//! and interrupted runs are found too, and a user can move or delete directories freely. Histories are never read, and
-//! symbolic links are never followed.
+//! There is no database. Each directory is recognized by its place and by its small files, so runs of earlier
+//! releases and interrupted runs are found too, and a user can move or delete directories freely. Histories
+//! are never read, and symbolic links are never followed.
 
 mod activity;
 mod index;
@@ -188,7 +188,8 @@ fn summary_of(record: &RunRecord) -> String {
     record.findings.iter().map(|finding| &finding.signature).unique().join("; ")
 }
 
-/// A search of an earlier release has its results in a directory below `series`. Everything else has them at its top.
+/// A search of an earlier release has its results in a directory below `series`. Everything else has them at
+/// its top.
 fn results_directory(directory: &Path) -> PathBuf {
     let series = directory.join("series");
     let has_series = !series.is_symlink() && Folder::results_metadata(directory).is_none();

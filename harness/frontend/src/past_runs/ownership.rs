@@ -1,8 +1,8 @@
 //! Decides whether a directory contains only files that the harness has created, and no longer needs.
 //!
 //! The harness knows the names of its own files. But nodes and user programs write files with any names, into
-//! directories that are reserved for them. There, a file counts as part of the run if it hasn't changed since the run
-//! ended. In case of doubt, the whole directory is kept.
+//! directories that are reserved for them. There, a file counts as part of the run if it hasn't changed since
+//! the run ended. In case of doubt, the whole directory is kept.
 
 use std::fs::{self, Metadata};
 use std::io;
@@ -70,7 +70,8 @@ pub(super) fn protection(run: &PastRun, directory: &Path) -> Option<Protection> 
         return Some(Protection::Renamed);
     }
 
-    // A search or a reduction contains several runs, and each has its own end. An interrupted run has no results.
+    // A search or a reduction contains several runs, and each has its own end. An interrupted run has no
+    // results.
     let own_files =
         entries.iter().filter(|entry| entry.origin == Origin::Harness && entry.metadata.is_file());
     let last_activity = own_files.map(|entry| changed(&entry.metadata) + INTERRUPTION_SLACK).max();
@@ -194,8 +195,8 @@ fn is_bug_report(name: &str) -> bool {
     is_numbered(name, "finding-") || name == "reduced" || is_numbered(name, "reduced.")
 }
 
-/// True for `TIME`, `TIME-SEED` and `TIME-FIRST-END`, and for the bare seed of a simulated run. Each can have a suffix
-/// such as `.2`.
+/// True for `TIME`, `TIME-SEED` and `TIME-FIRST-END`, and for the bare seed of a simulated run. Each can have
+/// a suffix such as `.2`.
 fn has_generated_name(directory: &Path) -> bool {
     let name = file_name(directory);
     match time_in_name(directory) {
@@ -216,7 +217,8 @@ fn contains(names: &str, name: &str) -> bool {
     names.split(' ').any(|known| known == name)
 }
 
-/// The time of a file's last change. Unlike the modification time, it also changes when a file is moved or copied here.
+/// The time of a file's last change. Unlike the modification time, it also changes when a file is moved or
+/// copied here.
 fn changed(metadata: &Metadata) -> Duration {
     let seconds = u64::try_from(metadata.ctime()).unwrap_or_default();
     Duration::new(seconds, u32::try_from(metadata.ctime_nsec()).unwrap_or_default())

@@ -1,21 +1,22 @@
 //! Decides whether the bug behind a saved finding has been fixed. All engines share this code.
 //!
-//! One passing replay doesn't prove a fix, because any change to the system changes the run, and the new run may
-//! just miss the bug. Instead, the engine supplies [`Variations`] of the failing case, and the decision is
-//! statistical:
+//! One passing replay doesn't prove a fix, because any change to the system changes the run, and the new run
+//! may just miss the bug. Instead, the engine supplies [`Variations`] of the failing case, and the decision
+//! is statistical:
 //!
 //! 1. When a finding is saved, [`SavedFinding::measure`] records how often its variations fail.
-//! 2. Later, [`SavedFinding::recheck`] runs the same variations on the changed system. It stops when one fails, or
-//!    when so many have passed that the bug would almost certainly have shown up if it were still there.
+//! 2. Later, [`SavedFinding::recheck`] runs the same variations on the changed system. It stops when one
+//!    fails, or when so many have passed that the bug would almost certainly have shown up if it were still
+//!    there.
 //!
-//! Both steps only count a passing run if it could have exposed the bug. The run must have reached a verdict, and
-//! the faults and the failover that the bug needs must have happened.
+//! Both steps only count a passing run if it could have exposed the bug. The run must have reached a verdict,
+//! and the faults and the failover that the bug needs must have happened.
 //!
-//! Raising a timeout hides a bug from a short fault without fixing it. A fix must therefore also pass one run with
-//! [much longer faults](Variations::with_long_faults).
+//! Raising a timeout hides a bug from a short fault without fixing it. A fix must therefore also pass one run
+//! with [much longer faults](Variations::with_long_faults).
 //!
-//! Like any statistical test, a recheck can be wrong. A change that only makes the bug much rarer may be reported
-//! as a fix.
+//! Like any statistical test, a recheck can be wrong. A change that only makes the bug much rarer may be
+//! reported as a fix.
 
 mod rate;
 mod report;
@@ -43,13 +44,14 @@ use crate::signals::is_interrupted;
 
 /// The minimum number of runs used to measure the failure rate.
 const MIN_MEASURED_RUNS: u64 = 5;
-/// A measurement continues until it has seen this many failures, unless it reaches its run limit or time limit first.
+/// A measurement continues until it has seen this many failures, unless it reaches its run limit or time
+/// limit first.
 const MIN_MEASURED_FAILURES: u64 = 3;
 /// A recheck gives up if this many consecutive runs could not have exposed the bug.
 const MAX_UNCOUNTED_STREAK: u64 = 15;
-/// A recheck gives up after this many runs that could neither confirm nor rule out a violation. After the first such
-/// run, the bug can no longer be reported as fixed, but the recheck continues because a later run may still reproduce
-/// the bug.
+/// A recheck gives up after this many runs that could neither confirm nor rule out a violation. After the
+/// first such run, the bug can no longer be reported as fixed, but the recheck continues because a later run
+/// may still reproduce the bug.
 const MAX_SUSPICIOUS_RUNS: u64 = 3;
 /// The first run that may have long faults. The runs before it usually show an unfixed bug much sooner.
 const FIRST_LONG_RUN: u64 = 2;
@@ -58,8 +60,8 @@ const MAX_UNCOUNTED_LONG_RUNS: u64 = 5;
 
 /// Runs a saved failing case, or any number of variations of that case.
 pub trait Variations: Sync {
-    /// Runs the variation with this `number`, where 0 is the saved case itself. The run writes its files to the
-    /// directory `out`. Returns `None` if the run was stopped.
+    /// Runs the variation with this `number`, where 0 is the saved case itself. The run writes its files to
+    /// the directory `out`. Returns `None` if the run was stopped.
     fn run(
         &self,
         number: u64,
@@ -67,13 +69,14 @@ pub trait Variations: Sync {
         must_stop: &(dyn Fn() -> bool + Sync),
     ) -> Result<Option<Outcome>, Refusal>;
 
-    /// Writes the files of a failed run to `out`, unless [`Variations::run`] already did, and updates the outcome.
+    /// Writes the files of a failed run to `out`, unless [`Variations::run`] already did, and updates the
+    /// outcome.
     fn save(&self, _number: u64, _out: &Path, _outcome: &mut Outcome) -> Result<(), Refusal> {
         Ok(())
     }
 
-    /// Returns the same variations with much longer faults, and the length of the longest fault. Each number is run
-    /// either here or there, but not in both.
+    /// Returns the same variations with much longer faults, and the length of the longest fault. Each number
+    /// is run either here or there, but not in both.
     fn with_long_faults(&self) -> Option<(&dyn Variations, Duration)> {
         None
     }
@@ -125,8 +128,8 @@ impl FinishedRun {
 impl SavedFinding {
     /// Measures and stores the failure rate. The runs write their files under `scratch`.
     ///
-    /// The first batch of runs always executes. No further batch starts once `max_runs` is reached or the time
-    /// `budget` runs out. If the measurement is interrupted, no rate is stored.
+    /// The first batch of runs always executes. No further batch starts once `max_runs` is reached or the
+    /// time `budget` runs out. If the measurement is interrupted, no rate is stored.
     pub fn measure(
         &mut self,
         variations: &dyn Variations,
@@ -139,7 +142,8 @@ impl SavedFinding {
         let run = |number| variations.run(number, &directory_of(scratch, number), &is_interrupted);
         let mut outcomes = Vec::new();
 
-        // Skip variation 0. The saved case was selected because it failed, so it would inflate the failure rate.
+        // Skip variation 0. The saved case was selected because it failed, so it would inflate the failure
+        // rate.
         let mut batch = 1..1 + MIN_MEASURED_RUNS;
         loop {
             let flow = run_seeds(batch.clone(), threads, &run, &mut |_, result| {
@@ -159,7 +163,8 @@ impl SavedFinding {
                 return stopped;
             }
 
-            // A rate that is based on only one or two failures is unreliable, so keep going while the limits allow.
+            // A rate that is based on only one or two failures is unreliable, so keep going while the limits
+            // allow.
             let rate = self.failure_rate(&outcomes);
             let is_enough = rate.runs >= MIN_MEASURED_RUNS && rate.failed >= MIN_MEASURED_FAILURES;
             if is_enough || batch.end > max_runs || started.elapsed() >= budget {
@@ -183,8 +188,8 @@ impl SavedFinding {
         rate
     }
 
-    /// Runs the case and its variations until the result is clear or `budget` runs out. At most one run is kept in
-    /// `directory` as evidence, for example the run that failed.
+    /// Runs the case and its variations until the result is clear or `budget` runs out. At most one run is
+    /// kept in `directory` as evidence, for example the run that failed.
     pub fn recheck(
         &self,
         variations: &dyn Variations,
@@ -219,8 +224,8 @@ impl SavedFinding {
             Ok(Some(run))
         };
 
-        // Count results in variation order, not as they finish. If fast runs were counted first, their passes could end
-        // the recheck while a slow run was about to fail.
+        // Count results in variation order, not as they finish. If fast runs were counted first, their passes
+        // could end the recheck while a slow run was about to fail.
         let board = Board::new();
         let mut recheck = Recheck::new(self, long_fault);
         let mut printed_reasons = BTreeSet::new();
@@ -247,17 +252,19 @@ impl SavedFinding {
             ending.map_or(ControlFlow::Continue(()), ControlFlow::Break)
         });
         board.end();
-        // After an error, return without deleting the run directories, because `harness heal` may need their files.
+        // After an error, return without deleting the run directories, because `harness heal` may need their
+        // files.
         recheck.ending = flow.break_value().expect("the numbers never run out")?;
-        // Runs execute in parallel, so a run with a higher number may have failed before the loop above stopped.
-        // The loop never saw that failure, so count it now.
+        // Runs execute in parallel, so a run with a higher number may have failed before the loop above
+        // stopped. The loop never saw that failure, so count it now.
         if recheck.verdict() != Verdict::Invalid
             && let Some(run) = first_failure.into_inner()
         {
             recheck.ending = recheck.count(run).expect("a failure ends a recheck");
         }
 
-        // Delete all run directories except the one that is kept as evidence. If the bug is fixed, no run is kept.
+        // Delete all run directories except the one that is kept as evidence. If the bug is fixed, no run is
+        // kept.
         if recheck.verdict() == Verdict::Valid {
             recheck.kept = None;
             recheck.notes = variations.notes();
@@ -287,8 +294,8 @@ impl SavedFinding {
         } else if first.verdict() == Verdict::Invalid {
             Evidence::OtherBug
         } else if outcome.findings().all(|doubt| doubt.kind == Kind::Inconclusive && !doubt.is_timeout) {
-            // The run tested nothing, so it is not evidence for or against a fix. A run that timed out is classified as
-            // `Suspicious` instead, because the bug itself may have caused the timeout.
+            // The run tested nothing, so it is not evidence for or against a fix. A run that timed out is
+            // classified as `Suspicious` instead, because the bug itself may have caused the timeout.
             Evidence::Uncounted(first.sentence.clone())
         } else {
             Evidence::Suspicious(first.sentence.clone())
@@ -309,8 +316,8 @@ impl Recheck {
                 self.kept = Some(run);
                 return Some(Ending::OtherBug);
             }
-            // The failure rate was measured without long faults and without variation 0, the saved case itself. So
-            // neither counts toward the required passes.
+            // The failure rate was measured without long faults and without variation 0, the saved case
+            // itself. So neither counts toward the required passes.
             Evidence::Passed if run.is_long => self.awaits_long_run = false,
             Evidence::Passed => {
                 self.uncounted_streak = 0;
@@ -331,8 +338,8 @@ impl Recheck {
             }
         }
 
-        // A reduced simulation may inject its faults before the first write, where they can't affect a fixed system.
-        // Its other variations also generate new faults of many lengths, so they can decide alone.
+        // A reduced simulation may inject its faults before the first write, where they can't affect a fixed
+        // system. Its other variations also generate new faults of many lengths, so they can decide alone.
         let long_runs_test_nothing =
             self.uncounted_long_runs >= MAX_UNCOUNTED_LONG_RUNS && self.awaits_long_run;
         if long_runs_test_nothing && self.saved.engine != SavedEngine::Sim {

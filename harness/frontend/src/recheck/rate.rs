@@ -1,8 +1,8 @@
 //! The statistics of a recheck: how many runs must pass before a finding counts as fixed.
 //!
-//! If a case fails with probability p, an unfixed system passes n runs with probability (1 - p)^n. The true p is unknown,
-//! and a few runs can overestimate it by luck, so we use its one-sided Clopper-Pearson lower bound. For example, 3
-//! failures in 5 runs give p ≥ 0.189, which requires 26 passing runs.
+//! If a case fails with probability p, an unfixed system passes n runs with probability (1 - p)^n. The true p
+//! is unknown, and a few runs can overestimate it by luck, so we use its one-sided Clopper-Pearson lower
+//! bound. For example, 3 failures in 5 runs give p ≥ 0.189, which requires 26 passing runs.
 
 use std::fmt;
 
@@ -14,7 +14,8 @@ const MAX_RISK: f64 = 0.005;
 const BOUND_RISK: f64 = 0.05;
 /// The failure rate of a finding that has no measured one.
 pub(super) const ASSUMED_RATE: f64 = 0.1;
-/// No measurement makes more runs. A file that claims more is rejected, because the bound takes time for each.
+/// No measurement makes more runs. A file that claims more is rejected, because the bound takes time for
+/// each.
 pub(super) const MAX_RUNS: u64 = 100_000;
 
 /// How often the variations of a case have failed.
@@ -52,7 +53,8 @@ impl FailureRate {
         low
     }
 
-    /// Returns the upper tail of the binomial distribution. It adds logarithms, because the terms can underflow.
+    /// Returns the upper tail of the binomial distribution. It adds logarithms, because the terms can
+    /// underflow.
     #[expect(clippy::cast_precision_loss, reason = "the counts are at most MAX_RUNS")]
     fn chance_of_as_many_failures(self, probability: f64) -> f64 {
         let runs = self.runs as f64;

@@ -72,7 +72,8 @@ impl Recheck {
         }
     }
 
-    /// The number of passing variations after which the recheck ends. Runs that can't prove a fix can still fail.
+    /// The number of passing variations after which the recheck ends. Runs that can't prove a fix can still
+    /// fail.
     pub(super) fn planned_passes(&self) -> u64 {
         self.required.or(required_passes(ASSUMED_RATE)).expect("the assumed rate is positive")
     }

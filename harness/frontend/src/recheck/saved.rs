@@ -31,7 +31,8 @@ pub struct SavedFinding {
     pub naming: Naming,
     /// The kinds of fault that took effect in its failed run.
     pub faults: Vec<String>,
-    /// The roles that each kind of fault hit, such as `db` or the link `api->db`. Empty if they weren't recorded.
+    /// The roles that each kind of fault hit, such as `db` or the link `api->db`. Empty if they weren't
+    /// recorded.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub targets: BTreeMap<String, BTreeSet<String>>,
     /// The requests that got a fault in its failed run.

@@ -5,9 +5,10 @@ use serde_json::Value;
 
 use super::*;
 
-/// One letter for each run, of which the last repeats: `p`assed, the `s`ame bug, an`o`ther bug, passed with `n`o effect of
-/// its fault, `i`nconclusive, `u`ndecided, or stopped (`x`). A run with `w` passes, but waits until the next has started.
-/// A capital letter adds a failover. `m` is a missed write, and `r` is the same bug after it was renamed.
+/// One letter for each run, of which the last repeats: `p`assed, the `s`ame bug, an`o`ther bug, passed with
+/// `n`o effect of its fault, `i`nconclusive, `u`ndecided, or stopped (`x`). A run with `w` passes, but waits
+/// until the next has started. A capital letter adds a failover. `m` is a missed write, and `r` is the same
+/// bug after it was renamed.
 struct Scripted(&'static str);
 
 impl Variations for Scripted {

@@ -35,7 +35,8 @@ impl Gap {
     }
 }
 
-/// Returns one synopsis for all doubts. `gaps` has the cause of each [`Doubt::Incomplete`], in the same order.
+/// Returns one synopsis for all doubts. `gaps` has the cause of each [`Doubt::Incomplete`], in the same
+/// order.
 pub(super) fn synopsis(doubts: &[Doubt], gaps: &[Gap], totals: &Totals) -> Option<Synopsis> {
     // The first doubt often causes the others, so it provides the headline and the hint.
     let (headline, hint) = match (gaps.first(), doubts.first()?) {
@@ -76,7 +77,8 @@ pub(super) fn synopsis(doubts: &[Doubt], gaps: &[Gap], totals: &Totals) -> Optio
     Some(synopsis)
 }
 
-/// True if a fault had no effect, and a note with the signature `FAULT:COMMAND` has the error of one of its commands.
+/// True if a fault had no effect, and a note with the signature `FAULT:COMMAND` has the error of one of its
+/// commands.
 fn has_failed_command(doubt: &Doubt, totals: &Totals) -> bool {
     let Doubt::NoEffect(kind) = doubt else { return false };
     totals.notes.keys().filter_map(|signature| signature.split_once(':')).any(|(fault, _)| fault == kind)

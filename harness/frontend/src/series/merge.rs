@@ -22,8 +22,8 @@ const MAX_DEPTH: usize = 4;
 
 /// Merge the parts of a series into one verdict, one HTML report and one JUnit file.
 ///
-/// To create parts, pass --part to `run`, `search`, `sim` or `maelstrom test`. They may still be running when you merge them.
-/// By default, report.html and junit.xml are written to the first directory.
+/// To create parts, pass --part to `run`, `search`, `sim` or `maelstrom test`. They may still be running when
+/// you merge them. By default, report.html and junit.xml are written to the first directory.
 #[derive(Args, Debug)]
 #[command(
     after_help = "Exit code: 0 valid, 1 invalid, 2 unknown, 254 wrong arguments, 255 the harness itself failed.
@@ -90,7 +90,8 @@ pub(super) fn summarize(folders: &[PathBuf]) -> Result<Summary, Refusal> {
     Ok(summary)
 }
 
-/// The file for a flag that was not given, if it can be written. Results that are only readable have a verdict, too.
+/// The file for a flag that was not given, if it can be written. Results that are only readable have a
+/// verdict, too.
 fn default_file(flag: &str, file: PathBuf) -> Option<PathBuf> {
     if writable_file(flag, &file).is_ok() {
         return Some(file);
@@ -122,8 +123,8 @@ fn find(folder: &Path, depth: usize, records: &mut Vec<(Record, PathBuf)>, summa
     }
 }
 
-/// Keeps the series and the version that most parts have. On a tie, prefers the version of this program. A failure
-/// that another version has found in the same series counts all the same.
+/// Keeps the series and the version that most parts have. On a tie, prefers the version of this program. A
+/// failure that another version has found in the same series counts all the same.
 fn of_one_series(mut records: Vec<(Record, PathBuf)>, summary: &mut Summary) -> Vec<(Record, PathBuf)> {
     fn identity(record: &Record) -> (&str, &Definition, u32) {
         (&record.version, &record.definition, record.part.count)
@@ -179,7 +180,8 @@ fn missing(numbers: Vec<u32>, count: u32) -> Option<String> {
     }
 }
 
-/// Of several copies of a part, the one with the most runs counts. Real runs differ, so the failures of all count.
+/// Of several copies of a part, the one with the most runs counts. Real runs differ, so the failures of all
+/// count.
 fn add_each_once(mut records: Vec<(Record, PathBuf)>, summary: &mut Summary) {
     records.sort_by_key(|(record, _)| (record.part.number, Reverse(record.totals.runs)));
     for (part, mut copies) in &records.into_iter().chunk_by(|(record, _)| record.part) {

@@ -1,12 +1,13 @@
-//! Runs a *series*: one run of an [`Engine`] for each seed in a range. The results are combined into one verdict.
+//! Runs a *series*: one run of an [`Engine`] for each seed in a range. The results are combined into one
+//! verdict.
 //!
-//! `--part` splits a series across processes or machines. Each [`Part`] works out which seeds to run from its part
-//! number, so parts never need to communicate. A part saves its totals as it goes, and can resume after being killed.
-//! `harness merge` then combines the parts.
+//! `--part` splits a series across processes or machines. Each [`Part`] works out which seeds to run from its
+//! part number, so parts never need to communicate. A part saves its totals as it goes, and can resume after
+//! being killed. `harness merge` then combines the parts.
 //!
-//! A series without `--part` is treated as part 1/1, except that it saves no progress and may stop early. The same
-//! code computes the verdict for an unsplit series, a single part and `harness merge`, so their verdicts are
-//! consistent.
+//! A series without `--part` is treated as part 1/1, except that it saves no progress and may stop early. The
+//! same code computes the verdict for an unsplit series, a single part and `harness merge`, so their verdicts
+//! are consistent.
 
 mod doubts;
 mod finding;
@@ -42,8 +43,8 @@ use crate::flags::count;
 use crate::signals::is_interrupted;
 use crate::{Board, Output, threads};
 
-/// The minimum time between two periodic saves of a part's totals. If the process is killed, the runs since the
-/// last save are repeated when the part resumes.
+/// The minimum time between two periodic saves of a part's totals. If the process is killed, the runs since
+/// the last save are repeated when the part resumes.
 const SAVE_INTERVAL: Duration = Duration::from_millis(100);
 /// The width of the progress bar, in characters.
 const BAR_WIDTH: u64 = 24;
@@ -53,25 +54,27 @@ pub trait Engine: Sync {
     /// The full result of one run.
     type Run: Send;
 
-    /// True if runs may execute concurrently. Otherwise they execute one at a time, and each shows its own progress.
+    /// True if runs may execute concurrently. Otherwise they execute one at a time, and each shows its own
+    /// progress.
     const IS_PARALLEL: bool = true;
 
-    /// Generates the case for a seed, and runs it. Any run directory must be created in `out`. An error ends the
-    /// series.
+    /// Generates the case for a seed, and runs it. Any run directory must be created in `out`. An error ends
+    /// the series.
     fn run(&self, seed: u64, out: &Path) -> Result<Self::Run, Refusal>;
 
-    /// Returns the outcome that a run contributes to its series. `None` means that the run was interrupted, which
-    /// ends the series and leaves the seed unfinished.
+    /// Returns the outcome that a run contributes to its series. `None` means that the run was interrupted,
+    /// which ends the series and leaves the seed unfinished.
     fn outcome(&self, seed: u64, run: &Self::Run) -> Option<Outcome>;
 
-    /// Reduces `example`, the failed run that was chosen to illustrate a finding. Saves the reduced run in `out`, and
-    /// updates `example` to match. This is only called for runs that haven't been saved to a directory yet.
+    /// Reduces `example`, the failed run that was chosen to illustrate a finding. Saves the reduced run in
+    /// `out`, and updates `example` to match. This is only called for runs that haven't been saved to a
+    /// directory yet.
     fn reduce(&self, _example: &mut Example, _out: &Path) -> Result<(), Refusal> {
         Ok(())
     }
 
-    /// Reduces a failed run like [`Engine::reduce`], while preserving the finding with this signature. Override this
-    /// method if a run can have several findings.
+    /// Reduces a failed run like [`Engine::reduce`], while preserving the finding with this signature.
+    /// Override this method if a run can have several findings.
     fn reduce_finding(&self, _signature: &str, example: &mut Example, out: &Path) -> Result<(), Refusal> {
         self.reduce(example, out)
     }
@@ -89,7 +92,8 @@ pub struct Series {
 }
 
 impl Series {
-    /// Starts a series. A part resumes from the totals that an earlier process saved in `out`, if there are any.
+    /// Starts a series. A part resumes from the totals that an earlier process saved in `out`, if there are
+    /// any.
     pub fn open(out: &Path, definition: Definition, part: Option<Part>) -> Result<Series, Refusal> {
         let record = Record::new(definition, part.unwrap_or(Part::WHOLE));
         let mut series = Series { record, out: out.to_owned(), part_folder: None, saved: Instant::now() };
@@ -103,8 +107,8 @@ impl Series {
         Ok(series)
     }
 
-    /// Sets the command that the HTML report shows for repeating the whole series. The command is only displayed,
-    /// so it may contain paths that are specific to this machine.
+    /// Sets the command that the HTML report shows for repeating the whole series. The command is only
+    /// displayed, so it may contain paths that are specific to this machine.
     pub fn set_command(&mut self, command: String) {
         self.record.repeat = Some(command);
     }
@@ -125,7 +129,8 @@ impl Series {
         self.record.unfinished()
     }
 
-    /// Returns the remaining time [budget](Definition::within). The engine must end the series when no time is left.
+    /// Returns the remaining time [budget](Definition::within). The engine must end the series when no time
+    /// is left.
     pub fn time_left(&self) -> Option<Duration> {
         self.record.time_left()
     }
@@ -140,8 +145,8 @@ impl Series {
         &self.record.totals
     }
 
-    /// Returns a startup message that lists this part's seeds. For a resumed part, it also says how many runs have
-    /// already finished. Without `--part`, the string is empty.
+    /// Returns a startup message that lists this part's seeds. For a resumed part, it also says how many runs
+    /// have already finished. Without `--part`, the string is empty.
     pub fn announcement(&self) -> String {
         if !self.is_part() {
             return String::new();
@@ -153,8 +158,8 @@ impl Series {
         format!("part {}: seeds {:?}{earlier}\n", self.record.part, self.record.seeds())
     }
 
-    /// Runs the remaining seeds. `take` is called with each result in seed order, and can return `Break` to end the
-    /// series.
+    /// Runs the remaining seeds. `take` is called with each result in seed order, and can return `Break` to
+    /// end the series.
     pub fn run<E: Engine>(
         &mut self,
         engine: &E,
@@ -163,8 +168,8 @@ impl Series {
         self.run_on(&Board::new(), engine, take)
     }
 
-    /// Runs the remaining seeds like [`Series::run`], but shows progress on the given `board`, so that the engine
-    /// can share the display.
+    /// Runs the remaining seeds like [`Series::run`], but shows progress on the given `board`, so that the
+    /// engine can share the display.
     pub fn run_on<E: Engine>(
         &mut self,
         board: &Board,
@@ -178,7 +183,8 @@ impl Series {
         let out = self.out.clone();
         let run = |seed| engine.run(seed, &out);
 
-        // Count each run before passing it to the caller, so that the totals include a run that ends the series.
+        // Count each run before passing it to the caller, so that the totals include a run that ends the
+        // series.
         let seeds = self.unfinished();
         let mut step = |seed, run: E::Run| {
             let Some(outcome) = engine.outcome(seed, &run) else {
@@ -233,8 +239,8 @@ impl Series {
         }
     }
 
-    /// Returns the path to store for a run directory. A part may be copied to another machine, so it stores paths
-    /// relative to its own directory.
+    /// Returns the path to store for a run directory. A part may be copied to another machine, so it stores
+    /// paths relative to its own directory.
     pub fn recorded_path(&self, folder: &Path) -> PathBuf {
         let relative = folder.strip_prefix(&self.out).ok().filter(|_| self.is_part());
         relative.unwrap_or(folder).to_owned()
@@ -246,8 +252,8 @@ impl Series {
         self.save()
     }
 
-    /// Applies `change` to the [`Example`] with this seed. Call this after saving or reducing a run. Only one run is
-    /// kept as an example of each finding, so for any other run this does nothing.
+    /// Applies `change` to the [`Example`] with this seed. Call this after saving or reducing a run. Only one
+    /// run is kept as an example of each finding, so for any other run this does nothing.
     pub fn update_example(&mut self, seed: u64, change: impl FnOnce(&mut Example)) {
         let Totals { failures, unknown, .. } = &mut self.record.totals;
         let mut examples = failures.values_mut().chain(unknown.values_mut()).map(|group| &mut group.smallest);
@@ -256,8 +262,8 @@ impl Series {
         }
     }
 
-    /// Applies `change` to the run that illustrates the finding with this signature. A seed wouldn't identify the
-    /// finding, because one run can illustrate several findings.
+    /// Applies `change` to the run that illustrates the finding with this signature. A seed wouldn't identify
+    /// the finding, because one run can illustrate several findings.
     pub fn update_finding(&mut self, signature: &str, change: impl FnOnce(&mut Example)) {
         if let Some(group) = self.record.totals.failures.get_mut(signature) {
             change(&mut group.smallest);
@@ -265,16 +271,16 @@ impl Series {
     }
 
     fn save(&mut self) -> Result<(), Refusal> {
-        // `record` stores the elapsed time in whole milliseconds. Carry the remainder over to the next save, so that
-        // rounding errors don't add up.
+        // `record` stores the elapsed time in whole milliseconds. Carry the remainder over to the next save,
+        // so that rounding errors don't add up.
         let millis = u64::try_from(self.saved.elapsed().as_millis()).unwrap_or_default();
         self.saved += Duration::from_millis(millis);
         self.record.millis += millis;
         self.part_folder.as_ref().map_or(Ok(()), |folder| folder.save(&self.record))
     }
 
-    /// Reduces the smallest failing run of each finding. An interrupted reduction isn't saved, so it starts over when
-    /// the part resumes.
+    /// Reduces the smallest failing run of each finding. An interrupted reduction isn't saved, so it starts
+    /// over when the part resumes.
     pub fn reduce_failures(&mut self, engine: &impl Engine) -> Result<(), Refusal> {
         for (signature, group) in self.totals().failures.clone() {
             let mut example = group.smallest;
@@ -306,8 +312,8 @@ impl Series {
         summary
     }
 
-    /// Returns the summary, and saves it as an HTML report and as JSON. A part saves them in its own directory. An
-    /// unsplit series saves them in a new directory under `OUT/series`.
+    /// Returns the summary, and saves it as an HTML report and as JSON. A part saves them in its own
+    /// directory. An unsplit series saves them in a new directory under `OUT/series`.
     pub fn saved_summary(&self) -> Summary {
         let folder = if self.is_part() {
             Folder::open(&self.out)
@@ -321,16 +327,16 @@ impl Series {
         summary
     }
 
-    /// Returns the summary, and saves it as an HTML report and as JSON in the given directory. No other series may
-    /// use that directory.
+    /// Returns the summary, and saves it as an HTML report and as JSON in the given directory. No other
+    /// series may use that directory.
     pub fn summary_saved_in(&self, folder: &Folder) -> Summary {
         let mut summary = self.summary();
         summary.save(Ok(folder.clone()));
         summary
     }
 
-    /// Prints the results of a part, writes the CI report files, and returns the exit status. If `ended` is an error,
-    /// the report files include that error.
+    /// Prints the results of a part, writes the CI report files, and returns the exit status. If `ended` is
+    /// an error, the report files include that error.
     pub fn conclude_part(self, ended: Result<(), Refusal>, output: &Output) -> Result<Exit, Refusal> {
         let mut summary = self.saved_summary();
         if let Err(error) = ended {

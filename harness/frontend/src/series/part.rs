@@ -37,8 +37,8 @@ impl Part {
         }
     }
 
-    /// Its share of these seeds. Shares differ by one seed at most, and how long a seed takes does not depend on its
-    /// size. So parts of many seeds take about equally long.
+    /// Its share of these seeds. Shares differ by one seed at most, and how long a seed takes does not depend
+    /// on its size. So parts of many seeds take about equally long.
     pub(crate) fn seeds(self, all: &Range<u64>) -> Range<u64> {
         let after = |parts: u32| {
             let seeds = u128::from(length(all)) * u128::from(parts) / u128::from(self.count);

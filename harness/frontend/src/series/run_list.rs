@@ -1,7 +1,8 @@
 //! The runs that the HTML report of a series lists.
 //!
-//! A series can have a million simulated runs, so its record lists only the first ones, and every run that has kept a
-//! directory. The totals have the seeds of all failures. They also stand in for the list in parts of earlier releases.
+//! A series can have a million simulated runs, so its record lists only the first ones, and every run that
+//! has kept a directory. The totals have the seeds of all failures. They also stand in for the list in parts
+//! of earlier releases.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -139,7 +140,8 @@ pub(super) fn of_record(record: &Record) -> Vec<ListedRun> {
     by_seed.into_values().collect()
 }
 
-/// Selects the rows of a report, in the order of their seeds: all runs with a report, and then the worst of the others.
+/// Selects the rows of a report, in the order of their seeds: all runs with a report, and then the worst of
+/// the others.
 pub(super) fn select(runs: &[ListedRun], has_report: impl Fn(&ListedRun) -> bool) -> Vec<&ListedRun> {
     let (mut selected, mut others): (Vec<&ListedRun>, Vec<&ListedRun>) =
         runs.iter().partition(|run| has_report(run));

@@ -5,8 +5,8 @@ use tempfile::tempdir;
 
 use super::*;
 
-/// A letter for each seed: `v`alid, valid with `n`o effect of its fault, `i`nconclusive, `u`ndecided, `f`ailed,
-/// `s`topped by a signal, or an `e`rror.
+/// A letter for each seed: `v`alid, valid with `n`o effect of its fault, `i`nconclusive, `u`ndecided,
+/// `f`ailed, `s`topped by a signal, or an `e`rror.
 struct Recorded(&'static str);
 
 impl Engine for Recorded {

@@ -14,7 +14,8 @@ use crate::render::{Lines, abridged};
 const ROW_LENGTH: usize = 96;
 
 impl Summary {
-    /// Returns the summary for a terminal. Each finding has a section. A single one shares its section with the totals.
+    /// Returns the summary for a terminal. Each finding has a section. A single one shares its section with
+    /// the totals.
     pub fn terminal(&self) -> TerminalSummary {
         let verdict = self.verdict();
         let mut out = TerminalSummary::new(verdict);
@@ -127,8 +128,8 @@ impl Summary {
         }
     }
 
-    /// Returns what `--verbose` prints before the summary: the totals, the findings that the summary leaves out, and the
-    /// other files.
+    /// Returns what `--verbose` prints before the summary: the totals, the findings that the summary leaves
+    /// out, and the other files.
     pub fn details(&self) -> String {
         let mut out = Lines::default();
         out.add_whole(format_args!("series: {}", self.repeat.clone().unwrap_or_else(|| self.title())));

@@ -88,7 +88,8 @@ pub struct Results {
     pub stack_trace: Option<String>,
     /// A remark on each distinct stack trace in the logs of the nodes, by its signature.
     pub stack_traces: BTreeMap<String, String>,
-    /// True if a checker gave up or had to ignore a response, so that an *unknown* verdict may hide a violation.
+    /// True if a checker gave up or had to ignore a response, so that an *unknown* verdict may hide a
+    /// violation.
     pub is_suspicious: bool,
     /// The violations besides the one in the verdict.
     other_findings: Vec<Finding>,
@@ -165,7 +166,8 @@ impl Results {
     fn add(&mut self, verdict: Verdict) {
         match (&self.verdict, verdict) {
             (Verdict::Invalid(_), Verdict::Invalid(finding)) => {
-                // Faults alone can keep every op from succeeding. A search rules that out only for the first finding.
+                // Faults alone can keep every op from succeeding. A search rules that out only for the first
+                // finding.
                 let is_confirmed = finding.rule != "no-success";
                 if is_confirmed && self.findings().all(|known| known.rule != finding.rule) {
                     self.other_findings.push(finding);
@@ -242,7 +244,8 @@ pub fn check(settings: &Settings, record: &Record, budget: &Budget) -> Results {
         availability(settings, record, &results),
     ];
 
-    // A mistake in the protocol is easier to fix than the unanswered ops that it causes, so it replaces that finding.
+    // A mistake in the protocol is easier to fix than the unanswered ops that it causes, so it replaces that
+    // finding.
     let mut complaints: Vec<&Complaint> = record.complaints.iter().collect();
     for mut verdict in verdicts {
         if let Verdict::Invalid(finding) = &mut verdict {
@@ -358,13 +361,14 @@ fn availability(settings: &Settings, record: &Record, results: &Results) -> Verd
     Verdict::Invalid(Finding::new("availability", sentence))
 }
 
-/// Describes the most common failure among these ops. The first or last one may fail for an incidental reason, for
-/// example because the nodes are starting.
+/// Describes the most common failure among these ops. The first or last one may fail for an incidental
+/// reason, for example because the nodes are starting.
 fn usual_failure<'a>(record: &Record, ops: impl IntoIterator<Item = &'a PlainAttempt>) -> String {
     let mut by_reason: BTreeMap<_, Vec<&PlainAttempt>> = BTreeMap::new();
     for attempt in ops {
         if attempt.ret().is_none() {
-            // The message of an error may differ in each reply. An op with neither a code nor a complaint timed out.
+            // The message of an error may differ in each reply. An op with neither a code nor a complaint
+            // timed out.
             let index = attempt.invoked.index;
             let complaint = record.complaints.iter().position(|complaint| complaint.ops.contains(&index));
             by_reason.entry((record.error_codes.get(&index), complaint)).or_default().push(attempt);

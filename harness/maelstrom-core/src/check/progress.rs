@@ -1,11 +1,12 @@
 //! Whether the cluster still serves at the end of a run.
 //!
-//! The other rules only forbid wrong answers, so a cluster that stops answering keeps them. A *stall* is the time after
-//! the last op of some kind that was served, if later ones were not. Each kind counts by itself, so reads do not make up
-//! for writes. All nodes count together, since a follower may refuse every op.
+//! The other rules only forbid wrong answers, so a cluster that stops answering keeps them. A *stall* is the
+//! time after the last op of some kind that was served, if later ones were not. Each kind counts by itself,
+//! so reads do not make up for writes. All nodes count together, since a follower may refuse every op.
 //!
-//! A run can end in a stall because a fault is still active, or because recovery is slow. So after faults, or if
-//! progress is required, clients continue after the time limit until each kind is served again or [`RECOVERY_TIME`] has passed.
+//! A run can end in a stall because a fault is still active, or because recovery is slow. So after faults, or
+//! if progress is required, clients continue after the time limit until each kind is served again or
+//! [`RECOVERY_TIME`] has passed.
 
 use std::collections::BTreeMap;
 
@@ -18,7 +19,8 @@ use crate::random::real;
 use crate::record::Record;
 use crate::settings::Settings;
 
-/// How long clients go on at most. A Raft leader that steps back one entry for each heartbeat needs tens of seconds.
+/// How long clients go on at most. A Raft leader that steps back one entry for each heartbeat needs tens of
+/// seconds.
 pub(crate) const RECOVERY_TIME: u64 = 60 * SECOND;
 /// A cluster is stuck if so many ops were not served, over so long a time without a fault. That is less than
 /// [`RECOVERY_TIME`], in which ops of one kind may be rare.
@@ -63,8 +65,8 @@ pub(crate) fn kind_of(asked: &Asked) -> Option<String> {
     }
 }
 
-/// Whether an op has succeeded, or was refused because of the data. A conflict of transactions is no sign of progress:
-/// it needs another transaction that succeeds, and that one counts.
+/// Whether an op has succeeded, or was refused because of the data. A conflict of transactions is no sign of
+/// progress: it needs another transaction that succeeds, and that one counts.
 pub(crate) fn is_served<R>(asked: &Asked, outcome: &Outcome<R>, error_code: Option<i64>) -> bool {
     match outcome {
         Outcome::Ok(_) => true,

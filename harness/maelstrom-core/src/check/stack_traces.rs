@@ -1,5 +1,5 @@
-//! Finds stack traces in the logs of the nodes. An exception often ends only one thread, so the node keeps running and
-//! the run may be valid.
+//! Finds stack traces in the logs of the nodes. An exception often ends only one thread, so the node keeps
+//! running and the run may be valid.
 
 use std::collections::BTreeMap;
 
@@ -21,8 +21,8 @@ const MARKERS: [&str; 7] = [
     "UnhandledPromiseRejection",
 ];
 
-/// The start of the line that a runtime logs after an error that nothing has caught, and a later part of that line. A
-/// program may also log the trace of an error that it has handled, so these must be exact.
+/// The start of the line that a runtime logs after an error that nothing has caught, and a later part of that
+/// line. A program may also log the trace of an error that it has handled, so these must be exact.
 const UNCAUGHT_ERRORS: [(&str, &str); 7] = [
     // Python and Java
     ("Exception in thread ", ""),

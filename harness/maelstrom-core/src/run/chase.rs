@@ -1,12 +1,13 @@
 //! Decides which node the `chase` fault cuts off next, and when.
 //!
-//! A protocol is most fragile while it changes its leader: a vote has arrived but no heartbeat has left, or one follower
-//! has an entry and the other does not. These moments last milliseconds, so a fault by the clock rarely hits one, and
-//! never three in a row. A chase counts changes of role, and then a few deliveries, instead.
+//! A protocol is most fragile while it changes its leader: a vote has arrived but no heartbeat has left, or
+//! one follower has an entry and the other does not. These moments last milliseconds, so a fault by the clock
+//! rarely hits one, and never three in a row. A chase counts changes of role, and then a few deliveries,
+//! instead.
 //!
-//! Some bugs also need the wrong node to win: an earlier leader with uncommitted entries, or a follower that is behind.
-//! So a strike can favor the target of the previous one, by making it the only node that can reach a majority. A
-//! [comeback] plans several strikes to that end.
+//! Some bugs also need the wrong node to win: an earlier leader with uncommitted entries, or a follower that
+//! is behind. So a strike can favor the target of the previous one, by making it the only node that can reach
+//! a majority. A [comeback] plans several strikes to that end.
 
 use rand::RngExt as _;
 use rand_chacha::ChaCha8Rng;
@@ -194,7 +195,8 @@ impl Chase {
     }
 
     fn end_strike(&mut self, now: u64) {
-        // A replay injects a fault before all else that happens at its time, so it must not share this moment.
+        // A replay injects a fault before all else that happens at its time, so it must not share this
+        // moment.
         self.due = self.due.min(now + 1);
     }
 }

@@ -1,7 +1,8 @@
 //! A series of [strikes](super::chase) that deposes a leader and then helps it to win again.
 //!
-//! A leader that returns brings stale state with it: entries that were never committed, and its old view of the
-//! followers. Independent strikes rarely re-elect it before that state is gone, so a comeback plans the whole series:
+//! A leader that returns brings stale state with it: entries that were never committed, and its old view of
+//! the followers. Independent strikes rarely re-elect it before that state is gone, so a comeback plans the
+//! whole series:
 //!
 //! 1. The leader is cut off from the majority while its clients keep writing.
 //! 2. Its successor gets very little time. Sometimes the old leader may then catch up as a follower.

@@ -1,8 +1,8 @@
 //! Decides how long clients continue after the time limit.
 //!
-//! The time limit can come while clients still wait for a node that was killed. The restarted node would then never be
-//! asked, and nothing would show that it has lost its state. So after faults, clients continue until each kind of op that
-//! worked has worked again, and each node that was killed or paused has replied.
+//! The time limit can come while clients still wait for a node that was killed. The restarted node would then
+//! never be asked, and nothing would show that it has lost its state. So after faults, clients continue until
+//! each kind of op that worked has worked again, and each node that was killed or paused has replied.
 
 use std::collections::BTreeSet;
 
@@ -82,7 +82,8 @@ impl Recovery {
     }
 
     fn silent_node(&self) -> Option<usize> {
-        // If some node never replies, then followers may ignore clients, and a fault may have changed who leads.
+        // If some node never replies, then followers may ignore clients, and a fault may have changed who
+        // leads.
         if self.responsive_nodes.len() < self.nodes_with_clients {
             return None;
         }

@@ -18,7 +18,8 @@ impl Positions {
         self.0.iter().map(|(key, offset)| (key.as_str(), *offset)).collect()
     }
 
-    /// Keeps the positions of these keys, and starts new ones at 0. Maelstrom, too, ignores the committed offsets.
+    /// Keeps the positions of these keys, and starts new ones at 0. Maelstrom, too, ignores the committed
+    /// offsets.
     pub(crate) fn assign(&mut self, keys: &Value) {
         let keys = keys.as_array().into_iter().flatten().filter_map(Value::as_str);
         self.0 = keys.map(|key| (key.to_owned(), self.0.get(key).copied().unwrap_or(0))).collect();

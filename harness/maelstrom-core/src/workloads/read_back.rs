@@ -1,8 +1,8 @@
 //! Ops of `lin-kv` that give a lost write no place to hide.
 //!
-//! Maelstrom writes five values to one key, so the next write covers a loss, and a stale value often looks current.
-//! Here each value is written once. Half of the ops go to one busy key, which shows a wrong order. The other keys are
-//! written once, and after the next fault they are read until a node answers.
+//! Maelstrom writes five values to one key, so the next write covers a loss, and a stale value often looks
+//! current. Here each value is written once. Half of the ops go to one busy key, which shows a wrong order.
+//! The other keys are written once, and after the next fault they are read until a node answers.
 
 use std::collections::VecDeque;
 

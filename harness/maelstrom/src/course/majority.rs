@@ -81,8 +81,8 @@ fn majority(planned: &PlannedFault) -> Option<Vec<String>> {
     Some(block.iter().map(ToString::to_string).collect())
 }
 
-/// True if an earlier fault has shown that writes don't depend on the nodes that this partition cuts off from the
-/// majority. That rules out a fixed primary among those nodes.
+/// True if an earlier fault has shown that writes don't depend on the nodes that this partition cuts off from
+/// the majority. That rules out a fixed primary among those nodes.
 pub(crate) fn has_served_without_minority(record: &Record, partition: &PlannedFault) -> bool {
     let minority = absent_nodes(partition);
     let mut earlier = record.script.faults.iter().filter(|fault| fault.until <= partition.from);
@@ -104,8 +104,8 @@ fn absent_nodes(planned: &PlannedFault) -> Vec<NodeId> {
     }
 }
 
-/// True if a write began and succeeded during a fault, at a node that wasn't absent. An earlier write wouldn't count,
-/// because a delayed message from an absent node may have completed it.
+/// True if a write began and succeeded during a fault, at a node that wasn't absent. An earlier write
+/// wouldn't count, because a delayed message from an absent node may have completed it.
 fn has_write_during(record: &Record, planned: &PlannedFault) -> bool {
     let absent = absent_nodes(planned);
     let times = record.began + planned.from..record.began + planned.until;

@@ -1,7 +1,8 @@
 //! `harness course`: grades the steps of the course in which learners write a node.
 //!
-//! A step is a test with fixed flags and seeds, so on one machine a program gets the same grade every time. `rules` and
-//! `majority` have what a step requires beyond its workload. `raft_node` is the course's last example.
+//! A step is a test with fixed flags and seeds, so on one machine a program gets the same grade every time.
+//! `rules` and `majority` have what a step requires beyond its workload. `raft_node` is the course's last
+//! example.
 
 mod majority;
 mod raft_node;
@@ -154,7 +155,8 @@ pub fn course(args: &CourseArgs, argv: &[String]) -> Result<Exit, Refusal> {
     let exit = test::command([test])?;
     if exit == Exit::Valid && is_full_grade && !args.common.output.json {
         let (number, _) = find_step(name)?;
-        // This goes to standard error, because scripts expect the verdict on the last line of standard output.
+        // This goes to standard error, because scripts expect the verdict on the last line of standard
+        // output.
         let _ = writeln!(io::stderr(), "{}", next_step_hint(number));
     }
     Ok(exit)

@@ -1,13 +1,14 @@
 //! Runs our Raft core as a Maelstrom node for the `lin-kv` workload. This is the last example in the course.
 //!
-//! The core does no I/O, and this file is all the code that is needed to run it. Each line on standard input and each
-//! expired timer becomes an [`Input`]. The core returns an [`Output`], which lists the messages to send, the timers
-//! to set and the log entries to apply.
+//! The core does no I/O, and this file is all the code that is needed to run it. Each line on standard input
+//! and each expired timer becomes an [`Input`]. The core returns an [`Output`], which lists the messages to
+//! send, the timers to set and the log entries to apply.
 //!
 //! Writes and compare-and-set operations go through the Raft log. Reads bypass the log. For a read, the core
 //! returns a log index, and the node responds once it has applied the log up to that index.
 //!
-//! The node has no disk, so it doesn't survive the `kill` fault. Snapshots and client sessions are also out of scope.
+//! The node has no disk, so it doesn't survive the `kill` fault. Snapshots and client sessions are also out
+//! of scope.
 
 use std::collections::BTreeMap;
 use std::io::{self, Write as _};
@@ -113,9 +114,9 @@ impl Node {
         let mut output = Output::default();
         self.raft.step(now, input, &mut output);
 
-        // The core halts if it detects a broken invariant, which only happens when a bug is enabled. A real server
-        // would stop permanently. This node restarts from its log instead, so that the run continues and the
-        // checker can detect the bug in the clients' history.
+        // The core halts if it detects a broken invariant, which only happens when a bug is enabled. A real
+        // server would stop permanently. This node restarts from its log instead, so that the run continues
+        // and the checker can detect the bug in the clients' history.
         if output.halt.is_some() {
             let restored = Restored { hard: self.raft.hard(), log: self.raft.log().clone() };
             output = Output::default();
@@ -127,13 +128,14 @@ impl Node {
 
     /// Performs the actions that the core requested.
     fn execute(&mut self, output: Output) -> io::Result<()> {
-        // Messages in `send_after` normally wait until the state is on disk. This node has no disk, so it sends them
-        // immediately.
+        // Messages in `send_after` normally wait until the state is on disk. This node has no disk, so it
+        // sends them immediately.
         for envelope in output.send_now.iter().chain(&output.send_after) {
             self.send(envelope)?;
         }
 
-        // Election timeouts are random, so that nodes rarely become candidates at the same time and split the vote.
+        // Election timeouts are random, so that nodes rarely become candidates at the same time and split the
+        // vote.
         for timer in output.arm {
             let delay = match timer {
                 Timer::Heartbeat => HEARTBEAT_MS,
@@ -142,7 +144,8 @@ impl Node {
             self.timers.insert(timer, Instant::now() + Duration::from_millis(delay));
         }
 
-        // Every node applies each committed command, but only the node that received the request responds to it.
+        // Every node applies each committed command, but only the node that received the request responds to
+        // it.
         for entry in output.apply {
             if let (Payload::Command(command), Some(request)) = (entry.payload, entry.request) {
                 let result = self.apply(&serde_json::from_slice(&command)?);
@@ -150,7 +153,8 @@ impl Node {
             }
         }
 
-        // Error 11 (temporarily unavailable) tells the client that a rejected request definitely had no effect.
+        // Error 11 (temporarily unavailable) tells the client that a rejected request definitely had no
+        // effect.
         for answer in output.answer {
             match answer {
                 Answer::ReadAt { id, index } => self.reads.push((index, id)),
@@ -191,7 +195,8 @@ impl Node {
         self.requests.remove(&id).map_or(Ok(()), |request| reply(&request, body))
     }
 
-    /// Sends a Raft message. The receiver reads only the `wire` field. The other fields are shown in the HTML report.
+    /// Sends a Raft message. The receiver reads only the `wire` field. The other fields are shown in the HTML
+    /// report.
     fn send(&self, envelope: &Envelope) -> io::Result<()> {
         let name = |id: NodeId| &self.names[usize::from(id.0) - 1];
         let text = envelope.message.to_string();

@@ -35,7 +35,8 @@ pub(crate) fn announcement(test: &Test, seeds: &str) -> String {
     lines.to_string()
 }
 
-/// Prints the result of a test. The drop-in adds the last line that Maelstrom prints, because scripts look for it.
+/// Prints the result of a test. The drop-in adds the last line that Maelstrom prints, because scripts look
+/// for it.
 pub(crate) fn print(
     test: &Test,
     verdict: Verdict,
@@ -60,7 +61,8 @@ impl Report {
         self.edn.iter().try_for_each(|edn| test.output.print(&format!("\n{edn}\n")))
     }
 
-    /// Returns the summary of this run. `verdict` is the verdict of its series, and `reduction` says what was reduced.
+    /// Returns the summary of this run. `verdict` is the verdict of its series, and `reduction` says what was
+    /// reduced.
     pub(crate) fn summary(&self, verdict: Verdict, reduction: Option<&str>) -> TerminalSummary {
         let mut out = TerminalSummary::new(verdict);
         out.finding(self.record.verdict, &self.synopsis());

@@ -68,7 +68,8 @@ pub(crate) struct Seeds {
     pub(super) threads: Option<usize>,
 }
 
-/// The content of `case.json`: what was drawn, and what reducing has changed. All other settings come from the command line.
+/// The content of `case.json`: what was drawn, and what reducing has changed. All other settings come from
+/// the command line.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct CaseFile {
@@ -190,8 +191,8 @@ impl CaseFile {
         CaseFile { workload, seed: settings.seed, time_limit: settings.time_limit, drawn, script }
     }
 
-    /// Returns a case with the same faults up to a second later, and with generated operations. It lasts at most
-    /// `max_time`, unless this case is longer.
+    /// Returns a case with the same faults up to a second later, and with generated operations. It lasts at
+    /// most `max_time`, unless this case is longer.
     pub(super) fn varied(&self, seed: u64, max_time: u64) -> CaseFile {
         let room = max_time.saturating_sub(self.time_limit);
         // Consecutive seeds get delays that are far apart.
@@ -202,7 +203,8 @@ impl CaseFile {
             fault.from += delay;
             fault.until += delay;
         }
-        // Generated operations are fewer than those that a case needs at the right moments, so they get more time.
+        // Generated operations are fewer than those that a case needs at the right moments, so they get more
+        // time.
         varied.time_limit += (delay + 2 * SECOND).min(room);
         varied
     }

@@ -1,4 +1,5 @@
-//! `--seeds` and `--seed`: runs in virtual time, which repeat exactly. The runs themselves are in `maelstrom-search`.
+//! `--seeds` and `--seed`: runs in virtual time, which repeat exactly. The runs themselves are in
+//! `maelstrom-search`.
 //!
 //! - `args`: the flags. `trials` is the engine: it runs a seed, and runs an invalid one again.
 //! - `progress` runs a case for longer, to tell a stuck cluster from a slow one.

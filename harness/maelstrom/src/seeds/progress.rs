@@ -29,8 +29,8 @@ impl Trials<'_> {
         Ok(!lacks_success(&self.run_case(&calm)?))
     }
 
-    /// True if a run has ended in a stall although progress is required, and has no worse problem. Ops from a list
-    /// can't continue, so they never qualify.
+    /// True if a run has ended in a stall although progress is required, and has no worse problem. Ops from a
+    /// list can't continue, so they never qualify.
     pub(super) fn may_be_stuck(&self, case: &Case, run: &Run) -> bool {
         let is_required = self.test.settings.needs_progress && !case.settings.needs_progress;
         // A stall may affect far more ops than a malformed message or a dead thread does.
@@ -42,8 +42,8 @@ impl Trials<'_> {
         is_required && is_worst && case.script.ops.is_none() && run.results.stall.is_some()
     }
 
-    /// Repeats a run, and lets it go on after its time limit. Returns that longer run if the cluster stays stuck,
-    /// or if the additional ops show a violation.
+    /// Repeats a run, and lets it go on after its time limit. Returns that longer run if the cluster stays
+    /// stuck, or if the additional ops show a violation.
     pub(super) fn await_recovery(&self, case: Case, mut run: Run) -> Result<(Case, Run), Refusal> {
         let mut longer_case = case.clone();
         longer_case.settings.needs_progress = true;
@@ -105,8 +105,9 @@ impl Trials<'_> {
             return Ok(None);
         }
 
-        // A store with a fixed primary doesn't promise this. That exemption ends if the store has already served without
-        // these nodes, for example after a leader change, or if it serves when this partition is its only fault.
+        // A store with a fixed primary doesn't promise this. That exemption ends if the store has already
+        // served without these nodes, for example after a leader change, or if it serves when this partition
+        // is its only fault.
         let has_served_before = course::has_served_without_minority(record, partition);
         if self.test.majority.is_none() && !has_served_before {
             let alone =

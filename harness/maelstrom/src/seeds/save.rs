@@ -38,7 +38,8 @@ struct Reduced {
     reason: String,
     /// Says what was reduced.
     sentence: String,
-    /// Why the original run was invalid, if that differs. Removing steps can lead to another violation of the same rule.
+    /// Why the original run was invalid, if that differs. Removing steps can lead to another violation of the
+    /// same rule.
     original_reason: Option<String>,
 }
 

@@ -211,7 +211,8 @@ impl Engine for Trials<'_> {
         if let Some(sentence) = report::stall_note(results) {
             outcome.notes.insert("no progress".to_owned(), sentence);
         }
-        // The verdict follows Maelstrom, but a learner must not leave with the belief that the program is right.
+        // The verdict follows Maelstrom, but a learner must not leave with the belief that the program is
+        // right.
         if results.verdict == Verdict::Valid && !results.stricter.is_empty() {
             outcome.notes.insert("invalid with --strict".to_owned(), WRONG_PROGRAM.to_owned());
         }

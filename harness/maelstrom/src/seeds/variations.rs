@@ -1,8 +1,8 @@
 //! The variations of an invalid run, for `harness recheck`.
 //!
-//! A list of operations fails only as long as the program's timing stays the same, so no variation uses one. The odd
-//! variations inject the faults of the saved case a little later, under the normal workload. The even ones are the
-//! original test with another seed.
+//! A list of operations fails only as long as the program's timing stays the same, so no variation uses one.
+//! The odd variations inject the faults of the saved case a little later, under the normal workload. The even
+//! ones are the original test with another seed.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -58,7 +58,8 @@ pub(crate) fn variations(
     Ok(Box::new(NodeVariations::new(test, directory, setup.is_real_time, saved.threads)?))
 }
 
-/// Writes `finding.json` into the directory of an invalid run of `test`, and measures the failure rate of a reduced one.
+/// Writes `finding.json` into the directory of an invalid run of `test`, and measures the failure rate of a
+/// reduced one.
 pub(crate) fn save_finding(
     test: &Test,
     signature: &str,

@@ -1,8 +1,9 @@
 //! Decides what is secret, for every output of the harness.
 //!
-//! A secret is recognized by its name in one place, such as `requirepass` in a template. The caller then replaces it
-//! everywhere, such as in a log. A missed secret is a leak. A wrong guess makes a log harder to read, and a bug report
-//! harder to reproduce. So the vaguer a name is, the more its value must look like a credential.
+//! A secret is recognized by its name in one place, such as `requirepass` in a template. The caller then
+//! replaces it everywhere, such as in a log. A missed secret is a leak. A wrong guess makes a log harder to
+//! read, and a bug report harder to reproduce. So the vaguer a name is, the more its value must look like a
+//! credential.
 
 mod lists;
 mod rules;
@@ -108,8 +109,8 @@ impl Classifier {
 
     /// Returns the name and value of each secret, in the order in which they were found.
     ///
-    /// A trivial password such as `1` or `postgres` is left out. Replacing it everywhere would damage the output, and
-    /// the damage would give it away.
+    /// A trivial password such as `1` or `postgres` is left out. Replacing it everywhere would damage the
+    /// output, and the damage would give it away.
     pub fn secrets(&self) -> Vec<(String, String)> {
         let secrets =
             self.found.iter().filter(|(_, value)| self.certain.contains(value) && !rules::is_trivial(value));
@@ -162,7 +163,8 @@ pub(crate) fn text_of(value: &Value) -> String {
 
 type Visitor<'a> = dyn FnMut(&str, &mut Value) + 'a;
 
-/// Calls `visit` for each scalar of a system file, with the name that says what it holds. That name may be empty.
+/// Calls `visit` for each scalar of a system file, with the name that says what it holds. That name may be
+/// empty.
 pub(crate) fn for_each_named_value(file: &mut Table, declared: &BTreeSet<String>, visit: &mut Visitor<'_>) {
     for (key, value) in file {
         visit_scalars(value, &mut vec![key], declared, visit);

@@ -1,4 +1,5 @@
-//! The names and values that indicate a secret. Names are compared by their letters, so `DB_PASS_2` ends in `pass`.
+//! The names and values that indicate a secret. Names are compared by their letters, so `DB_PASS_2` ends in
+//! `pass`.
 
 use std::path::Path;
 

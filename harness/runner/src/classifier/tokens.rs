@@ -1,13 +1,15 @@
 //! Guesses which parts of a login response are tokens.
 //!
-//! A wrong guess only makes the history harder to read, since invariants see the real values. A missed token is a leak.
+//! A wrong guess only makes the history harder to read, since invariants see the real values. A missed token
+//! is a leak.
 
 use super::rules::{MIN_TOKEN_LENGTH, is_credential_name};
 
 /// A shorter string is a token only if its name or the system file says so.
 pub(crate) const TOKEN_LENGTH: usize = 20;
 
-/// Returns the words of a text that look like tokens. The text may be JSON, a form, HTML or a URL, and may be truncated.
+/// Returns the words of a text that look like tokens. The text may be JSON, a form, HTML or a URL, and may be
+/// truncated.
 pub(crate) fn find_tokens(text: &str) -> Vec<&str> {
     let is_separator = |letter: char| !letter.is_ascii_alphanumeric() && !"-_.~+/%".contains(letter);
     let words = text.split(is_separator).map(|word| word.trim_matches('.')).filter(|word| !word.is_empty());
@@ -38,7 +40,8 @@ fn looks_random(word: &str) -> bool {
     has_mixed_case || word.bytes().any(|byte| byte.is_ascii_digit())
 }
 
-/// True for a timestamp or an email address. Both are long and common in login responses, but grant no access.
+/// True for a timestamp or an email address. Both are long and common in login responses, but grant no
+/// access.
 pub(crate) fn is_ordinary_data(text: &str) -> bool {
     is_timestamp(text) || is_email_address(text)
 }

@@ -1,7 +1,7 @@
 //! The built-in clients, one for each protocol, and our own three servers as systems.
 //!
-//! Each implements the [interfaces](crate::cluster::interface) of the cluster. A run reaches them only through the
-//! [registry](crate::registry).
+//! Each implements the [interfaces](crate::cluster::interface) of the cluster. A run reaches them only
+//! through the [registry](crate::registry).
 
 mod bundled;
 pub mod command;

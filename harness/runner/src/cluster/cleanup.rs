@@ -1,4 +1,5 @@
-//! The changes that a run must undo outside its own processes: custom faults, containers, and its data in an external cluster.
+//! The changes that a run must undo outside its own processes: custom faults, containers, and its data in an
+//! external cluster.
 //!
 //! Each item is written to `cleanup.json` in the run directory before the change is made, and removed once it
 //! is undone. A run processes this list when it ends. If the run was killed, [`heal`](crate::heal()) does so

@@ -1,7 +1,8 @@
 //! The start or recovery timeout, without the time spent waiting for scheduled health checks.
 //!
-//! A container may be ready long before its next check. Each container can only delay the deadline by a limited total,
-//! so the wait also ends if a check never passes, or if a crash loop keeps restarting the schedule.
+//! A container may be ready long before its next check. Each container can only delay the deadline by a
+//! limited total, so the wait also ends if a check never passes, or if a crash loop keeps restarting the
+//! schedule.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -20,7 +21,8 @@ impl Deadline {
         Deadline { remaining: timeout, last_poll: now, exempted: BTreeMap::new() }
     }
 
-    /// Charges the time since the last call. `waits` has the containers whose checks are awaited, each with its limit.
+    /// Charges the time since the last call. `waits` has the containers whose checks are awaited, each with
+    /// its limit.
     pub(super) fn has_expired(&mut self, waits: &[(NodeId, Duration)], now: Instant) -> bool {
         let elapsed = now.duration_since(self.last_poll);
         self.last_poll = now;

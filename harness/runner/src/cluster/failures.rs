@@ -1,9 +1,9 @@
 //! Findings about nodes that exit unexpectedly, or that don't start again after a fault.
 //!
-//! A process that dies from a fatal signal or a panic has *crashed*, wherever in its life that happens. Any other exit is
-//! a crash too, unless it comes before a restarted node has responded. Then the node has *failed to restart*, as has a
-//! node that keeps running and never responds. Both findings are named after the stack trace, if there is one, so that
-//! different bugs get different names.
+//! A process that dies from a fatal signal or a panic has *crashed*, wherever in its life that happens. Any
+//! other exit is a crash too, unless it comes before a restarted node has responded. Then the node has
+//! *failed to restart*, as has a node that keeps running and never responds. Both findings are named after
+//! the stack trace, if there is one, so that different bugs get different names.
 
 use std::fs;
 use std::process::ExitStatus;
@@ -69,7 +69,8 @@ impl Cluster {
         all
     }
 
-    /// Returns the nodes of the default role that have crashed and are still down, if the others are not a majority.
+    /// Returns the nodes of the default role that have crashed and are still down, if the others are not a
+    /// majority.
     pub(crate) fn crashed_quorum(&mut self) -> Option<Vec<NodeId>> {
         let mut crashed = self.ended();
         let nodes = self.layout.roles.default_role().nodes();
@@ -77,7 +78,8 @@ impl Cluster {
         (2 * crashed.len() >= nodes.len()).then(|| crashed.into_iter().map(|(node, _)| node).collect())
     }
 
-    /// Records that the node's process has exited, unless a fault explains that. Call it before the node restarts.
+    /// Records that the node's process has exited, unless a fault explains that. Call it before the node
+    /// restarts.
     pub(super) fn note_exit(&mut self, node: NodeId, status: ExitStatus) {
         if !self.may_end(node, status) {
             self.unexpected_exits.push(self.exit_failure(node, status));
@@ -103,7 +105,8 @@ impl Cluster {
         ))
     }
 
-    /// Returns the failure of a node that exited after a disk fault, and is still down although its disk was repaired.
+    /// Returns the failure of a node that exited after a disk fault, and is still down although its disk was
+    /// repaired.
     pub(crate) fn exit_after_repair(&mut self, node: NodeId) -> Option<NodeFailure> {
         let (_, status) = self.ended().into_iter().find(|(ended, _)| *ended == node)?;
         // Any other exit is among the `exit_failures`.
@@ -122,7 +125,8 @@ impl Cluster {
     }
 
     pub(super) fn exit_failure(&self, node: NodeId, status: ExitStatus) -> NodeFailure {
-        // A server may respond while it still loads its files. After a power failure, it must also have served.
+        // A server may respond while it still loads its files. After a power failure, it must also have
+        // served.
         let is_restart =
             self.members[&node].incarnation.is_restarting() || self.is_recovering_from_power_failure(node);
         let how = format!("({}); {}", describe(status), self.last_words(node));
@@ -157,7 +161,8 @@ impl Cluster {
         let mut failure = self.failure_of(node, finding_of(&crash, is_restart, sentence), state);
         failure.cause = Some(crash.description());
 
-        // The harness may notice an exit only at the end of the run. A trace is the last thing that a process prints.
+        // The harness may notice an exit only at the end of the run. A trace is the last thing that a process
+        // prints.
         let age = |path| fs::metadata(path).ok()?.modified().ok()?.elapsed().ok();
         let last_output = [&member.launch.stderr, &member.launch.stdout].into_iter().filter_map(age).min();
         if let Some(printed) = last_output.and_then(|age| failure.noticed.checked_sub(age))

@@ -67,7 +67,8 @@ impl fmt::Display for ForeignData {
     }
 }
 
-/// A new prefix for tables or keys. It does not depend on the seed, since a run that is repeated must not find old data.
+/// A new prefix for tables or keys. It does not depend on the seed, since a run that is repeated must not
+/// find old data.
 pub(crate) fn new_prefix() -> String {
     format!("harness_{:08x}_", RandomState::new().hash_one(()) >> 32)
 }

@@ -1,10 +1,10 @@
 //! Confirms that the Compose services that clients use form one cluster.
 //!
-//! Unrelated servers, such as a cache and a queue, would look like a cluster that loses writes. Their configuration
-//! can't rule that out, so each running server is asked for its [`Identity`].
+//! Unrelated servers, such as a cache and a queue, would look like a cluster that loses writes. Their
+//! configuration can't rule that out, so each running server is asked for its [`Identity`].
 //!
-//! Servers can also share data without a common ID, as in Citus or logical replication. So the harness only rejects a
-//! group that it has guessed itself. A group from a system file gets a warning.
+//! Servers can also share data without a common ID, as in Citus or logical replication. So the harness only
+//! rejects a group that it has guessed itself. A group from a system file gets a warning.
 
 use std::io;
 use std::time::{Duration, Instant};
@@ -23,7 +23,8 @@ const HINT: &str = "draft a system file with `init`, and list the services of on
     use; with a system file, this error is only a warning";
 
 impl Cluster {
-    /// Compares the identities of the servers. Every node must be serving, and every one-shot service finished.
+    /// Compares the identities of the servers. Every node must be serving, and every one-shot service
+    /// finished.
     pub(super) async fn confirm_one_cluster(&mut self) -> Result<(), Error> {
         let Some(IdentityCheck { client, login, is_guessed }) = &self.identity_check else { return Ok(()) };
         let Some(stack) = &self.layout.containers else { return Ok(()) };

@@ -1,5 +1,5 @@
-//! What a run does beyond its own processes: it uses nodes that already run, creates data there, and runs the faults of
-//! the user.
+//! What a run does beyond its own processes: it uses nodes that already run, creates data there, and runs the
+//! faults of the user.
 //!
 //! The course of a run calls these methods on every cluster, and never asks whether its nodes already ran.
 

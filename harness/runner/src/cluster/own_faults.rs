@@ -76,7 +76,8 @@ impl Cluster {
         (!results.is_empty()).then(|| Ok(lines?.into_iter().flatten().unique().join("; ")))
     }
 
-    /// Starts a maintenance command in the background. Dropping the task kills it. The error is a sentence for the report.
+    /// Starts a maintenance command in the background. Dropping the task kills it. The error is a sentence
+    /// for the report.
     pub(crate) fn start_maintenance(
         &self,
         name: &str,

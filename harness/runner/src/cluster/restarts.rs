@@ -1,7 +1,8 @@
 //! Restarts nodes, and follows their recovery in the background so that faults can hit them meanwhile.
 //!
-//! A restarted process first *responds*, which it can do on its own. Later it *serves* clients, which may need a quorum.
-//! A process that exits before it responds has failed to restart. Until it serves, it is recovering.
+//! A restarted process first *responds*, which it can do on its own. Later it *serves* clients, which may
+//! need a quorum. A process that exits before it responds has failed to restart. Until it serves, it is
+//! recovering.
 
 use std::io;
 use std::sync::Arc;
@@ -36,7 +37,8 @@ impl Restart {
 }
 
 impl Cluster {
-    /// Does the first half of [`Fault::heal`] for a fault that stops nodes: it starts them, but doesn't wait for them.
+    /// Does the first half of [`Fault::heal`] for a fault that stops nodes: it starts them, but doesn't wait
+    /// for them.
     pub(crate) fn begin_heal(&mut self, fault: &Fault) -> io::Result<Evidence> {
         let disks = match fault {
             Fault::FullDisk { nodes } => self.relieve(nodes, Trouble::Full)?,

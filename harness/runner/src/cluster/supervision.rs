@@ -1,7 +1,7 @@
 //! Starts a node again when it ends by itself, as systemd or Kubernetes would.
 //!
-//! The supervisor is a shell in the node's process group. So it works in every phase of a run, and each fault hits it
-//! together with the node: after a kill, the node stays down until the fault is healed.
+//! The supervisor is a shell in the node's process group. So it works in every phase of a run, and each fault
+//! hits it together with the node: after a kill, the node stays down until the fault is healed.
 
 use std::ffi::OsString;
 use std::fs::{self, File};

@@ -1,7 +1,8 @@
 //! The traffic between the nodes of a system with several roles.
 //!
-//! A queue hides a paused worker from the clients, so the history can't show that the pause had an effect. The
-//! worker's own traffic can. Links to and from the clients' host are left out, because the probes use them too.
+//! A queue hides a paused worker from the clients, so the history can't show that the pause had an effect.
+//! The worker's own traffic can. Links to and from the clients' host are left out, because the probes use
+//! them too.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -13,7 +14,8 @@ use super::Cluster;
 use crate::error::Error;
 use crate::settings::layout::Layout;
 
-/// A snapshot of the traffic. It is empty if the system has only one role, or if its network can't be observed.
+/// A snapshot of the traffic. It is empty if the system has only one role, or if its network can't be
+/// observed.
 #[derive(Default)]
 pub(crate) struct Traffic {
     links: BTreeMap<Link, LinkTraffic>,

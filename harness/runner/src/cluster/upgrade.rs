@@ -159,7 +159,8 @@ impl Cluster {
         self.real_upgrades().count() as u64
     }
 
-    /// A line for each node that was upgraded. `before` has the versions that the nodes reported at the start.
+    /// A line for each node that was upgraded. `before` has the versions that the nodes reported at the
+    /// start.
     pub(crate) async fn upgrades(&self, before: &BTreeMap<NodeId, String>) -> Vec<String> {
         if self.upgrade.done.is_empty() {
             return Vec::new();

@@ -1,8 +1,9 @@
 //! Decides whether a writable bind mount holds data or configuration.
 //!
-//! A test must start without the user's data, but with the user's settings. `VOLUME` doesn't tell them apart: etcd's image
-//! has none, and Bitnami's PostgreSQL declares one for its setup scripts. So [`Usage`] collects the paths that a
-//! service's command, environment and configuration files name, and [`Usage::classify`] decides from those paths alone.
+//! A test must start without the user's data, but with the user's settings. `VOLUME` doesn't tell them apart:
+//! etcd's image has none, and Bitnami's PostgreSQL declares one for its setup scripts. So [`Usage`] collects
+//! the paths that a service's command, environment and configuration files name, and [`Usage::classify`]
+//! decides from those paths alone.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -144,7 +145,8 @@ fn family(name: &str) -> &str {
     base_name(name).split([':', '@', '-']).next().unwrap_or_default()
 }
 
-/// True if a statement of the script starts one of these programs. An argument, such as a host name, doesn't count.
+/// True if a statement of the script starts one of these programs. An argument, such as a host name, doesn't
+/// count.
 fn runs(script: &str, programs: &str) -> bool {
     script.split(['\n', ';', '&', '|']).any(|statement| {
         let words = statement.split_whitespace().filter(|word| !word.starts_with('-') && !word.contains('='));

@@ -1,7 +1,7 @@
 //! Copies the sources of writable bind mounts, so that no container can change the user's files.
 //!
-//! All copies go into one tar archive, which a run unpacks into its own volumes. A copy in the run directory would end
-//! up with files that belong to root.
+//! All copies go into one tar archive, which a run unpacks into its own volumes. A copy in the run directory
+//! would end up with files that belong to root.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -24,7 +24,8 @@ const MAX_MIB: u64 = 200;
 /// The replacement for the source of a mount.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Copied {
-    /// The volume with this name. `is_data` is true if it starts with the contents that the image has at the target.
+    /// The volume with this name. `is_data` is true if it starts with the contents that the image has at the
+    /// target.
     Directory { volume: String, is_data: bool },
     /// The file with this name in [`FILES_VOLUME`].
     File(String),
@@ -150,7 +151,8 @@ impl Copies {
         Ok(copies)
     }
 
-    /// Adds the replacement for one of the user's paths to the archive. `data` has all data directories of the project.
+    /// Adds the replacement for one of the user's paths to the archive. `data` has all data directories of
+    /// the project.
     fn replace(
         &mut self,
         archive: &mut Archive,
@@ -247,8 +249,8 @@ impl Archive {
         Ok(Copied::File(number.to_string()))
     }
 
-    /// Adds a file or a directory with its owners and permissions. Sockets, pipes and devices are left out, and so
-    /// are the contents of the `emptied` directories.
+    /// Adds a file or a directory with its owners and permissions. Sockets, pipes and devices are left out,
+    /// and so are the contents of the `emptied` directories.
     fn add(&mut self, path: &Path, name: &Path, emptied: &[PathBuf]) -> io::Result<()> {
         let at_path = |error: io::Error| {
             io::Error::new(error.kind(), format!("cannot copy {}: {error}", path.display()))

@@ -12,7 +12,8 @@ pub(crate) struct Database {
     pub(crate) servers: &'static str,
     /// The programs or subcommands that set a cluster up.
     pub(crate) tools: &'static str,
-    /// One of these words is in the configuration of any cluster. Without it, several servers may be unrelated.
+    /// One of these words is in the configuration of any cluster. Without it, several servers may be
+    /// unrelated.
     pub(crate) cluster_words: &'static str,
     /// The flags, variables and configuration lines that set the client port.
     pub(crate) port_settings: &'static str,

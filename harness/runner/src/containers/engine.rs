@@ -1,7 +1,7 @@
 //! A blocking client for the few calls of the Docker Engine API that a run needs.
 //!
-//! Requests use HTTP/1.0, so a response is never chunked and simply ends with its connection. That also suits the calls
-//! that turn their connection into a stream of output.
+//! Requests use HTTP/1.0, so a response is never chunked and simply ends with its connection. That also suits
+//! the calls that turn their connection into a stream of output.
 
 use std::io::{self, BufRead as _, BufReader, ErrorKind, Read, Write as _};
 use std::os::unix::net::UnixStream;
@@ -204,8 +204,8 @@ impl Read for ExecStream {
     }
 }
 
-/// Reads the output of a container without a terminal, until it ends. `write` also learns whether the bytes are from
-/// stderr.
+/// Reads the output of a container without a terminal, until it ends. `write` also learns whether the bytes
+/// are from stderr.
 pub(crate) fn copy_output(mut stream: impl Read, mut write: impl FnMut(bool, &[u8])) -> io::Result<()> {
     const STDERR: u8 = 2;
     let mut payload = Vec::new();

@@ -1,9 +1,9 @@
 //! Docker's rules for when a health check runs, and when a container is unhealthy.
 //!
-//! The first check runs one interval after the container starts. Services rely on that delay. For example, a database
-//! image first runs a temporary server, which already passes the usual checks. Each later check runs one interval after
-//! the previous check has ended. The start period has its own interval, and its failures don't count. It ends early
-//! when a check passes.
+//! The first check runs one interval after the container starts. Services rely on that delay. For example, a
+//! database image first runs a temporary server, which already passes the usual checks. Each later check runs
+//! one interval after the previous check has ended. The start period has its own interval, and its failures
+//! don't count. It ends early when a check passes.
 //!
 //! This module has no clock and does no I/O. The caller passes the time, and runs the checks.
 
@@ -151,8 +151,8 @@ impl Health {
         self.check_began = None;
     }
 
-    /// Replaces the last result with an immediate check. A container that is still starting keeps its schedule,
-    /// because an early check could break it.
+    /// Replaces the last result with an immediate check. A container that is still starting keeps its
+    /// schedule, because an early check could break it.
     pub(crate) fn refresh(&mut self, now: Instant) {
         if self.has_ever_passed {
             self.cancel_check();
@@ -161,8 +161,8 @@ impl Health {
         }
     }
 
-    /// Fills the wait for the next check with frequent checks, whose failures don't count. Only the first call has an
-    /// effect, so the container can still become unhealthy.
+    /// Fills the wait for the next check with frequent checks, whose failures don't count. Only the first
+    /// call has an effect, so the container can still become unhealthy.
     pub(crate) fn check_early(&mut self, now: Instant) {
         if self.checks_early {
             return;
@@ -185,8 +185,8 @@ impl Health {
         self.last_result.as_ref()?.as_ref().err().map(String::as_str)
     }
 
-    /// The longest wait that the schedule explains: all intervals until the container would be unhealthy, and the
-    /// timeout of the running check.
+    /// The longest wait that the schedule explains: all intervals until the container would be unhealthy, and
+    /// the timeout of the running check.
     pub(crate) fn max_wait(&self) -> Duration {
         let HealthTiming { interval, timeout, retries, start_period, start_interval } = self.timing;
         let mut wait = interval.saturating_mul(retries);

@@ -116,7 +116,8 @@ pub(super) fn stale_bases(services: &BTreeMap<String, Service>) -> Vec<String> {
     services.values().filter_map(warning).collect()
 }
 
-/// Returns a tag that depends on the build's directory and settings. A later run replaces the image under that tag.
+/// Returns a tag that depends on the build's directory and settings. A later run replaces the image under
+/// that tag.
 fn build_tag(service: &Service) -> String {
     let hash = Sha256::digest(json!([service.build, service.platform]).to_string());
     format!(

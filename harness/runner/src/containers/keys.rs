@@ -1,7 +1,7 @@
 //! Decides what happens to each key of a service.
 //!
-//! This is an allowlist, because the Compose format keeps gaining keys that reach outside a container, such as
-//! `use_api_socket`. A key that isn't listed here is rejected.
+//! This is an allowlist, because the Compose format keeps gaining keys that reach outside a container, such
+//! as `use_api_socket`. A key that isn't listed here is rejected.
 
 use serde_json::{Map, Value, json};
 

@@ -4,10 +4,11 @@
 //! compose.yaml ─ `compose config` ─▶ Project ─ build, pull, copy ─▶ Prepared
 //! ```
 //!
-//! The user's own stack may be running from the same file, and must not be harmed. So the file never reaches the engine
-//! as it is. A [`Project`] keeps only the [keys](keys) that are known to be safe, and `cluster::places::containers`
-//! generates a new Compose model from it. Everything that a run creates has a random label, and is [removed](removal) by
-//! that label. `compose down` is never called, because it deletes volumes by name, whichever project owns them.
+//! The user's own stack may be running from the same file, and must not be harmed. So the file never reaches
+//! the engine as it is. A [`Project`] keeps only the [keys](keys) that are known to be safe, and
+//! `cluster::places::containers` generates a new Compose model from it. Everything that a run creates has a
+//! random label, and is [removed](removal) by that label. `compose down` is never called, because it deletes
+//! volumes by name, whichever project owns them.
 
 mod compose;
 mod contents;

@@ -133,7 +133,8 @@ pub(super) fn apply_choices(
     Ok(())
 }
 
-/// Parses `[SOURCE:]TARGET[:OPTIONS]`. The options `z` and `Z` are dropped, because they relabel the user's files.
+/// Parses `[SOURCE:]TARGET[:OPTIONS]`. The options `z` and `Z` are dropped, because they relabel the user's
+/// files.
 fn from_short_syntax(text: &str) -> Mount {
     let parts: Vec<&str> = text.splitn(3, ':').collect();
     let has = |option| parts.get(2).is_some_and(|options| options.split(',').any(|given| given == option));
@@ -180,7 +181,8 @@ fn from_definition(entry: &Value, definitions: &Value, default_directory: &str) 
     Ok(Mount { access, ..Mount::new(source, target.to_string_lossy().into_owned(), true) })
 }
 
-/// Rejects a source through which a container could reach outside the test. A socket works even if it is read-only.
+/// Rejects a source through which a container could reach outside the test. A socket works even if it is
+/// read-only.
 fn check_path(path: &Path, is_read_only: bool) -> Result<(), String> {
     if HARMLESS_DEVICES.iter().any(|device| path == Path::new(device)) {
         return Ok(());

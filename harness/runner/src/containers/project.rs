@@ -24,8 +24,8 @@ const TOP_LEVEL_KEYS: [&str; 7] =
 /// The maximum number of containers of one-shot services.
 const MAX_ONE_SHOTS: usize = 50;
 
-/// The projects that this process has read, with the contents of their files. A command looks its system up many
-/// times, and Compose can take a second.
+/// The projects that this process has read, with the contents of their files. A command looks its system up
+/// many times, and Compose can take a second.
 static PROJECTS: Mutex<Vec<LoadedProject>> = Mutex::new(Vec::new());
 
 type LoadedProject = (ComposeSource, Vec<Vec<u8>>, Arc<Project>);
@@ -50,8 +50,8 @@ pub(crate) struct Project {
     preparing: Mutex<()>,
 }
 
-/// The parts of a run that need the machine's network or its real user IDs. They are prepared before the harness enters
-/// its namespaces.
+/// The parts of a run that need the machine's network or its real user IDs. They are prepared before the
+/// harness enters its namespaces.
 #[derive(Debug)]
 pub(crate) struct Prepared {
     pub(crate) engine: Engine,
@@ -66,7 +66,8 @@ impl Project {
         Project::read(source, Err, &mut PROJECTS.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
-    /// Reads a project, and only warns about its unsupported parts. The result must never run, so it isn't cached.
+    /// Reads a project, and only warns about its unsupported parts. The result must never run, so it isn't
+    /// cached.
     pub(crate) fn load_for_draft(source: &ComposeSource) -> Result<Arc<Project>, ContainerError> {
         let warn: Reject = |error| {
             tracing::warn!("{error}");
@@ -246,7 +247,8 @@ impl Project {
     }
 }
 
-/// Returns the strings below every `env_file` key. Its value can be a path, a list of paths or a list of mappings.
+/// Returns the strings below every `env_file` key. Its value can be a path, a list of paths or a list of
+/// mappings.
 fn env_files(value: &Value, is_below_key: bool) -> Vec<String> {
     match value {
         Value::String(path) if is_below_key => vec![path.clone()],

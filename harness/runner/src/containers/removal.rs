@@ -1,7 +1,8 @@
 //! Removes everything that a run has created in the container engine.
 //!
-//! Containers belong to the engine, so they would keep running if the harness were killed. Each run therefore starts a
-//! [`Guard`], which removes them as soon as the harness is gone. Only the run's random label selects what is removed.
+//! Containers belong to the engine, so they would keep running if the harness were killed. Each run therefore
+//! starts a [`Guard`], which removes them as soon as the harness is gone. Only the run's random label selects
+//! what is removed.
 
 use std::io::{self, ErrorKind, PipeWriter};
 use std::os::unix::process::CommandExt as _;

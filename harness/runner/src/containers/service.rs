@@ -1,6 +1,7 @@
 //! Reads one service from the output of `compose config`.
 //!
-//! Current versions of Compose print every key in its long syntax. Version 1 leaves many in their short syntax.
+//! Current versions of Compose print every key in its long syntax. Version 1 leaves many in their short
+//! syntax.
 
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;

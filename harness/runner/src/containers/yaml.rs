@@ -43,11 +43,12 @@ pub(super) fn entries(mapping: &Value) -> impl Iterator<Item = (&String, &Value)
     mapping.as_object().into_iter().flatten()
 }
 
-/// Builds a value from the parser's events. The parser's own loader would turn a password such as `0815` into a number,
-/// because version 1 of Compose prints it without quotes.
+/// Builds a value from the parser's events. The parser's own loader would turn a password such as `0815` into
+/// a number, because version 1 of Compose prints it without quotes.
 #[derive(Default)]
 struct Builder {
-    /// The lists and mappings that have not ended, each with its anchor. In a mapping, keys and values alternate.
+    /// The lists and mappings that have not ended, each with its anchor. In a mapping, keys and values
+    /// alternate.
     open: Vec<(usize, Vec<Value>)>,
     anchors: BTreeMap<usize, Value>,
     document: Value,

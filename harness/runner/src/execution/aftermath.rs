@@ -1,8 +1,9 @@
 //! Follows disk faults after their heal, because their effects can come late.
 //!
-//! A server may open its port first, and read its files a second later. Only then does it detect a flipped bit and exit.
-//! The harness then does what an operator would do: it restores the bit and restarts the node, so that the run can go on.
-//! It also corrects the report of the fault, which had no visible effect when it was healed.
+//! A server may open its port first, and read its files a second later. Only then does it detect a flipped
+//! bit and exit. The harness then does what an operator would do: it restores the bit and restarts the node,
+//! so that the run can go on. It also corrects the report of the fault, which had no visible effect when it
+//! was healed.
 
 use std::time::Duration;
 
@@ -56,8 +57,9 @@ impl Aftermath {
         self.restartable.is_empty()
     }
 
-    /// Updates the `reports` of bit flips, and restarts the nodes that have exited because of their disks. Nodes in
-    /// `faulty` have an active fault, and are left alone. Returns the restarted nodes. This call blocks.
+    /// Updates the `reports` of bit flips, and restarts the nodes that have exited because of their disks.
+    /// Nodes in `faulty` have an active fault, and are left alone. Returns the restarted nodes. This call
+    /// blocks.
     pub(super) fn follow(
         &mut self,
         cluster: &mut Cluster,

@@ -1,8 +1,8 @@
 //! The reasons why a run without a contradiction is *unknown*.
 //!
-//! There are two kinds, and a series treats them differently. A run that *tested nothing* says nothing about the system, so
-//! a series tolerates a few. A *suspicious* run saw something that a correct system shouldn't do, but couldn't prove a
-//! violation. One such run keeps its series from being *valid*.
+//! There are two kinds, and a series treats them differently. A run that *tested nothing* says nothing about
+//! the system, so a series tolerates a few. A *suspicious* run saw something that a correct system shouldn't
+//! do, but couldn't prove a violation. One such run keeps its series from being *valid*.
 
 use engine::{Finding, Kind};
 

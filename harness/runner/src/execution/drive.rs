@@ -193,8 +193,8 @@ impl<'a> Drive<'a> {
         self.run(Instant::now(), cancel).await
     }
 
-    /// Reads these keys at every node, and skips a node after `max_failures` failures in a row. All earlier ops must have
-    /// ended, unless the run is cancelled.
+    /// Reads these keys at every node, and skips a node after `max_failures` failures in a row. All earlier
+    /// ops must have ended, unless the run is cancelled.
     pub(crate) async fn read_at_every_node(
         &mut self,
         keys: &[Key],

@@ -1,5 +1,5 @@
-//! Decides whether a fault had an effect. Only the system's own traffic, ops and leaders count, and never the probes of
-//! the harness.
+//! Decides whether a fault had an effect. Only the system's own traffic, ops and leaders count, and never the
+//! probes of the harness.
 
 use std::time::Duration;
 
@@ -63,8 +63,8 @@ impl Player {
 }
 
 impl Symptoms {
-    /// Adds the evidence that traffic gives for a pause that was active from `began` until `now`. Unlike the errors
-    /// of clients, this evidence is tied to the paused nodes, so it counts even if faults overlap.
+    /// Adds the evidence that traffic gives for a pause that was active from `began` until `now`. Unlike the
+    /// errors of clients, this evidence is tied to the paused nodes, so it counts even if faults overlap.
     pub(super) fn add_traffic(
         &mut self,
         paused: &Nodes,
@@ -78,7 +78,8 @@ impl Symptoms {
         }
         let lasted = now.since(began);
         let held_up = traffic.used_within(lasted).find(|link| paused.contains(&link.to));
-        // Nobody sends anything to a worker that polls, so look at what it did before. Its startup doesn't count.
+        // Nobody sends anything to a worker that polls, so look at what it did before. Its startup doesn't
+        // count.
         let recently = (lasted + lasted.max(BUSY_PERIOD)).min(now.since(Time::default()));
         let interrupted = traffic.used_within(recently).find(|link| paused.contains(&link.from));
 

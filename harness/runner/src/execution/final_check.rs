@@ -59,8 +59,8 @@ impl FinalCheck {
             let remarks = std::mem::take(&mut assessment.remarks);
             first_caveat = first_caveat.or(assessment.caveat.take().map(|caveat| caveat.to_string()));
             all_fates = all_fates.or(assessment.fates.take());
-            // A violation after `may_lose_from` may be due to permitted data loss. Check the history before that
-            // point separately, because an earlier violation is a real bug.
+            // A violation after `may_lose_from` may be due to permitted data loss. Check the history before
+            // that point separately, because an earlier violation is a real bug.
             if let (Verdict::Invalid { .. }, Some(from)) = (&assessment.verdict, may_lose_from) {
                 let before = subject.assess(checker, Some(from), &budget);
                 if matches!(before.verdict, Verdict::Invalid { .. }) {
@@ -110,8 +110,8 @@ impl FinalCheck {
 pub(crate) struct Checked {
     /// The verdict of each checker.
     pub(crate) checks: Vec<Check>,
-    /// True if the system was allowed to lose data after some point in the history, and no violation occurred before
-    /// that point. Any later violation may then be due to the permitted data loss.
+    /// True if the system was allowed to lose data after some point in the history, and no violation occurred
+    /// before that point. Any later violation may then be due to the permitted data loss.
     pub(crate) is_excused: bool,
     /// The time that the checkers took.
     pub(crate) took: Duration,
@@ -136,8 +136,8 @@ pub(crate) struct Checked {
 }
 
 impl Checked {
-    /// Merges in the results for keys that were checked separately. To save memory, most keys of a long history are
-    /// checked one at a time and then evicted, so the final check doesn't see them.
+    /// Merges in the results for keys that were checked separately. To save memory, most keys of a long
+    /// history are checked one at a time and then evicted, so the final check doesn't see them.
     fn including(mut self, omitted: Option<Omitted>) -> Checked {
         let Some(Omitted { totals, unproven, caveat, remark, took }) = omitted else { return self };
         self.totals = Some(totals);

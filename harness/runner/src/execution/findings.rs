@@ -66,7 +66,8 @@ pub struct Check {
 }
 
 impl Check {
-    /// The name of the check for lost commits. It needs more than the history, and is listed only if it found one.
+    /// The name of the check for lost commits. It needs more than the history, and is listed only if it found
+    /// one.
     pub const DURABILITY: &str = "durability";
 }
 

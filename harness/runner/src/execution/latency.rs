@@ -1,7 +1,7 @@
 //! A latency histogram in bounded memory.
 //!
-//! Sixteen buckets for each doubling distinguish latencies that differ by about 5 %, from a microsecond to half
-//! a million years, in 8 KiB. A quantile is the upper edge of its bucket, so it is never too low.
+//! Sixteen buckets for each doubling distinguish latencies that differ by about 5 %, from a microsecond to
+//! half a million years, in 8 KiB. A quantile is the upper edge of its bucket, so it is never too low.
 
 use std::time::Duration;
 

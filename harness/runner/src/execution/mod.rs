@@ -1,5 +1,5 @@
-//! The course of a run: clients, faults, and the recorded history. It ends with an [`Outcome`](outcome::Outcome), and
-//! decides no verdict.
+//! The course of a run: clients, faults, and the recorded history. It ends with an
+//! [`Outcome`](outcome::Outcome), and decides no verdict.
 
 mod aftermath;
 mod any_history;

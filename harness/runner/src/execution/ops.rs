@@ -1,13 +1,14 @@
 //! Generates, records and checks the operations of a run's workload.
 //!
-//! Each workload has its own operation and result types, and code that is generic over them is compiled once per
-//! workload. To keep build times down, [`OpsOf`] holds that generic code, and the rest of the runner uses it through
-//! the [`Ops`] trait object. It prefers plain loops, because every iterator adapter would be compiled once per workload.
+//! Each workload has its own operation and result types, and code that is generic over them is compiled once
+//! per workload. To keep build times down, [`OpsOf`] holds that generic code, and the rest of the runner uses
+//! it through the [`Ops`] trait object. It prefers plain loops, because every iterator adapter would be
+//! compiled once per workload.
 //!
-//! The runner gets an operation from [`Ops::next`], has a client execute it, and returns it to [`Ops::end`]. The
-//! invocation is recorded before the client starts, and the outcome after the client finishes. The recorded time
-//! interval therefore always covers the operation's real execution. At the end of the run, [`Ops::check`] passes
-//! the history to the workload's checkers.
+//! The runner gets an operation from [`Ops::next`], has a client execute it, and returns it to [`Ops::end`].
+//! The invocation is recorded before the client starts, and the outcome after the client finishes. The
+//! recorded time interval therefore always covers the operation's real execution. At the end of the run,
+//! [`Ops::check`] passes the history to the workload's checkers.
 
 use std::any::Any;
 use std::path::PathBuf;
@@ -38,13 +39,15 @@ use crate::settings::overrides::ScriptedOp;
 use crate::settings::plan::Plan;
 use crate::settings::secrets::Secrets;
 
-/// A running workload, with its types erased. It generates operations, records their outcomes and checks the history.
+/// A running workload, with its types erased. It generates operations, records their outcomes and checks the
+/// history.
 pub(crate) trait Ops: Send {
-    /// Decides what the clients do next. For a new operation, records the invocation and returns the operation.
+    /// Decides what the clients do next. For a new operation, records the invocation and returns the
+    /// operation.
     fn next(&mut self) -> Result<Turn<Box<dyn AnyOp>>, Error>;
 
-    /// Records the outcome of an operation that a client executed. `invalid` is set if the server sent a response
-    /// that no correct server could send.
+    /// Records the outcome of an operation that a client executed. `invalid` is set if the server sent a
+    /// response that no correct server could send.
     fn end(
         &mut self,
         process: Process,
@@ -62,11 +65,12 @@ pub(crate) trait Ops: Send {
     /// returns nothing, and [`Ops::begin_read_round`] reads nothing.
     fn can_read_keys(&self) -> bool;
 
-    /// Returns the [keys that may have lost a write](Writes::unsettled_keys). These keys must be read again to confirm
-    /// the loss.
+    /// Returns the [keys that may have lost a write](Writes::unsettled_keys). These keys must be read again
+    /// to confirm the loss.
     fn unsettled_keys(&mut self) -> Vec<(Key, Duration)>;
 
-    /// Suspends the workload and starts a [`ReadRound`], which reads these keys. No operation may be in progress.
+    /// Suspends the workload and starts a [`ReadRound`], which reads these keys. No operation may be in
+    /// progress.
     fn begin_read_round(&mut self, keys: &[Key], max_failures: u32);
 
     /// Resumes the workload after a round of reads.
@@ -87,18 +91,19 @@ pub(crate) trait Ops: Send {
     /// True if the final reads should be repeated after killing and restarting all nodes.
     fn outlive_all_nodes(&self) -> bool;
 
-    /// Sets the path of the history file. Operations of a [long history](LongHistory) can then be evicted from memory,
-    /// because they can be read back from the file.
+    /// Sets the path of the history file. Operations of a [long history](LongHistory) can then be evicted
+    /// from memory, because they can be read back from the file.
     fn rely_on_file(&mut self, history: PathBuf);
 
-    /// Starts checking during the run. From now on, each recorded line is also sent to the checkers that can detect a
-    /// violation before the history is complete.
+    /// Starts checking during the run. From now on, each recorded line is also sent to the checkers that can
+    /// detect a violation before the history is complete.
     fn check_online(&mut self, online: &mut OnlineCheck);
 
     /// Checks the whole history.
     ///
-    /// `may_lose_from` and `agreed_from` are line numbers in the history. From `may_lose_from` onward, the system is
-    /// allowed to lose data. After `agreed_from`, the nodes hold the same data and only final reads remain.
+    /// `may_lose_from` and `agreed_from` are line numbers in the history. From `may_lose_from` onward, the
+    /// system is allowed to lose data. After `agreed_from`, the nodes hold the same data and only final reads
+    /// remain.
     fn check(
         self: Box<Self>,
         online: OnlineCheck,
@@ -190,7 +195,8 @@ pub(crate) struct OpsOf<'a, W: Workload> {
     /// The time that a client waits for the outcome of an operation.
     timeout: Duration,
     secrets: Option<Arc<Secrets>>,
-    /// A function that can override the default checkers, together with the workload flags that it takes as input.
+    /// A function that can override the default checkers, together with the workload flags that it takes as
+    /// input.
     other_checker: Option<(OtherChecker<W>, Choice)>,
 }
 
@@ -284,16 +290,16 @@ impl<W: Workload> Ops for OpsOf<'_, W> {
             None => response,
         });
 
-        // Record an invalid response as `info`. For any other response, let the workload adjust the outcome that the
-        // client reported. For example, the lock workload turns a failed release into `info`.
+        // Record an invalid response as `info`. For any other response, let the workload adjust the outcome
+        // that the client reported. For example, the lock workload turns a failed release into `info`.
         let outcome = if let Some(what) = &invalid {
             invalid_outcome(what)
         } else {
             let outcome = outcome.expect("a client records an outcome or returns an error");
             self.workload.taken(&op, outcome, since.elapsed()).map_err(Error::Client)?
         };
-        // `cause` explains why the client reported `fail`. The workload may have changed that outcome to `info` above,
-        // in which case the operation doesn't count as a conflict or a rejection.
+        // `cause` explains why the client reported `fail`. The workload may have changed that outcome to
+        // `info` above, in which case the operation doesn't count as a conflict or a rejection.
         let has_failed = matches!(outcome, Outcome::Fail(_));
         let is_conflict = has_failed && cause == Some(Cause::Conflict);
         let is_refused = match &outcome {
@@ -305,8 +311,8 @@ impl<W: Workload> Ops for OpsOf<'_, W> {
                 .add_doubt(format!("a check in the client failed at the op `{}`: {why}", op.ask().f));
         }
 
-        // Record the outcome. A conflict or a logout affects the process's next operation, so also report those two
-        // events to `self.clients`.
+        // Record the outcome. A conflict or a logout affects the process's next operation, so also report
+        // those two events to `self.clients`.
         let meaning = Meaning { is_write: op.is_write(), is_read: op.is_read(), is_refused };
         let line = self.recorder.complete_as(process, outcome.map(|ret| op.answer(ret)), invalid, meaning)?;
         self.observe(line, outcome.into());

@@ -51,7 +51,8 @@ pub(crate) struct Ending {
     pub(crate) nodes_without_service: nemesis::Nodes,
     /// The nodes that crashed or failed to restart.
     pub(crate) node_failures: Vec<NodeFailure>,
-    /// A node that doesn't start after a power failure. Unlike other failures of nodes, it always makes the run invalid.
+    /// A node that doesn't start after a power failure. Unlike other failures of nodes, it always makes the
+    /// run invalid.
     pub(crate) failed_recovery: Option<NodeFailure>,
     /// Facts that matter only if the run is not valid.
     pub(crate) explanations: Vec<String>,

@@ -151,7 +151,8 @@ impl Played {
         Played { failovers, elections, other_leaders, ends_at_crash, ..Played::default() }
     }
 
-    /// Handles the [late effects](aftermath) of disk faults, and returns the nodes that it has restarted. This call blocks.
+    /// Handles the [late effects](aftermath) of disk faults, and returns the nodes that it has restarted.
+    /// This call blocks.
     pub(super) fn follow_disk_faults(&mut self, cluster: &mut Cluster) -> Result<Nodes, Error> {
         let on_nodes = self.unhealed_faults().filter(|fault| ends_nodes(fault));
         let faulty = on_nodes.flat_map(Fault::nodes).collect();
@@ -232,8 +233,9 @@ fn ends_nodes(fault: &Fault) -> bool {
     matches!(fault, Fault::Membership { .. }) || fault.harm().is_some_and(|(harm, _)| harm.ends_nodes())
 }
 
-/// True if `fault` must wait until the nodes of `healing` have started. Crashes may overlap a startup, but an operator
-/// would delay a planned restart, and damage to a second node could destroy the last copy of some data.
+/// True if `fault` must wait until the nodes of `healing` have started. Crashes may overlap a startup, but an
+/// operator would delay a planned restart, and damage to a second node could destroy the last copy of some
+/// data.
 fn waits_for_heal(fault: &Fault, healing: &Fault) -> bool {
     let is_planned = matches!(fault, Fault::Restart { .. } | Fault::Membership { .. });
     let damages_disk = |fault: &Fault| fault.kind().spec().may_need_repair;
@@ -391,7 +393,8 @@ impl Player {
         self.nemesis.next_turn(self.recorder.schedule_time(), seen, &mut may_begin)
     }
 
-    /// Begins to watch for the moments that the current turn may cause, such as the first line of a restarted node.
+    /// Begins to watch for the moments that the current turn may cause, such as the first line of a restarted
+    /// node.
     fn watch_ahead(&mut self, moments: &mut Moments) -> Result<(), Error> {
         let seen = self.seen();
         self.nemesis.await_due_moments(self.recorder.schedule_time(), &seen);

@@ -1,8 +1,9 @@
 //! Finds the file operations that are rare in a run, so that a fault can hit a node at one of them.
 //!
-//! Nearly all operations append to a log or sync it. A crash at a random one hardly ever interrupts a snapshot or a
-//! compaction. So operations are counted by kind: the call, and the path without its numbers. For example, a sync of
-//! `snap/0007.tmp` has the kind "sync `snap/*.tmp`", which is also how a saved schedule waits for it again.
+//! Nearly all operations append to a log or sync it. A crash at a random one hardly ever interrupts a
+//! snapshot or a compaction. So operations are counted by kind: the call, and the path without its numbers.
+//! For example, a sync of `snap/0007.tmp` has the kind "sync `snap/*.tmp`", which is also how a saved
+//! schedule waits for it again.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -27,7 +28,8 @@ type Counts = BTreeMap<OperationKind, u64>;
 #[derive(Default)]
 pub(super) struct OperationCounter {
     counts: Arc<Mutex<Counts>>,
-    /// The kinds at which a node has been held. Later traps skip them, so that each fault tests something new.
+    /// The kinds at which a node has been held. Later traps skip them, so that each fault tests something
+    /// new.
     caught: Arc<Mutex<BTreeSet<OperationKind>>>,
     /// These see every operation, and never catch one.
     observers: Vec<Trap>,

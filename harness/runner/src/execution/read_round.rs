@@ -1,7 +1,8 @@
 //! A generator that reads some keys once at every node.
 //!
-//! The workload's final reads ask one node per key, which may be a replica that lags. A round asks all of them. It uses
-//! one client slot per node, so no process changes its node, which would break the guarantees of its session.
+//! The workload's final reads ask one node per key, which may be a replica that lags. A round asks all of
+//! them. It uses one client slot per node, so no process changes its node, which would break the guarantees
+//! of its session.
 
 use std::marker::PhantomData;
 
@@ -81,7 +82,8 @@ impl<Op: Clone + Send, Ret> Generator for ReadRound<Op, Ret> {
     type Ret = Ret;
 
     fn next(&mut self, now: Now<'_>) -> Next<Op> {
-        // A read stays in its lane until it succeeds. Its process is not free meanwhile, so it isn't invoked twice.
+        // A read stays in its lane until it succeeds. Its process is not free meanwhile, so it isn't invoked
+        // twice.
         for &process in now.free {
             if let Some(lane) = self.lanes.unfinished(process) {
                 let (key, op) = self.reads[lane.next].clone();

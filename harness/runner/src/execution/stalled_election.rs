@@ -1,11 +1,12 @@
 //! Detects a healthy majority that doesn't elect a leader.
 //!
-//! A consensus protocol promises to replace a failed leader. If its election stalls, for example because the vote splits
-//! again and again, the old leader's return breaks the tie, and the end of the run shows nothing. So some faults of a
-//! chain wait for the whole recovery timeout, and a cluster that has no new leader by then gets a finding.
+//! A consensus protocol promises to replace a failed leader. If its election stalls, for example because the
+//! vote splits again and again, the old leader's return breaks the tie, and the end of the run shows nothing.
+//! So some faults of a chain wait for the whole recovery timeout, and a cluster that has no new leader by
+//! then gets a finding.
 //!
-//! The cluster is only blamed if all nodes were serving when the leader's fault began, no other fault overlapped it, and
-//! no earlier fault could have cost another node its vote.
+//! The cluster is only blamed if all nodes were serving when the leader's fault began, no other fault
+//! overlapped it, and no earlier fault could have cost another node its vote.
 
 use std::time::Duration;
 
@@ -21,7 +22,8 @@ use crate::settings::Settings;
 const MIN_NODES: usize = 3;
 /// A fault outlasts the timeout by this much, because injecting it takes some of its time.
 const MARGIN: Duration = Duration::from_secs(2);
-/// A fault that ends before the timeout gets a note if it lasted this long. Shorter faults often end during an election.
+/// A fault that ends before the timeout gets a note if it lasted this long. Shorter faults often end during
+/// an election.
 const SUSPICIOUS_WAIT: Duration = Duration::from_secs(10);
 
 /// Returns how long an election may take, or `None` if this system doesn't promise one that a run can see.
@@ -36,7 +38,8 @@ pub(super) fn election_timeout(settings: &Settings, system: &dyn System) -> Opti
     Some(failover.max(layout.timeouts.for_recovery()))
 }
 
-/// Lets the steps that take the leader of a fully recovered cluster away wait longer than `timeout` for its successor.
+/// Lets the steps that take the leader of a fully recovered cluster away wait longer than `timeout` for its
+/// successor.
 pub(super) fn outlast_elections(steps: &mut [AnyStep], timeout: Duration) {
     let millis = u64::try_from(timeout.saturating_add(MARGIN).as_millis()).unwrap_or(u64::MAX);
     let mut is_overlapped = false;
@@ -82,7 +85,8 @@ pub(crate) struct ElectionWatch {
     absent_leader: Option<(NodeId, Observation)>,
     /// When the first stalled election timed out, and a sentence about it.
     pub(crate) stalled: Option<(Time, String)>,
-    /// A note about the first long election whose fault ended before the timeout, for example at the time limit.
+    /// A note about the first long election whose fault ended before the timeout, for example at the time
+    /// limit.
     pub(crate) unfinished: Option<String>,
 }
 
@@ -127,8 +131,8 @@ impl ElectionWatch {
         let Some((leader, before)) = self.absent_leader.take() else { return };
         let Some(timeout) = self.timeout else { return };
 
-        // The old leader may have committed the writes that were in flight. Any further write shows that there is a
-        // leader, even if the probes have missed it.
+        // The old leader may have committed the writes that were in flight. Any further write shows that
+        // there is a leader, even if the probes have missed it.
         let has_new_writes = now.successful_writes > before.successful_writes + before.open_ops;
         if has_new_writes || now.leader_changes > before.leader_changes {
             return;

@@ -41,7 +41,8 @@ pub(super) struct Violations {
 }
 
 impl Violations {
-    /// Records the response of `node` to the op `f`, which was invoked at the index `invoked` and ends with `line`.
+    /// Records the response of `node` to the op `f`, which was invoked at the index `invoked` and ends with
+    /// `line`.
     pub(super) fn add(
         &mut self,
         response: &InvalidResponse,

@@ -11,8 +11,10 @@
 //! * `certificate.json`: an order of the ops that explains a valid history;
 //! * `cleanup.json`: the faults and resources that still need to be healed or removed, if any;
 //! * `hosts`, `traffic.pcapng`: the addresses in a private network, and with `--capture` its packets;
-//! * `nodes.log`: the output of all nodes on the clock of the history, with marks for starts, kills and faults;
-//! * `nodes/<node>/`: the output of each node, and if the run was not valid, its data and what power failures left.
+//! * `nodes.log`: the output of all nodes on the clock of the history, with marks for starts, kills and
+//!   faults;
+//! * `nodes/<node>/`: the output of each node, and if the run was not valid, its data and what power failures
+//!   left.
 //!
 //! `OUT/latest` links to the newest run.
 
@@ -169,7 +171,8 @@ impl Folder {
         self.drop_from_nodes(&["data", "tmp", AFTER_POWER])
     }
 
-    /// Deletes the data of all nodes, but not the record of their power failures. Notes on a finding refer to that record.
+    /// Deletes the data of all nodes, but not the record of their power failures. Notes on a finding refer to
+    /// that record.
     pub(crate) fn drop_data_except_power_failures(&self) -> Result<(), Error> {
         self.drop_from_nodes(&["data", "tmp"])
     }

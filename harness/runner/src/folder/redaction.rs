@@ -1,8 +1,8 @@
 //! Makes the files that other programs have written into a run directory safe to upload.
 //!
-//! Nodes and commands write straight to their output files, because a pipe would change their timing and could lose
-//! their last words. So these files are redacted when the run ends. Data, configuration and captured packets must stay
-//! intact, so they become private instead.
+//! Nodes and commands write straight to their output files, because a pipe would change their timing and
+//! could lose their last words. So these files are redacted when the run ends. Data, configuration and
+//! captured packets must stay intact, so they become private instead.
 
 use std::fs::{self, File, Permissions};
 use std::io::{self, BufRead as _, BufReader, BufWriter, Read as _, Write as _};

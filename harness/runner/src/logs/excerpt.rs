@@ -1,7 +1,8 @@
 //! Chooses the lines of `nodes.log` that the HTML report shows.
 //!
-//! If the main finding has a time, the lines are from before it and from shortly after it. Otherwise they are from the whole
-//! run. If a node has more lines than its share, it keeps those that are nearest to a mark, a reported line or the finding.
+//! If the main finding has a time, the lines are from before it and from shortly after it. Otherwise they are
+//! from the whole run. If a node has more lines than its share, it keeps those that are nearest to a mark, a
+//! reported line or the finding.
 
 use std::collections::{BTreeMap, BinaryHeap};
 use std::fs::File;
@@ -22,7 +23,8 @@ const MAX_MARKS: usize = 300;
 const MAX_TEXT: usize = 400;
 /// How much is shown before the first fault and after the finding, in seconds.
 const MARGIN: f64 = 2.0;
-/// Each further line that a node prints at one time counts as this much farther away, so that no burst takes all the room.
+/// Each further line that a node prints at one time counts as this much farther away, so that no burst takes
+/// all the room.
 const BURST_PENALTY: f64 = 0.005;
 
 /// A line, ordered so that the first one to drop is the greatest.
@@ -68,7 +70,8 @@ impl Focus {
     }
 }
 
-/// Returns the lines for the report of a run, in the order of time. There are none if the directory has no logs.
+/// Returns the lines for the report of a run, in the order of time. There are none if the directory has no
+/// logs.
 pub(crate) fn excerpt(folder: &Path, focus: Option<Focus>, story: &[StoryEvent]) -> Vec<LogLine> {
     let path = folder.join(FILE);
     match focus {

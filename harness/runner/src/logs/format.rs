@@ -62,7 +62,8 @@ pub(super) fn without_cut_word(mut line: String) -> String {
     line
 }
 
-/// Reads up to [`MAX_LINE`] bytes of the next line into `line`. Returns the length of the whole line, or 0 at the end.
+/// Reads up to [`MAX_LINE`] bytes of the next line into `line`. Returns the length of the whole line, or 0 at
+/// the end.
 pub(super) fn read_line(from: &mut impl BufRead, line: &mut Vec<u8>) -> io::Result<u64> {
     line.clear();
     let mut length = from.by_ref().take(MAX_LINE as u64).read_until(b'\n', line)?;

@@ -1,7 +1,7 @@
 //! Recognizes hundreds of IDs in a line of text in one pass.
 //!
-//! A *distinctive* ID, such as a UUID, matches wherever it is a whole word. Any other ID needs a label in front of it:
-//! order 6 matches `order_id=6`, `order #6` and `/orders/6`, but not `took 6 ms` or `user_id=6`.
+//! A *distinctive* ID, such as a UUID, matches wherever it is a whole word. Any other ID needs a label in
+//! front of it: order 6 matches `order_id=6`, `order #6` and `/orders/6`, but not `took 6 ms` or `user_id=6`.
 
 use std::collections::HashMap;
 use std::ops::Range;
@@ -91,7 +91,8 @@ fn ends_with_label(text: &str, labels: &[String]) -> bool {
     labels.iter().any(|known| *known == label || Some(known.as_str()) == singular)
 }
 
-/// Returns the owner of a bare `id` that follows this text: `user` for `user `, `user created ` and `{"user":{"age":3,"`.
+/// Returns the owner of a bare `id` that follows this text: `user` for `user `, `user created ` and
+/// `{"user":{"age":3,"`.
 fn owner(text: &str) -> Option<String> {
     let mut depth = 0;
     let object_start = text.rfind(|letter: char| {

@@ -1,7 +1,8 @@
 //! Finds the lines of the nodes' output that mention certain IDs.
 //!
-//! This reads the original files, because `nodes.log` omits most of a flood. Memory stays bounded because only a few
-//! lines of each *shape* are kept. Lines have the same shape if they differ only in their IDs and numbers.
+//! This reads the original files, because `nodes.log` omits most of a flood. Memory stays bounded because
+//! only a few lines of each *shape* are kept. Lines have the same shape if they differ only in their IDs and
+//! numbers.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -52,7 +53,8 @@ pub(crate) struct Output<'a> {
 }
 
 impl Output<'_> {
-    /// Returns the lines for each of the matcher's IDs within that ID's period, and whether all output was searched.
+    /// Returns the lines for each of the matcher's IDs within that ID's period, and whether all output was
+    /// searched.
     pub(crate) fn search(&self, matcher: &IdMatcher, periods: &[Range<Duration>]) -> (Vec<Mentions>, bool) {
         let mut found = periods.iter().map(|_| Mentions::default()).collect_vec();
         let mut is_complete = true;

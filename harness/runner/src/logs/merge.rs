@@ -1,7 +1,8 @@
 //! Writes `nodes.log`, and searches the lines for those that are reported.
 //!
-//! What a file has grown by between two looks is a *chunk*. If all chunks together exceed a budget, each is cut at the
-//! same length, the largest that fits. So a flood loses most of its lines, while quiet nodes and quiet times keep all.
+//! What a file has grown by between two looks is a *chunk*. If all chunks together exceed a budget, each is
+//! cut at the same length, the largest that fits. So a flood loses most of its lines, while quiet nodes and
+//! quiet times keep all.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -21,7 +22,8 @@ const COPIED: u64 = 32 << 20;
 const SEARCHED: u64 = 256 << 20;
 /// A long run searches more, because output that wasn't searched can make its verdict *unknown*.
 const SEARCHED_PER_SECOND: u64 = 1 << 20;
-/// Times and escapes make lines longer. At so many times the budget, the file takes only marks and reported lines.
+/// Times and escapes make lines longer. At so many times the budget, the file takes only marks and reported
+/// lines.
 const MAX_EXPANSION: u64 = 2;
 /// So many reported lines of each kind are copied even from a flood.
 const ALWAYS_COPIED: u64 = 10;

@@ -1,8 +1,9 @@
 //! The output of all nodes on the clock of the run.
 //!
-//! Nodes write to files of their own, and their timestamps have many formats, a wrong clock, or are missing. So while the
-//! run lasts, a [`Follower`] notes only how long each file is at which time. That costs the same however much a node
-//! prints. Afterwards, a [`Merge`] gives each line the time at which its first byte was seen, and writes `nodes.log`:
+//! Nodes write to files of their own, and their timestamps have many formats, a wrong clock, or are missing.
+//! So while the run lasts, a [`Follower`] notes only how long each file is at which time. That costs the same
+//! however much a node prints. Afterwards, a [`Merge`] gives each line the time at which its first byte was
+//! seen, and writes `nodes.log`:
 //!
 //! ```text
 //!     7.575 -   * fault: kill n1

@@ -1,4 +1,5 @@
-//! Quotes what a program has printed before it ended. Only the two ends of a file are read, however long it is.
+//! Quotes what a program has printed before it ended. Only the two ends of a file are read, however long it
+//! is.
 
 use std::fmt;
 use std::fs::File;
@@ -63,8 +64,8 @@ impl fmt::Display for LastWords {
     }
 }
 
-/// The first and the last lines of a file, and a fatal line between them. Programs print the reason why they end before a
-/// stack trace or a usage text, or after everything else.
+/// The first and the last lines of a file, and a fatal line between them. Programs print the reason why they
+/// end before a stack trace or a usage text, or after everything else.
 ///
 /// The output passes through `redact` before any line is shortened, so that it sees whole secrets.
 pub(crate) fn excerpt(path: &Path, redact: impl Fn(&str) -> String) -> String {

@@ -70,8 +70,8 @@ impl LogReport {
         }
     }
 
-    /// Counts a line if it is to be reported, and returns how many of its kind there are now. Without `patterns`, its level
-    /// decides. Only the quote is redacted, so that a secret can't hide a finding.
+    /// Counts a line if it is to be reported, and returns how many of its kind there are now. Without
+    /// `patterns`, its level decides. Only the quote is redacted, so that a secret can't hide a finding.
     pub(super) fn search(
         &mut self,
         node: NodeId,

@@ -154,13 +154,14 @@ pub struct Results {
     pub checker_gave_up: bool,
     /// A sentence that describes the service that was still unavailable at the end of the run.
     pub outage: Option<String>,
-    /// The nodes at which several reads or ops were tried and none succeeded. The verdict says nothing about their data.
+    /// The nodes at which several reads or ops were tried and none succeeded. The verdict says nothing about
+    /// their data.
     pub nodes_without_service: Nodes,
     /// The error, if one of the harness's own disks or links failed. The system is not to blame for the
     /// consequences.
     pub harness_failure: Option<String>,
-    /// All bugs that the run has found, the most serious first. A crash, a failed restart and a cluster that doesn't
-    /// recover are listed even if they leave the verdict *unknown*.
+    /// All bugs that the run has found, the most serious first. A crash, a failed restart and a cluster that
+    /// doesn't recover are listed even if they leave the verdict *unknown*.
     pub findings: Vec<Finding>,
     /// The other reasons why the run can't be *valid*.
     pub doubts: Vec<Finding>,

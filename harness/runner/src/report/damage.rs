@@ -9,7 +9,8 @@ use crate::cluster::disks::PowerLoss;
 use crate::report::findings::Timeline;
 
 impl Timeline<'_> {
-    /// Returns messages about the damage that may have caused a finding, which faults between these times can explain.
+    /// Returns messages about the damage that may have caused a finding, which faults between these times can
+    /// explain.
     pub(super) fn damage(&self, finding: &Finding, from: Duration, to: Duration) -> Vec<String> {
         let mut messages: Vec<String> =
             self.suspect_losses(finding, from, to).into_iter().map(|loss| self.describe_loss(loss)).collect();

@@ -98,7 +98,8 @@ fn marks_of_processes(lines: &[NemesisOp]) -> Vec<Mark> {
                 format!("process {} exited ({})", process["pid"], process["status"].as_str()?),
             )
         }));
-        // A heal is recorded when the node answers, which is after its first lines. The line before is the request.
+        // A heal is recorded when the node answers, which is after its first lines. The line before is the
+        // request.
         let request = lines[..place].iter().rfind(|earlier| earlier.f == line.f).unwrap_or(line);
         let time = if each("deaths").next().is_some() { line.time } else { request.time };
         let started = |process: &Value| mark(time, process, format!("process {} started", process["pid"]));

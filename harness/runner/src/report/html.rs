@@ -18,8 +18,8 @@ use crate::folder::{Folder, RunSetup};
 use crate::logs::{self, Focus};
 use crate::settings::Settings;
 
-/// Renders the report of the run in this directory, after its history was checked again. `summary` has the verdict and
-/// the remarks of that check.
+/// Renders the report of the run in this directory, after its history was checked again. `summary` has the
+/// verdict and the remarks of that check.
 ///
 /// Returns `None` unless the directory has the results of a real run.
 pub fn html_of_stored_run(

@@ -1,7 +1,7 @@
 //! Turns the violated invariants of a system file into findings, and explains them.
 //!
-//! The explanation answers what a user asks first: when did the invariant fail, which operations came just before, and
-//! did the system repair the damage?
+//! The explanation answers what a user asks first: when did the invariant fail, which operations came just
+//! before, and did the system repair the damage?
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -26,7 +26,8 @@ const MAX_OPS: usize = 5;
 const MAX_VALUE: usize = 44;
 /// A summary cuts the rows of a figure after this many characters.
 const MAX_ROW: usize = 98;
-/// All stories of a run together search at most this much output. Each violation and node gets an equal share.
+/// All stories of a run together search at most this much output. Each violation and node gets an equal
+/// share.
 const MAX_SEARCHED_BYTES: u64 = 2 << 30;
 
 /// The results of all invariants of a run.
@@ -34,7 +35,8 @@ pub(super) struct Invariants<'a> {
     pub(super) results: &'a [application::Finding],
     /// The record of each query, by the name of its invariant.
     pub(super) queries: &'a BTreeMap<String, QueryRecord>,
-    /// The index of the check that has read the results, and its witness. That shows only the first violation.
+    /// The index of the check that has read the results, and its witness. That shows only the first
+    /// violation.
     pub(super) check: usize,
     pub(super) witness: &'a Witness,
     pub(super) layout: &'a Layout,
@@ -56,7 +58,8 @@ impl Timeline<'_> {
             let mut finding = Finding::new(Kind::Invariant, signature, format!("\"{name}\": {reason}"));
             finding.former_signatures.push(format!("history: {}", application::NAME));
 
-            // An invariant may name either line of an operation. The witness adds those that have the values of a row.
+            // An invariant may name either line of an operation. The witness adds those that have the values
+            // of a row.
             let is_first = findings.is_empty();
             let mut indexes = violation.ops.clone();
             if is_first {
@@ -111,8 +114,8 @@ impl Timeline<'_> {
         let mut involved = finding.ops.clone();
         if let Some(Explanation { story, sentences, names_request, ops }) = explanation {
             if names_request {
-                // A crowded summary gives each entry one row, and its spare rows to the first entries. Joining the
-                // details leaves room for the whole sentence about the request.
+                // A crowded summary gives each entry one row, and its spare rows to the first entries.
+                // Joining the details leaves room for the whole sentence about the request.
                 let details = synopsis.sentences.join(" ");
                 synopsis.sentences = sentences;
                 synopsis.sentences.push(details);
@@ -230,7 +233,8 @@ fn last_writes<O: Operation>(history: &History<O, O::Ret>, before: Moment) -> Ve
     earlier.filter(|op| op.op.is_write() && !op.failed()).tail(MAX_OPS).collect()
 }
 
-/// Returns, for example, `book {"seat":7} → ok {"id":3}`. Shortens the request so that the outcome fits into `width`.
+/// Returns, for example, `book {"seat":7} → ok {"id":3}`. Shortens the request so that the outcome fits into
+/// `width`.
 fn describe<O: Operation>(op: &Attempt<O, O::Ret>, width: usize) -> String {
     let asked = op.op.ask();
     let (outcome, result) = outcome_and_result(op);

@@ -72,8 +72,8 @@ impl Facts<'_> {
         let untested = self.untested();
         let mut doubts = self.doubts(&untested, !contradictions.is_empty());
 
-        // A system that keeps its data in memory may lose it when all copies are killed. That exempts only the history:
-        // an invalid response, or a line in a log, is still a violation.
+        // A system that keeps its data in memory may lose it when all copies are killed. That exempts only
+        // the history: an invalid response, or a line in a log, is still a violation.
         if let Some((exemption, _)) = &ending.played.excuse
             && let Some(first) = contradictions.first()
             && checked.is_excused
@@ -130,8 +130,8 @@ impl Facts<'_> {
         };
         sentences.retain(|sentence| verdict == Invalid && Some(sentence) != reason.as_ref());
 
-        // A node that is down explains why reads fail, or why the nodes can't be compared. The other doubts must stay,
-        // so that ignoring the crash doesn't hide them.
+        // A node that is down explains why reads fail, or why the nodes can't be compared. The other doubts
+        // must stay, so that ignoring the crash doesn't hide them.
         if failures.iter().any(|failure| failure.signature != NO_LEADER) || ending.failed_recovery.is_some() {
             doubts.retain(|doubt| !doubt.reason.follows_from_outage());
         }
@@ -312,7 +312,8 @@ impl Facts<'_> {
             let has_undecided_invariant = checked.invariants.iter().any(|one| one.verdict == Ruling::Unknown);
             let reason =
                 if has_undecided_invariant { Reason::InvariantUndecided } else { Reason::ResultsUnchecked };
-            // A checker can't say much about a history without operations, and that is no reason for suspicion.
+            // A checker can't say much about a history without operations, and that is no reason for
+            // suspicion.
             if checked.unproven.is_none() || has_undecided_invariant {
                 add(reason, &mut checked.caveat.iter().cloned());
             }
@@ -323,7 +324,8 @@ impl Facts<'_> {
 
 /// Keeps one finding for each bug, and gives it the names of its duplicates.
 ///
-/// A crash duplicates a failed restart with the same error, because a node may or may not respond before it exits.
+/// A crash duplicates a failed restart with the same error, because a node may or may not respond before it
+/// exits.
 fn merge_duplicates(findings: Vec<CheckFinding>, roles: &Roles) -> Vec<CheckFinding> {
     let all = findings.iter().map(|(finding, _)| finding);
     let restarts = all.filter(|finding| finding.kind == Kind::Restart).cloned().collect_vec();

@@ -1,7 +1,8 @@
 //! Renames the findings that follow damage which many systems don't promise to survive.
 //!
-//! A system without checksums serves wrong data after a flipped bit, and a system that relies on ext4 loses files in
-//! the `posix` crash model. If these findings had the usual names, ignoring them would also hide ordinary bugs.
+//! A system without checksums serves wrong data after a flipped bit, and a system that relies on ext4 loses
+//! files in the `posix` crash model. If these findings had the usual names, ignoring them would also hide
+//! ordinary bugs.
 //!
 //! One run can't prove that the damage caused a finding, so the name only says that the damage came first. An
 //! ordinary bug still gets its plain name in the runs without such damage.
@@ -46,8 +47,9 @@ impl Timeline<'_> {
 
     /// True if a node read a flipped bit before the finding.
     ///
-    /// If the node exits, the harness restores the bit, which then can't explain wrong data. It can still explain a
-    /// crash, because the node may have made the damage permanent, for example by truncating its log at that bit.
+    /// If the node exits, the harness restores the bit, which then can't explain wrong data. It can still
+    /// explain a crash, because the node may have made the damage permanent, for example by truncating its
+    /// log at that bit.
     fn follows_flipped_bit(&self, finding: &Finding) -> bool {
         self.played.faults.iter().any(|report| {
             let Fault::BitFlip { nodes } = &report.fault else { return false };
@@ -77,7 +79,8 @@ fn detected_by(finding: &Finding) -> Duration {
     finding.at_millis.map_or(Duration::MAX, |millis| Duration::from_millis(millis.saturating_add(1)))
 }
 
-/// True if damage on this node can explain the finding. A crash is only blamed on the crashed node's own disk.
+/// True if damage on this node can explain the finding. A crash is only blamed on the crashed node's own
+/// disk.
 fn can_cause(node: NodeId, finding: &Finding) -> bool {
     !is_exit(finding) || finding.nodes.contains(&node.to_string())
 }

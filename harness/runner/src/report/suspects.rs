@@ -1,7 +1,7 @@
 //! Keeps a report from blaming a fault for a finding, and also saying that the fault was not tried.
 //!
-//! A fault counts only with direct evidence of its effect. For example, a power failure must lose data. But one that loses
-//! nothing still kills its node, and that may be what causes a finding.
+//! A fault counts only with direct evidence of its effect. For example, a power failure must lose data. But
+//! one that loses nothing still kills its node, and that may be what causes a finding.
 
 use engine::{Coverage, Finding};
 use itertools::Itertools as _;
@@ -11,7 +11,8 @@ use super::findings::CheckFinding;
 use crate::execution::findings::Untested;
 use crate::execution::play::Played;
 
-/// Counts each fault as tested that a finding names as a possible cause, or that an interruption has cut short.
+/// Counts each fault as tested that a finding names as a possible cause, or that an interruption has cut
+/// short.
 pub(super) fn count_as_tried(
     findings: &[CheckFinding],
     roles: &Roles,
@@ -47,7 +48,8 @@ pub(super) fn count_as_tried(
             continue;
         }
         count(report.fault.kind().name(), &report.fault.nodes());
-        // Only a restart is an effect for certain. Any other fault may have had nothing to do with the finding.
+        // Only a restart is an effect for certain. Any other fault may have had nothing to do with the
+        // finding.
         if report.fault.restarts_nodes() {
             let because = format!("a finding followed the restart, although {}", report.because);
             report.set_effect(Effect::Observed(because));

@@ -57,7 +57,8 @@ pub struct Layout {
     pub(crate) ops: Arc<Ops>,
     /// The secret values that must not be recorded.
     pub(crate) secrets: Arc<Secrets>,
-    /// False if the system file has ops that write, but no invariant that knows which writes were acknowledged.
+    /// False if the system file has ops that write, but no invariant that knows which writes were
+    /// acknowledged.
     pub(crate) can_check_durability: bool,
     pub(crate) has_deadlines: bool,
     /// The requirement of each invariant in the system file, by name.
@@ -131,12 +132,14 @@ impl Layout {
         self.containers.as_ref().map(|deployment| deployment.project.paths()).unwrap_or_default()
     }
 
-    /// Returns the name of each invariant of the system file, and what it requires, including its query or command.
+    /// Returns the name of each invariant of the system file, and what it requires, including its query or
+    /// command.
     pub fn requirements(&self) -> impl Iterator<Item = (&str, &str)> {
         self.requirements.iter().map(|(name, requirement)| (name.as_str(), requirement.as_str()))
     }
 
-    /// Returns the directory into which a run has unpacked the scripts of this node, if it is a catalog system.
+    /// Returns the directory into which a run has unpacked the scripts of this node, if it is a catalog
+    /// system.
     pub fn unpacked_scripts(&self, node: NodeId, run: &Path) -> Option<PathBuf> {
         let files = self.start_files.get(&node)?;
         matches!(files, Files::BuiltIn { .. }).then(|| files.folder(run))

@@ -1,8 +1,9 @@
 //! All that decides a run.
 //!
-//! The user's choices come as a [`Plan`] and its [`Overrides`], which are two types only because `Plan` is released and can
-//! get no new field. The system adds its [`Layout`]. [`Settings`] joins the three once, and all later steps read that. A
-//! new flag is a field of `Overrides`; a new key of system files is a field of `Layout`.
+//! The user's choices come as a [`Plan`] and its [`Overrides`], which are two types only because `Plan` is
+//! released and can get no new field. The system adds its [`Layout`]. [`Settings`] joins the three once, and
+//! all later steps read that. A new flag is a field of `Overrides`; a new key of system files is a field of
+//! `Layout`.
 
 pub(crate) mod layout;
 pub(crate) mod overrides;

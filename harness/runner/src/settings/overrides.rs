@@ -52,13 +52,15 @@ pub struct Overrides {
     pub password: Option<Password>,
     /// Whether the run uses virtual time. It must then execute inside a [machine](crate::virtual_time).
     pub is_virtual: bool,
-    /// The result of [`System::prepare`](crate::system::System::prepare) in a parent process. This run then builds nothing.
+    /// The result of [`System::prepare`](crate::system::System::prepare) in a parent process. This run then
+    /// builds nothing.
     pub images: BTreeMap<String, String>,
     /// A fixed list of ops for clients to invoke, instead of generated ops.
     pub script: Option<Vec<ScriptedOp>>,
     /// The time to add to the deadline of each invariant that has `eventually`.
     pub catch_up_time: std::time::Duration,
-    /// Whether a crash, a failed restart or a cluster that doesn't recover makes the run *invalid* instead of *unknown*.
+    /// Whether a crash, a failed restart or a cluster that doesn't recover makes the run *invalid* instead of
+    /// *unknown*.
     pub fails_on_crash: bool,
     /// The content of `case.json`, which the run saves in its directory before it starts any node.
     pub case_file: Option<String>,

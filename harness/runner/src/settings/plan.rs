@@ -18,7 +18,8 @@ pub struct Plan {
     pub system: String,
     /// The workload of the clients, unless [`Overrides`](crate::Overrides) name one.
     pub workload: workload::Name,
-    /// The built-in kinds of fault that are injected at random, unless [`Overrides`](crate::Overrides) name faults.
+    /// The built-in kinds of fault that are injected at random, unless [`Overrides`](crate::Overrides) name
+    /// faults.
     pub nemesis: Kinds,
     /// Faults at fixed times, instead of random ones.
     pub schedule: Option<Schedule>,

@@ -1,8 +1,8 @@
 //! The catalog of third-party and example systems, such as etcd and Redis.
 //!
-//! Each entry is an ordinary system file with its scripts, embedded in the binary. Entries only use features that are
-//! available to any system file, so a user can unpack one and adapt it. The servers themselves must be installed
-//! separately.
+//! Each entry is an ordinary system file with its scripts, embedded in the binary. Entries only use features
+//! that are available to any system file, so a user can unpack one and adapt it. The servers themselves must
+//! be installed separately.
 //!
 //! To add a system, create a directory in `harness/runner/catalogue`, and add a line to `ENTRIES`.
 
@@ -32,7 +32,8 @@ macro_rules! entry {
     };
 }
 
-/// Embeds files from the Python package. Each path starts with the package's directory, `distributed_harness/`.
+/// Embeds files from the Python package. Each path starts with the package's directory,
+/// `distributed_harness/`.
 macro_rules! python_files {
     ($($file:literal),+) => {
         &[$((
@@ -125,8 +126,8 @@ impl Entry {
     pub fn unpack(&self, directory: &Path) -> io::Result<()> {
         fs::create_dir_all(directory)?;
         let mut files = self.files.to_vec();
-        // Copy the Python package next to the scripts, where Python looks first. The user then doesn't have to
-        // install the package, and its version always matches the scripts.
+        // Copy the Python package next to the scripts, where Python looks first. The user then doesn't have
+        // to install the package, and its version always matches the scripts.
         if self.imports_python_package() {
             fs::create_dir_all(directory.join("distributed_harness"))?;
             files.extend(PYTHON_PACKAGE);
@@ -164,7 +165,8 @@ mod tests {
         }
     }
 
-    /// The entry's own system file doesn't need this script, but system files that were written for 0.1.4 run it.
+    /// The entry's own system file doesn't need this script, but system files that were written for 0.1.4 run
+    /// it.
     #[test]
     fn booking_includes_the_script_that_checks_confirmed_bookings() {
         let directory = tempfile::tempdir().unwrap();

@@ -1,7 +1,9 @@
-//! Saves the user's system file with a run, so that the run can still be understood after the file has changed.
+//! Saves the user's system file with a run, so that the run can still be understood after the file has
+//! changed.
 //!
-//! Run directories get attached to bug reports, so the copy must not have secrets. It is written from the parsed file,
-//! because a comment can hide a password too. A value that is redacted by mistake only makes the copy less useful.
+//! Run directories get attached to bug reports, so the copy must not have secrets. It is written from the
+//! parsed file, because a comment can hide a password too. A value that is redacted by mistake only makes the
+//! copy less useful.
 
 use std::path::Path;
 

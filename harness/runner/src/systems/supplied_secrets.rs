@@ -40,7 +40,8 @@ pub(crate) fn learn(plan: &Plan, layout: &Layout) {
         });
     }
     if is_file(&plan.system) || plan.bin.is_some() {
-        // The user's programs inherit these variables. Most are unrelated to the test, so short values don't count.
+        // The user's programs inherit these variables. Most are unrelated to the test, so short values don't
+        // count.
         for (name, value) in env::vars_os().filter(|(_, value)| value.len() >= 8) {
             classifier.scan_value(&name.to_string_lossy(), &value.to_string_lossy());
         }
@@ -75,11 +76,13 @@ fn scan_files(mut pending: Vec<PathBuf>, system: &Path, classifier: &mut Classif
     }
 }
 
-/// Returns the paths that the words of a text may stand for. Commands run in the directory of the system file.
+/// Returns the paths that the words of a text may stand for. Commands run in the directory of the system
+/// file.
 fn named_files(text: &str, system: &Path) -> impl Iterator<Item = PathBuf> {
     let lines = text.lines().filter(|line| !line.trim_start().starts_with('#'));
     let words = lines
         .flat_map(|line| line.split(|letter: char| !letter.is_alphanumeric() && !"._-/".contains(letter)));
-    // A leading slash often follows a variable, as in `"$DIR"/lib.sh`. Installed software isn't worth scanning.
+    // A leading slash often follows a variable, as in `"$DIR"/lib.sh`. Installed software isn't worth
+    // scanning.
     words.filter(|word| word.len() > 2).map(|word| system.with_file_name(word.trim_start_matches('/')))
 }

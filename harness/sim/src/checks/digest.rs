@@ -3,8 +3,8 @@
 //! Two runs with the same seed must be identical. Comparing digests checks this, and is cheap enough for
 //! every run. To locate a difference, compare traces.
 //!
-//! The digest is the same in every build and on every machine, which the standard library does not promise for its
-//! hashers: numbers are hashed by value, and lengths are 64 bits wide.
+//! The digest is the same in every build and on every machine, which the standard library does not promise
+//! for its hashers: numbers are hashed by value, and lengths are 64 bits wide.
 
 use std::fmt;
 use std::hash::Hasher;

@@ -5,11 +5,11 @@
 //! node. So the first execution of an entry is the reference for all later executions, including those after
 //! a restart.
 //!
-//! * After each entry: a *chain*, which is a hash of the previous chain, the entry and its result. Its cost is
-//!   proportional to the length of the entry. Two nodes with the same chain executed the same entries with the same
-//!   results.
-//! * After every [`INTERVAL`] entries, at each snapshot, and at the end of the run: a hash of the state machine and the
-//!   sessions. A state can be wrong before any reply shows it.
+//! * After each entry: a *chain*, which is a hash of the previous chain, the entry and its result. Its cost
+//!   is proportional to the length of the entry. Two nodes with the same chain executed the same entries with
+//!   the same results.
+//! * After every [`INTERVAL`] entries, at each snapshot, and at the end of the run: a hash of the state
+//!   machine and the sessions. A state can be wrong before any reply shows it.
 //! * Each request is executed by only one entry. A membership entry counts regardless of its result, because
 //!   the change takes effect when the entry is appended.
 //!

@@ -1,4 +1,5 @@
-//! The failed checks of a run. A run stops at the first violated invariant, but several final checks can fail.
+//! The failed checks of a run. A run stops at the first violated invariant, but several final checks can
+//! fail.
 
 use super::outcome::{Reason, RunOutcome};
 use crate::panics::Panic;
@@ -29,7 +30,8 @@ impl Failure {
         Failure { outcome: RunOutcome::Panicked(format!("{details} ({rule})")), reason: Reason::Audit(rule) }
     }
 
-    /// Returns a name that is the same for all runs that failed in this way, such as `invariant: log matching`.
+    /// Returns a name that is the same for all runs that failed in this way, such as
+    /// `invariant: log matching`.
     pub fn signature(&self) -> String {
         self.reason.signature(self.outcome.kind())
     }

@@ -1,4 +1,5 @@
-//! Checks a node after every step: the invariants of the protocol, the reads it answers, and the entries it executes.
+//! Checks a node after every step: the invariants of the protocol, the reads it answers, and the entries it
+//! executes.
 
 use std::hash::Hash;
 

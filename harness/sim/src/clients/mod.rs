@@ -2,11 +2,12 @@
 //!
 //! As in real runs, [`ClientSlots`] decides when each client acts and which node it talks to.
 //!
-//! A call to a paused node waits in the node's queue. A call to a node without a process is refused, and certainly has
-//! no effect. When a process ends, its clients notice it a moment later, after the replies in flight have arrived.
+//! A call to a paused node waits in the node's queue. A call to a node without a process is refused, and
+//! certainly has no effect. When a process ends, its clients notice it a moment later, after the replies in
+//! flight have arrived.
 //!
-//! In some runs, clients have sessions, and repeat requests with an unknown outcome, see [`request`]. Only the reply to
-//! the last attempt counts, as for a client that has closed the connection to the previous node.
+//! In some runs, clients have sessions, and repeat requests with an unknown outcome, see [`request`]. Only
+//! the reply to the last attempt counts, as for a client that has closed the connection to the previous node.
 
 pub(crate) mod cache;
 pub(crate) mod event_store;

@@ -1,7 +1,7 @@
 //! Generates, records and checks the operations of a simulated workload.
 //!
-//! Each workload has its own operation and result types. This module hides them behind two traits, so that the rest
-//! of the simulator is compiled once per system instead of once per workload:
+//! Each workload has its own operation and result types. This module hides them behind two traits, so that
+//! the rest of the simulator is compiled once per system instead of once per workload:
 //!
 //! - [`Ops`] turns each operation into one or more calls to a node, and interprets the replies.
 //! - [`ClientHistory`] records the invocations and outcomes, and checks them at the end of the run.
@@ -26,10 +26,11 @@ use crate::clients::Counts;
 use crate::shrink::recorded_ops::{ReplayOp, record};
 use crate::system::{Machine, Next, QueryOf, ReplyOf, Responder, Simulated};
 
-/// The step limit for checking one history. This many steps take about half a minute on a laptop. Unlike a time
-/// limit, a step limit gives the same result on any machine.
+/// The step limit for checking one history. This many steps take about half a minute on a laptop. Unlike a
+/// time limit, a step limit gives the same result on any machine.
 const CHECK_STEPS: u64 = 50_000_000;
-/// The memory limit for checking one history, in bytes. It is low because every core may be running a checker.
+/// The memory limit for checking one history, in bytes. It is low because every core may be running a
+/// checker.
 const CHECK_MEMORY: usize = 256 << 20;
 
 const WELL_FORMED: &str = "a recorded history is well formed";
@@ -39,13 +40,15 @@ pub(crate) type OpSource<O> = Box<dyn Generator<Op = O, Ret = <O as Operation>::
 
 /// Drives the operations of all simulated clients. Each client process has at most one operation in progress.
 pub(crate) trait Ops<M: Machine> {
-    /// Decides what the clients do next. For a new operation, records the invocation and returns its first call.
+    /// Decides what the clients do next. For a new operation, records the invocation and returns its first
+    /// call.
     fn next(&mut self, time: u64) -> Turn<Call<M::Query>>;
 
     /// Returns the most recent operation of a process.
     fn op(&self, process: Process) -> &dyn Debug;
 
-    /// Interprets the outcome of a call. `changes` is true if the call [could have changed state](Machine::changes).
+    /// Interprets the outcome of a call. `changes` is true if the call [could have changed
+    /// state](Machine::changes).
     fn answered(
         &mut self,
         time: u64,
@@ -68,8 +71,8 @@ pub(crate) trait Ops<M: Machine> {
 pub(crate) enum Then<Q> {
     /// The operation is complete, and its outcome has been recorded.
     Over,
-    /// The operation needs another call. The call goes to the given node. `None` means the same node as the previous
-    /// call.
+    /// The operation needs another call. The call goes to the given node. `None` means the same node as the
+    /// previous call.
     Call(Call<Q>, Option<raft::NodeId>),
 }
 
@@ -84,7 +87,8 @@ pub(crate) trait ClientHistory {
     /// Returns the last event in a printable form, and whether that event is an `info` outcome.
     fn last(&self) -> (&dyn Debug, bool);
 
-    /// Switches to the final reads, which are sent to `nodes`. If `nodes` is empty, clients keep their current nodes.
+    /// Switches to the final reads, which are sent to `nodes`. If `nodes` is empty, clients keep their
+    /// current nodes.
     fn conclude(&mut self, nodes: Vec<history::NodeId>);
 
     /// Returns the number of final reads that failed on every attempt.
@@ -96,8 +100,8 @@ pub(crate) trait ClientHistory {
     /// Returns the number of `ok`, `fail` and `info` outcomes so far.
     fn counts(&self) -> Counts;
 
-    /// Checks the history and returns the result. If the run tested too little to reveal a bug, also returns a
-    /// message that says what was missing.
+    /// Checks the history and returns the result. If the run tested too little to reveal a bug, also returns
+    /// a message that says what was missing.
     fn check(&self) -> (RunOutcome, Option<String>);
 
     /// Hashes every line of the history into `digest`.

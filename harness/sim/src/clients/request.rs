@@ -1,10 +1,11 @@
 //! Clients with sessions: they repeat a request until they know its outcome.
 //!
-//! A client of etcd sends a write once. Without a reply it never learns whether the write took effect, and must not
-//! send it again, since it could take effect twice. Our own protocol solves this with [sessions](replica::sessions): a
-//! write has a request ID and is executed once, however often and to whichever node it is sent. In runs with sessions,
-//! clients use that: without a clear outcome they send the request to the next node, until they know the outcome or
-//! time out. So *exactly once* is tested by clients, and not only by links that duplicate messages.
+//! A client of etcd sends a write once. Without a reply it never learns whether the write took effect, and
+//! must not send it again, since it could take effect twice. Our own protocol solves this with
+//! [sessions](replica::sessions): a write has a request ID and is executed once, however often and to
+//! whichever node it is sent. In runs with sessions, clients use that: without a clear outcome they send the
+//! request to the next node, until they know the outcome or time out. So *exactly once* is tested by clients,
+//! and not only by links that duplicate messages.
 //!
 //! The response to an attempt, and what the client concludes:
 //!
@@ -15,8 +16,8 @@
 //! | none, or unknown outcome | retry | retry |
 //! | the session does not remember the request | *info* | *info* |
 //!
-//! A result uses up the request ID. An ID under which nothing was executed is used again for the next write. This
-//! matters for ID 1, which opens the session. When a process is retired, its session ends.
+//! A result uses up the request ID. An ID under which nothing was executed is used again for the next write.
+//! This matters for ID 1, which opens the session. When a process is retired, its session ends.
 //!
 //! Reads have no ID. A read without a response has no effect, and *fails*.
 
@@ -24,8 +25,8 @@ use history::Process;
 use raft::{RequestId, SessionId};
 use replica::{Call, Outcome, Unknown};
 
-/// How long a client with a session waits for a response before it asks the next node, in nanoseconds. Slow nodes on
-/// slow links may take longer: then two attempts are under way, which sessions must handle.
+/// How long a client with a session waits for a response before it asks the next node, in nanoseconds. Slow
+/// nodes on slow links may take longer: then two attempts are under way, which sessions must handle.
 pub(crate) const REPLY_TIMEOUT: u64 = 250_000_000;
 /// The delay before a retry, in nanoseconds.
 pub(crate) const RETRY_PAUSE: u64 = 20_000_000;
@@ -38,8 +39,8 @@ pub(crate) struct Session {
 }
 
 impl Session {
-    /// Each process has one session, with the number of the process. Sessions of nodes have random numbers, which are
-    /// never that small.
+    /// Each process has one session, with the number of the process. Sessions of nodes have random numbers,
+    /// which are never that small.
     pub(crate) fn of(process: Process) -> Session {
         Session { id: SessionId(process.0), seq: 1 }
     }

@@ -1,7 +1,7 @@
 //! The clocks of a node, which may run fast, run slow or jump.
 //!
-//! True time is known to the simulator only. A node has a monotonic clock, which counts from the start of its process
-//! and runs at a rate of its own, and a wall clock, which may be wrong by any amount and go back.
+//! True time is known to the simulator only. A node has a monotonic clock, which counts from the start of its
+//! process and runs at a rate of its own, and a wall clock, which may be wrong by any amount and go back.
 
 use raft::{Mono, Now, Wall};
 

@@ -1,7 +1,8 @@
 //! Future events, in order of their times.
 //!
-//! Virtual time stands still during an event and then jumps to the next one, so idle time costs nothing. Events at the
-//! same nanosecond happen in the order in which they were added: the order depends only on the run so far.
+//! Virtual time stands still during an event and then jumps to the next one, so idle time costs nothing.
+//! Events at the same nanosecond happen in the order in which they were added: the order depends only on the
+//! run so far.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;

@@ -10,8 +10,8 @@
 //! slot with the next member ID, so n9 may run in slot n2. Faults, links and clients refer to slots, while
 //! the protocol refers to members.
 //!
-//! The invariants are checked after every step of a node. The first violation ends the run, and so does a node that
-//! reports an impossible state by itself.
+//! The invariants are checked after every step of a node. The first violation ends the run, and so does a
+//! node that reports an impossible state by itself.
 
 pub(crate) mod clock;
 pub mod disk;
@@ -84,7 +84,8 @@ const LATE: Range<u64> = 1_000_000..300_000_000;
 /// The start of the call ID range for background work and second cores.
 const WORK_CALLS: u64 = 1 << 54;
 
-/// An event of the simulation. `boot` names the process that it belongs to: events of earlier processes are ignored.
+/// An event of the simulation. `boot` names the process that it belongs to: events of earlier processes are
+/// ignored.
 pub(crate) enum SimEvent<M: Machine> {
     /// A message arrives at the end of a link, unless the link has been cut.
     Arrives { link: Link, number: u64 },
@@ -325,8 +326,8 @@ impl<M: Machine> SimCluster<M> {
         self.queue.push(time.max(self.now), SimEvent::Notice(Notice::Wake(alarm)));
     }
 
-    /// Sets an alarm that goes off after all other events of that time, so that its handler sees the effects of all of
-    /// them.
+    /// Sets an alarm that goes off after all other events of that time, so that its handler sees the effects
+    /// of all of them.
     pub(crate) fn wake_last_at(&mut self, time: u64, alarm: Alarm) {
         self.queue.push_last(time.max(self.now), SimEvent::Notice(Notice::Wake(alarm)));
     }
@@ -350,7 +351,8 @@ impl<M: Machine> SimCluster<M> {
         self.nodes.iter().position(|node| node.id == id && node.state != NodeState::Vacant)
     }
 
-    /// A hash of everything that happened so far: the content of each message, every change on a disk, every state.
+    /// A hash of everything that happened so far: the content of each message, every change on a disk, every
+    /// state.
     pub(crate) fn digest(&self) -> Digest {
         let mut digest = self.digest;
         for node in &self.nodes {

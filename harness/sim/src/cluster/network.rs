@@ -430,8 +430,8 @@ impl<L> Wire<L> {
         }
     }
 
-    /// The receiver's process ended. The first `gone` messages on this link are lost, the rest waits at the sender.
-    /// Returns how many are lost.
+    /// The receiver's process ended. The first `gone` messages on this link are lost, the rest waits at the
+    /// sender. Returns how many are lost.
     fn receiver_ended(&mut self, gone: usize) -> u64 {
         self.last = 0;
         let mut all = std::mem::take(&mut self.held);
@@ -446,8 +446,8 @@ impl<L> Wire<L> {
         self.in_flight.len() + self.held.len()
     }
 
-    /// The sender's process ended. The first `kept` messages on this link still arrive, and do not delay those of the
-    /// next process. Returns how many are lost.
+    /// The sender's process ended. The first `kept` messages on this link still arrive, and do not delay
+    /// those of the next process. Returns how many are lost.
     fn sender_ended(&mut self, kept: usize) -> u64 {
         self.last = 0;
         let all = self.in_flight_count();

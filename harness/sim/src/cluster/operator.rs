@@ -4,8 +4,8 @@
 //! request in flight. Each action depends on the cluster's state rather than on earlier actions, so lost
 //! responses are harmless:
 //! 1. A removed member is switched off, sometimes after a while, during which it may disturb the others.
-//! 2. If the cluster has added a member for a vacant slot, a new machine with an empty disk starts there. A member that
-//!    no slot waits for is removed again.
+//! 2. If the cluster has added a member for a vacant slot, a new machine with an empty disk starts there. A
+//!    member that no slot waits for is removed again.
 //! 3. A member is removed if its slot [should be vacated](Operator::vacate_slot), or if its disk is
 //!    permanently corrupt. The node later rejoins with a new member ID.
 //! 4. Learners are promoted to voters, one by one or all in one step.
@@ -48,7 +48,8 @@ pub(crate) struct Operator {
     to_vacate: Vec<bool>,
     /// For each slot: when its removed member is to be switched off.
     lingering: Vec<Option<u64>>,
-    /// Optional requests: the average interval in nanoseconds, when the next one is due, and what is asked for.
+    /// Optional requests: the average interval in nanoseconds, when the next one is due, and what is asked
+    /// for.
     optional: Option<(u64, u64, OperatorRequest)>,
     /// True once faults have ended. The operator then makes no optional requests, and shuts down removed
     /// members immediately.

@@ -286,7 +286,8 @@ impl<M: Machine> SimCluster<M> {
         self.nodes.iter().filter(|node| !gone(node) && !node.damaged).map(|node| node.id).collect()
     }
 
-    /// Whether the cluster has a quorum without the node in this slot, in every membership that may be in force.
+    /// Whether the cluster has a quorum without the node in this slot, in every membership that may be in
+    /// force.
     pub(crate) fn can_spare(&self, index: usize) -> bool {
         let mut rest = self.sound_members();
         rest.remove(&self.nodes[index].id);

@@ -83,7 +83,8 @@ fn resumed_node_draws_order_of_timers_and_messages() {
     assert!(share(&|first| 0 < first && first < 10) > 60, "{looks:?}");
 }
 
-/// A resumed follower hears from its leader if it handles messages first, and campaigns if its timers come first.
+/// A resumed follower hears from its leader if it handles messages first, and campaigns if its timers come
+/// first.
 #[test]
 fn resumed_follower_campaigns_if_timers_come_first() {
     let asks_for_votes = |waking| {

@@ -8,8 +8,8 @@
 //! check     check the clients' history; compare the states of all nodes
 //! ```
 //!
-//! Runs against real processes have the same phases, and use the same generators, schedules and checkers. Here time is
-//! virtual, and the same seed gives the same run.
+//! Runs against real processes have the same phases, and use the same generators, schedules and checkers.
+//! Here time is virtual, and the same seed gives the same run.
 
 pub(crate) mod any_plan;
 mod faults;
@@ -128,8 +128,8 @@ pub struct RunResult {
     pub unproven: Option<String>,
     /// The coverage counters.
     pub coverage: Coverage,
-    /// A hash of the run: the time and content of every message, every change on a disk, the state of every node, what
-    /// clients saw, and the outcome.
+    /// A hash of the run: the time and content of every message, every change on a disk, the state of every
+    /// node, what clients saw, and the outcome.
     pub digest: u64,
     /// The faults as they were injected.
     pub faults: Vec<AppliedFault>,
@@ -517,8 +517,8 @@ impl<'a, M: Machine> Run<'a, M> {
         if self.operator.is_some() { Operator::open_tasks(&self.cluster) } else { 0 }
     }
 
-    /// Whether all nodes run, except those that found their disks damaged. If there is an operator, those must have
-    /// been replaced.
+    /// Whether all nodes run, except those that found their disks damaged. If there is an operator, those
+    /// must have been replaced.
     fn all_running(&self) -> bool {
         if self.open_tasks() > 0 {
             return false;
@@ -550,8 +550,8 @@ impl<'a, M: Machine> Run<'a, M> {
         self.cluster.nodes.iter().filter_map(|node| node.replica.as_ref())
     }
 
-    /// Waits for the next notice of the cluster, and handles it. Returns `false` at `limit`, after a violation, and
-    /// when the run is to be stopped.
+    /// Waits for the next notice of the cluster, and handles it. Returns `false` at `limit`, after a
+    /// violation, and when the run is to be stopped.
     fn wait(&mut self, limit: u64) -> bool {
         self.break_connections();
         let Some(notice) = self.next_notice(limit) else { return false };

@@ -1,7 +1,7 @@
 //! The environment of a run, generated from its seed: link, disk and node speeds, log layout and limits.
 //!
-//! Bugs often need unusual conditions, so each run has its own: log segments that fill within seconds, links with and
-//! without reordering, slow nodes.
+//! Bugs often need unusual conditions, so each run has its own: log segments that fill within seconds, links
+//! with and without reordering, slow nodes.
 
 use std::time::Duration;
 

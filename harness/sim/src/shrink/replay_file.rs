@@ -343,7 +343,8 @@ impl Plan {
     }
 
     /// Returns the replay file for this seed's full, unreduced run.
-    // Public for its test. A unit test that runs a whole simulation would make Cargo optimize all of it a second time.
+    // Public for its test. A unit test that runs a whole simulation would make Cargo optimize all of it a
+    // second time.
     #[doc(hidden)]
     pub fn replay_file(&self, seed: u64) -> ReplayFile {
         let config = self.config(seed);
@@ -385,7 +386,8 @@ impl AnyPlan {
         self.shrink_failure(seed, None, progress, stop)
     }
 
-    /// Reduces a run as [`AnyPlan::shrink`] does, but preserves the given failure. The default is the first one.
+    /// Reduces a run as [`AnyPlan::shrink`] does, but preserves the given failure. The default is the first
+    /// one.
     ///
     /// # Errors
     /// Fails if the failure can't be reproduced from recorded ops, or `stop` is set before it is.

@@ -1,7 +1,7 @@
 //! Reads the parts of a system file that refer to a Compose project.
 //!
-//! The services are roles, so the project has to be read before the rest of the file. The caller gets its files from
-//! [`compose_source`], and passes the services to the parser in a [`ParseContext`].
+//! The services are roles, so the project has to be read before the rest of the file. The caller gets its
+//! files from [`compose_source`], and passes the services to the parser in a [`ParseContext`].
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;

@@ -1,4 +1,5 @@
-//! Reads an invariant with the key `acknowledged`, and rejects a rule that could miss a lost write or invent one.
+//! Reads an invariant with the key `acknowledged`, and rejects a rule that could miss a lost write or invent
+//! one.
 
 use itertools::Itertools as _;
 use serde::Deserialize;
@@ -130,7 +131,8 @@ impl Reader<'_> {
     }
 }
 
-/// True if this is an argument whose value two ops can share. The fields of a result are checked during the run.
+/// True if this is an argument whose value two ops can share. The fields of a result are checked during the
+/// run.
 fn can_repeat(op: &OpSpec, name: &str) -> bool {
     let is_unique = |name: &str| matches!(op.arguments.get(name), Some(Argument::Unique | Argument::Uuid));
     match op.arguments.get(name) {

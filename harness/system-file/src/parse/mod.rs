@@ -213,8 +213,8 @@ pub fn parse(text: &str, files: &Files, context: &ParseContext) -> Result<Descri
     let has_running_nodes = document.role.values().chain([&reader.toml()?]).any(RoleEntry::is_running);
     let has_queries = document.invariant.iter().any(InvariantEntry::has_query);
     let default_nodes = if usual_login.is_some() { 1 } else { 3 };
-    // KurrentDB and Redis only need a login if they have authentication on. With SQL invariants, the login is for the
-    // SQL database instead.
+    // KurrentDB and Redis only need a login if they have authentication on. With SQL invariants, the login is
+    // for the SQL database instead.
     let has_own_password = document.password.is_some() && !has_queries;
     let usual_login = match protocol {
         Speaks::Known("kurrent") if has_own_password => Some(Account::new("admin", "")),
@@ -589,7 +589,8 @@ impl Reader<'_> {
         let known = self.context.networks.iter().copied().chain(["any"]).collect_vec();
         self.check_name("network", name.get_ref(), name.span(), &known)?;
 
-        // Proxies only connect the peer ports of nodes, so they cannot cut the links from one role to another.
+        // Proxies only connect the peer ports of nodes, so they cannot cut the links from one role to
+        // another.
         let network = name.get_ref().parse().ok();
         if has_roles && network != Some(NetworkKind::Private) {
             return Err(self.error(name.span(), "a file with roles needs the private network"));

@@ -1,4 +1,5 @@
-//! The client `mysql`. The parts of a URL are its flags, which beat its option files, which beat its variables.
+//! The client `mysql`. The parts of a URL are its flags, which beat its option files, which beat its
+//! variables.
 
 use std::path::{Path, PathBuf};
 
@@ -37,7 +38,8 @@ const PARAMETERS: &[Parameter] = &[
 /// The groups of option files that the clients of MySQL and MariaDB read.
 const GROUPS: [&str; 5] = ["client", "mysql", "client-server", "client-mariadb", "mariadb-client"];
 
-/// MariaDB's client accepts any unambiguous prefix of an option. These are the shortest prefixes, and the full names.
+/// MariaDB's client accepts any unambiguous prefix of an option. These are the shortest prefixes, and the
+/// full names.
 const ABBREVIATIONS: [(&str, &str); 9] = [
     ("da", "database"),
     ("ho", "host"),
@@ -132,7 +134,8 @@ enum Modifier {
     Other,
 }
 
-/// Splits `loose-skip-ssl` into `Disable` and `ssl`. The prefix `loose-` only says that an option may be unknown.
+/// Splits `loose-skip-ssl` into `Disable` and `ssl`. The prefix `loose-` only says that an option may be
+/// unknown.
 fn split_modifier(name: &str) -> (Option<Modifier>, &str) {
     let name = name.trim_start_matches("loose-");
     let (modifier, rest) = match name.split_once('-') {

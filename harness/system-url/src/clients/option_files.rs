@@ -1,7 +1,7 @@
 //! The option files of MySQL and MariaDB, such as `~/.my.cnf`.
 //!
-//! The client reads bytes, not characters. A comment may have any encoding, only a line feed ends a line, and a byte
-//! order mark is an error. A file that the client rejects is rejected here too.
+//! The client reads bytes, not characters. A comment may have any encoding, only a line feed ends a line, and
+//! a byte order mark is an error. A file that the client rejects is rejected here too.
 
 use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt as _;

@@ -1,4 +1,5 @@
-//! libpq, as in the chapters "Connection Strings", "Environment Variables" and "The Password File" of its manual.
+//! libpq, as in the chapters "Connection Strings", "Environment Variables" and "The Password File" of its
+//! manual.
 
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
@@ -165,8 +166,8 @@ impl PasswordFile {
     }
 }
 
-/// Returns the rest of the line if its first field is `*` or `wanted`. As in libpq, a colon in `wanted`, such as those
-/// of `::1`, matches even if the file doesn't escape it.
+/// Returns the rest of the line if its first field is `*` or `wanted`. As in libpq, a colon in `wanted`, such
+/// as those of `::1`, matches even if the file doesn't escape it.
 fn strip_matching_field<'a>(line: &'a [u8], wanted: &str) -> Option<&'a [u8]> {
     if let Some(rest) = line.strip_prefix(b"*:") {
         return Some(rest);

@@ -30,7 +30,8 @@ pub struct Remarks {
     pub units: Option<(TimeUnit, TimeUnit)>,
     /// The modifiers that the model does not know, each with the index of the first op that has it.
     pub unread_modifiers: Vec<(String, u64)>,
-    /// A value of lock ops that the model has ignored, but that [may name a lock](Reader::possible_lock_name).
+    /// A value of lock ops that the model has ignored, but that [may name a
+    /// lock](Reader::possible_lock_name).
     pub possible_lock_name: Option<String>,
     /// The first read whose answer [no correct system gives](Reader::with_impossible_answers).
     pub impossible_answer: Option<Attempt<Plain, Answered>>,

@@ -96,11 +96,12 @@ impl Source {
     }
 }
 
-/// Sorts lines by timestamp. Among lines with equal timestamps, invocations come first and completions last, so that their
-/// ops overlap. The exception is a completion that the same client follows with another invocation.
+/// Sorts lines by timestamp. Among lines with equal timestamps, invocations come first and completions last,
+/// so that their ops overlap. The exception is a completion that the same client follows with another
+/// invocation.
 ///
-/// If two clients do that at the same timestamp, this is only one of several possible orders. The caller must then
-/// make sure that a violation doesn't depend on it.
+/// If two clients do that at the same timestamp, this is only one of several possible orders. The caller must
+/// then make sure that a violation doesn't depend on it.
 fn order(entries: &[Entry]) -> Vec<usize> {
     let mut turns: Vec<u32> = Vec::with_capacity(entries.len());
     // Each client's last line, and how many follow-up ops it has invoked at that timestamp.
@@ -112,7 +113,8 @@ fn order(entries: &[Entry]) -> Vec<usize> {
         if let Some((before, _)) = before.filter(|_| *begins) {
             turns[before] = 2 * round - 1;
         }
-        // An `info` line orders no ops, but it frees the locks of its client. So it comes as early as possible.
+        // An `info` line orders no ops, but it frees the locks of its client. So it comes as early as
+        // possible.
         turns.push(if *completes { u32::MAX } else { 2 * round });
         last.extend(client.map(|client| (client, (number, round))));
     }

@@ -9,7 +9,8 @@ use frontend::exit::Refusal;
 const STEPS: &str = "polysi-text";
 
 impl Source {
-    /// Whether it has transactions, but does not say when they began. Then only [`Source::read_untimed`] can read it.
+    /// Whether it has transactions, but does not say when they began. Then only [`Source::read_untimed`] can
+    /// read it.
     pub fn is_untimed(&self) -> bool {
         self.opening.untimed().is_some()
     }

@@ -7,8 +7,8 @@ use serde_json::Value;
 
 use super::retries::merge_retries;
 
-/// The field that a history adds to the arguments of a retry, with the value of [`Call::retry_of`]. It is not a valid
-/// name for an argument.
+/// The field that a history adds to the arguments of a retry, with the value of [`Call::retry_of`]. It is not
+/// a valid name for an argument.
 pub const RETRY_OF: &str = "@retry-of";
 
 /// A user-defined op.

@@ -38,7 +38,8 @@ pub enum Ruling {
 pub enum Anomaly {
     /// An acknowledged write is missing everywhere.
     LostWrite,
-    /// An acknowledged write is missing at some nodes of the database. It may be lost, or these nodes may lag.
+    /// An acknowledged write is missing at some nodes of the database. It may be lost, or these nodes may
+    /// lag.
     MissedWrite,
     /// A write appears more than once.
     Duplicate,
@@ -90,7 +91,8 @@ pub struct Finding {
     /// The kept and lost writes, if a durability rule was evaluated.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub writes: Option<Survival>,
-    /// The offending rows, as pairs of a column and a value. They aren't stored, because they may hold secrets.
+    /// The offending rows, as pairs of a column and a value. They aren't stored, because they may hold
+    /// secrets.
     #[serde(skip)]
     pub rows: Vec<Vec<(String, String)>>,
 }
@@ -110,7 +112,8 @@ impl Finding {
         }
     }
 
-    /// Returns the results that a line of a history records. A damaged line has none, and the checker reports it.
+    /// Returns the results that a line of a history records. A damaged line has none, and the checker reports
+    /// it.
     pub fn recorded_in(line: &NemesisOp) -> Vec<Finding> {
         findings_on(line).unwrap_or_default()
     }

@@ -103,7 +103,8 @@ impl Clients {
 
     /// Chooses a preferred op for this process, or else an op whose result a preferred op needs.
     fn choose_preferred(&mut self, process: Process) -> Option<String> {
-        // Half of the ops stay random, because a preferred op may depend on others in ways that only the system knows.
+        // Half of the ops stay random, because a preferred op may depend on others in ways that only the
+        // system knows.
         if self.preferred.is_empty() || self.rng.random() {
             return None;
         }
@@ -310,7 +311,8 @@ impl Generator for Clients {
             }
         }
         self.retries.complete(seen, &mut self.rng);
-        // After `info`, this process invokes no further op. A failed final op gets a new login, perhaps at another node.
+        // After `info`, this process invokes no further op. A failed final op gets a new login, perhaps at
+        // another node.
         let has_failed_at_end = self.final_ops.is_some() && matches!(seen.kind, Kind::Fail(_));
         if matches!(seen.kind, Kind::Info(_)) || has_failed_at_end {
             self.sessions.remove(&seen.process);

@@ -1,10 +1,10 @@
 //! Repeats idempotent operations, and merges their attempts again for the invariants.
 //!
-//! An operation is repeated at three moments: while it is still in flight, after an unknown outcome, and after a
-//! success, as if the client had missed the response. The first and the last need no fault.
+//! An operation is repeated at three moments: while it is still in flight, after an unknown outcome, and
+//! after a success, as if the client had missed the response. The first and the last need no fault.
 //!
-//! The service promises that all attempts together take effect at most once. So they form one operation, which takes
-//! effect between the first invocation and the first acknowledgement.
+//! The service promises that all attempts together take effect at most once. So they form one operation,
+//! which takes effect between the first invocation and the first acknowledgement.
 
 use std::collections::BTreeMap;
 
@@ -21,13 +21,14 @@ use crate::generator::Now;
 const BACKOFF: [u64; 3] = [0, 500_000_000, 2_000_000_000];
 /// The probability of a concurrent duplicate, and also of a retry after a success.
 const DUPLICATE_PROBABILITY: f64 = 0.1;
-/// The probability of a retry while the outcome is unknown. Some clients give up, because a retry could repair the
-/// half-finished work that an invariant should find.
+/// The probability of a retry while the outcome is unknown. Some clients give up, because a retry could
+/// repair the half-finished work that an invariant should find.
 const RETRY_PROBABILITY: f64 = 0.75;
 /// Limits the table, because a retry waits forever if its sender never returns.
 const MAX_TRACKED: usize = 256;
 
-/// The identity that all attempts must share, since a service may keep separate idempotency keys for each one.
+/// The identity that all attempts must share, since a service may keep separate idempotency keys for each
+/// one.
 #[derive(PartialEq, Eq)]
 pub(super) enum Sender {
     /// Any client that logged in with these arguments. Without a login, all clients are the same user.
@@ -139,10 +140,11 @@ impl Retries {
     }
 }
 
-/// Merges each retry into the operation that it repeats. The attempts must be in the order of their invocations.
+/// Merges each retry into the operation that it repeats. The attempts must be in the order of their
+/// invocations.
 ///
-/// The operation ends with its first acknowledgement. Without one, it has failed only if all attempts have failed. For
-/// example, a timeout followed by `409 Conflict` leaves the outcome unknown.
+/// The operation ends with its first acknowledgement. Without one, it has failed only if all attempts have
+/// failed. For example, a timeout followed by `409 Conflict` leaves the outcome unknown.
 pub fn merge_retries(attempts: Vec<Attempt<Call, Value>>) -> Vec<Attempt<Call, Value>> {
     let mut merged: Vec<Attempt<Call, Value>> = Vec::with_capacity(attempts.len());
     for attempt in attempts {

@@ -1,4 +1,5 @@
-//! Compares both checkers with their definitions on small random histories, and runs the generator to its end.
+//! Compares both checkers with their definitions on small random histories, and runs the generator to its
+//! end.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

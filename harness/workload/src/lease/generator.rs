@@ -1,7 +1,8 @@
 //! Generates the ops of the `lease` workload.
 //!
-//! After each success, a holder chooses its next step: it releases the lock, renews the lease, moves the key, or leaves.
-//! Some renewals are timed to race with the expiry. At the end, each lock is requested until it is free.
+//! After each success, a holder chooses its next step: it releases the lock, renews the lease, moves the key,
+//! or leaves. Some renewals are timed to race with the expiry. At the end, each lock is requested until it is
+//! free.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -129,7 +130,8 @@ impl Clients {
                     |lease: Claim| Holder { lock, lease, op: Op::Release(lease.number()), due: seen.time };
                 self.holders.extend(before.map(|lease| (seen.process, releasing(lease))));
             }
-            // The client is gone. Other clients revoke the leases that it may have, so that the lock is soon used again.
+            // The client is gone. Other clients revoke the leases that it may have, so that the lock is soon
+            // used again.
             Kind::Info(_) => {
                 let granted = (claim.purpose != Purpose::Renew).then_some(claim);
                 self.unused.extend(before.into_iter().chain(granted).map(|lease| (lock.clone(), lease)));

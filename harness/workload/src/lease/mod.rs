@@ -1,4 +1,5 @@
-//! Leases: locks whose holders renew their leases, move their keys to other leases, or leave without a release.
+//! Leases: locks whose holders renew their leases, move their keys to other leases, or leave without a
+//! release.
 //!
 //! The ops are the same as for a [lock](checker::lock), but a holder may acquire its lock again to extend its
 //! hold. The op's value encodes how the hold is extended ([`Claim`]). The `check` module verifies that no

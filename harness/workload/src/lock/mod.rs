@@ -1,14 +1,15 @@
-//! The lock workload: each client acquires a lock, holds it for a while, and releases it. The checker verifies that
-//! no two clients hold the same lock at the same time.
+//! The lock workload: each client acquires a lock, holds it for a while, and releases it. The checker
+//! verifies that no two clients hold the same lock at the same time.
 //!
-//! In many systems a lock expires, so that a crashed client can't hold it forever. This creates a hazard. A client
-//! that pauses for longer than the expiry time, for example during garbage collection, still believes that it holds
-//! the lock after another client has acquired it. The `pause` fault makes clients pause like this occasionally.
+//! In many systems a lock expires, so that a crashed client can't hold it forever. This creates a hazard. A
+//! client that pauses for longer than the expiry time, for example during garbage collection, still believes
+//! that it holds the lock after another client has acquired it. The `pause` fault makes clients pause like
+//! this occasionally.
 //!
-//! Fencing tokens are the standard solution. Each holder receives a higher token than all previous holders. The
-//! holder sends its token with each write to a shared register, which rejects tokens lower than the highest it has
-//! seen. With `--fencing`, the checker allows holders to overlap. It verifies instead that tokens increase, and
-//! that no write with an old token succeeds.
+//! Fencing tokens are the standard solution. Each holder receives a higher token than all previous holders.
+//! The holder sends its token with each write to a shared register, which rejects tokens lower than the
+//! highest it has seen. With `--fencing`, the checker allows holders to overlap. It verifies instead that
+//! tokens increase, and that no write with an old token succeeds.
 
 mod redis;
 mod store;
@@ -93,15 +94,16 @@ impl Workload for Locks {
                     "with --fencing, `acquire` must return the number of the holder in `result`".to_owned()
                 );
             }
-            // Record `info` if the response took more than half of the expiry time. The expiry timer may have started
-            // right after the request was sent, so the lock could expire while the client is using it.
+            // Record `info` if the response took more than half of the expiry time. The expiry timer may have
+            // started right after the request was sent, so the lock could expire while the client is using
+            // it.
             (Op::Acquire(_), Outcome::Ok(Ret::Done | Ret::Token(_)))
                 if 2 * took > Duration::from_millis(self.expiry_ms) =>
             {
                 Outcome::Info("the response arrived so late that the lock may have expired".to_owned())
             }
-            // The client stops using the lock even if the release failed. A `fail` would tell the checker that the
-            // client still holds the lock, so record `info` instead.
+            // The client stops using the lock even if the release failed. A `fail` would tell the checker
+            // that the client still holds the lock, so record `info` instead.
             (Op::Release(_), Outcome::Fail(why)) => Outcome::Info(why),
             (_, outcome) => outcome,
         })
@@ -137,7 +139,8 @@ const PAUSE_ONE_IN: u32 = 20;
 /// The time that a client waits before it requests a lock again, in nanoseconds.
 const IDLE_TIME: Range<u64> = 1_000_000..50_000_000;
 
-/// Identifies one acquisition of a lock, by the lock's key and the sequence number of the `acquire` operation.
+/// Identifies one acquisition of a lock, by the lock's key and the sequence number of the `acquire`
+/// operation.
 type Hold = (Key, u64);
 
 /// The state of a client that holds a lock.
@@ -161,8 +164,8 @@ struct Clients {
     /// The clients that currently hold a lock.
     held: BTreeMap<Process, Holder>,
     idle_until: BTreeMap<Process, u64>,
-    /// Locks that may still be held, because an operation on them had an unknown outcome. The next idle client will
-    /// release them.
+    /// Locks that may still be held, because an operation on them had an unknown outcome. The next idle
+    /// client will release them.
     abandoned: Vec<Hold>,
     has_had_holder: bool,
     concluded: bool,
@@ -189,8 +192,8 @@ impl Generator for Clients {
             return Next::Invoke { process, key: Some(key.clone()), op };
         }
 
-        // An abandoned lock could block every client, so idle clients release abandoned locks before they acquire
-        // new locks.
+        // An abandoned lock could block every client, so idle clients release abandoned locks before they
+        // acquire new locks.
         let mut until = end.map(|(at, _)| at);
         for process in now.free.iter().copied().filter(|process| !self.held.contains_key(process)) {
             let at = self.idle_until.get(&process).copied().unwrap_or(0);
@@ -226,7 +229,8 @@ impl Generator for Clients {
                     Ret::Token(token) if self.locks.fencing => Some(*token),
                     _ => None,
                 };
-                // With the `pause` fault, the first holder always pauses, so that even a short run tests a pause.
+                // With the `pause` fault, the first holder always pauses, so that even a short run tests a
+                // pause.
                 let is_first = !std::mem::replace(&mut self.has_had_holder, true);
                 let pauses = self.locks.clients_pause && (self.rng.random_ratio(1, PAUSE_ONE_IN) || is_first);
                 let hold_time = self.rng.random_range(if pauses { PAUSE_TIME } else { HOLD_TIME });
@@ -235,7 +239,8 @@ impl Generator for Clients {
                     Holder { lock: (key, number), until: time + hold_time, stands_still: pauses, token },
                 );
             }
-            // A client's process ID is retired after an `info` outcome, so another client has to release the lock.
+            // A client's process ID is retired after an `info` outcome, so another client has to release the
+            // lock.
             (Op::Write(_), Kind::Info(_)) => {
                 self.abandoned.extend(self.held.remove(&process).map(|holder| holder.lock));
             }

@@ -139,7 +139,8 @@ impl Findings {
         }
     }
 
-    /// The relevance of an anomaly in the offsets of these sends. A broker reuses the offsets of messages that it has lost.
+    /// The relevance of an anomaly in the offsets of these sends. A broker reuses the offsets of messages
+    /// that it has lost.
     pub(crate) fn unless_lost(&self, sends: &[Option<usize>]) -> Relevance {
         let has_loss = sends.iter().flatten().any(|send| self.lost_sends.contains(send));
         if has_loss { Relevance::Consequence } else { Relevance::Full }

@@ -61,8 +61,8 @@ impl Clients {
         }
     }
 
-    /// Generates no acks, and as many dequeues as enqueues. The queue then runs empty at times, so that a blocking
-    /// dequeue has to wait.
+    /// Generates no acks, and as many dequeues as enqueues. The queue then runs empty at times, so that a
+    /// blocking dequeue has to wait.
     pub(super) fn without_acks(self) -> Clients {
         Clients { has_acks: false, ..self }
     }

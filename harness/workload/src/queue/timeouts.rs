@@ -1,4 +1,5 @@
-//! Dequeues without an answer. Each may have taken messages unseen, but only as many as it could have returned.
+//! Dequeues without an answer. Each may have taken messages unseen, but only as many as it could have
+//! returned.
 
 use history::Attempt;
 
@@ -8,7 +9,8 @@ use super::op::{Op, Ret, Wanted};
 #[derive(Clone, Copy, Default)]
 pub(super) struct Allowance {
     count: usize,
-    /// Whether one of them has asked for a batch without saying how large. It may have taken more than `count`.
+    /// Whether one of them has asked for a batch without saying how large. It may have taken more than
+    /// `count`.
     is_estimate: bool,
 }
 

@@ -1,6 +1,7 @@
 //! Parses Redis responses in RESP2 or RESP3, and recognizes the errors that mean a command had no effect.
 //!
-//! All input is checked and bounded, so that a broken server cannot exhaust the memory or the stack of the harness.
+//! All input is checked and bounded, so that a broken server cannot exhaust the memory or the stack of the
+//! harness.
 
 use bytes::Bytes;
 
@@ -30,7 +31,8 @@ pub const DEFINITE: [&str; 13] = [
     "TRYAGAIN",
 ];
 
-/// The errors with which `cache-server` rejects lists and sets during an upgrade: on an old node, and on a new one.
+/// The errors with which `cache-server` rejects lists and sets during an upgrade: on an old node, and on a
+/// new one.
 const NOT_UPGRADED: [&str; 2] =
     ["cache-server has strings and hashes, and no", "lists, sets, sorted sets and pub/sub are not enabled"];
 

@@ -22,8 +22,9 @@ impl Commands for Sets {
 
     /// `cache-server` has no sets before 0.1.5, so the elements are appended to a string instead.
     ///
-    /// Both forms use the same key, and the first add decides its type. Clients therefore can't split a set in two during an
-    /// upgrade: once the cluster supports sets, `WRONGTYPE` leads them back to an existing string.
+    /// Both forms use the same key, and the first add decides its type. Clients therefore can't split a set
+    /// in two during an upgrade: once the cluster supports sets, `WRONGTYPE` leads them back to an existing
+    /// string.
     fn fallback(&self, op: &set::Op, key: Option<&Key>, error: &str) -> Option<Command> {
         if !is_unsupported(error) && !error.starts_with("WRONGTYPE ") {
             return None;

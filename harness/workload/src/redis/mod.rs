@@ -96,8 +96,9 @@ pub trait Commands: Workload {
     /// Returns the command that executes this op. The dialect must [support the workload](Dialect::supports).
     fn command(&self, op: &Self::Op, key: Option<&Key>, dialect: Dialect) -> Command;
 
-    /// Returns another command for this op, to send after `cache-server` has rejected the usual command with `error`.
-    /// This lets a workload run on older releases. It must return `None` unless the error proves that nothing was executed.
+    /// Returns another command for this op, to send after `cache-server` has rejected the usual command with
+    /// `error`. This lets a workload run on older releases. It must return `None` unless the error proves
+    /// that nothing was executed.
     fn fallback(&self, _op: &Self::Op, _key: Option<&Key>, _error: &str) -> Option<Command> {
         None
     }

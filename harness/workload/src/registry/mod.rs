@@ -1,8 +1,8 @@
 //! Lists all workloads, and looks them up by name.
 //!
-//! Each workload has its own operation and result types, so a lookup by name can't return the workload itself. It
-//! returns an [`Entry`], which has no type parameters. Code that needs the concrete types implements [`Visitor`], and
-//! [`Entry::visit`] calls it with the definition of that entry's workload.
+//! Each workload has its own operation and result types, so a lookup by name can't return the workload
+//! itself. It returns an [`Entry`], which has no type parameters. Code that needs the concrete types
+//! implements [`Visitor`], and [`Entry::visit`] calls it with the definition of that entry's workload.
 //!
 //! To add a workload, create a directory with its [`Definition`], and add a line to [`register_all`].
 
@@ -101,8 +101,8 @@ impl Registry for Vec<Entry> {
     }
 }
 
-/// Finds a workload by name. `Search` receives every definition from `register_all`, and runs the visitor on the
-/// definition whose name matches.
+/// Finds a workload by name. `Search` receives every definition from `register_all`, and runs the visitor on
+/// the definition whose name matches.
 struct Search<V: Visitor> {
     name: &'static str,
     visitor: Option<V>,

@@ -21,7 +21,8 @@ pub(crate) enum Op {
     Assign(Option<Offset>),
     /// Jepsen's `send` and `poll`.
     Steps(Box<[Step]>),
-    /// Jepsen's `assign` and `subscribe`. The client keeps its positions in these keys, and forgets all others.
+    /// Jepsen's `assign` and `subscribe`. The client keeps its positions in these keys, and forgets all
+    /// others.
     Select {
         keys: Box<[Key]>,
         joins_group: bool,

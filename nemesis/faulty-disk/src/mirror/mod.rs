@@ -1,14 +1,15 @@
-//! A crash model that follows the changes to a real directory, for callers that can see a program's system calls.
+//! A crash model that follows the changes to a real directory, for callers that can see a program's system
+//! calls.
 //!
-//! The program works on the real files, so no file system has to be mounted. After each call, the caller says which
-//! name or range it touched, and the mirror reads the result from the directory. A power failure then replaces the
-//! directory with what the model has left.
+//! The program works on the real files, so no file system has to be mounted. After each call, the caller says
+//! which name or range it touched, and the mirror reads the result from the directory. A power failure then
+//! replaces the directory with what the model has left.
 //!
-//! A change that the mirror missed could make it invent data loss. So it compares the whole directory with the model
-//! before a power failure, and fails if they differ.
+//! A change that the mirror missed could make it invent data loss. So it compares the whole directory with
+//! the model before a power failure, and fails if they differ.
 //!
-//! Permissions and times are always durable, and so are the contents that a file has when it first gets a name in the
-//! directory. Extended attributes are always lost.
+//! Permissions and times are always durable, and so are the contents that a file has when it first gets a
+//! name in the directory. Extended attributes are always lost.
 
 use std::collections::BTreeMap;
 use std::ffi::OsStr;
@@ -40,8 +41,8 @@ const CHUNK: u64 = 1 << 18;
 /// A name in a real directory, which is identified by its inode number.
 type RealName<'a> = (u64, &'a OsStr);
 
-/// Tracks which changes to a directory are durable. Its methods identify files by their real inode numbers, and ignore
-/// the files that are not in the directory.
+/// Tracks which changes to a directory are durable. Its methods identify files by their real inode numbers,
+/// and ignore the files that are not in the directory.
 pub struct Mirror {
     top: PathBuf,
     settings: Settings,
@@ -269,7 +270,8 @@ impl Mirror {
         Ok(())
     }
 
-    /// The files that were written during the startup and never synced, but that a power failure would leave intact.
+    /// The files that were written during the startup and never synced, but that a power failure would leave
+    /// intact.
     pub fn spared_startup_files(&self) -> Vec<String> {
         self.startup.spared_files(&self.model)
     }

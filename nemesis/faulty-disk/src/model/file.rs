@@ -153,8 +153,8 @@ impl File {
         })
     }
 
-    /// Rule 2: makes the pages of these bytes durable, with the length that they need. Returns the last op that the
-    /// journal must commit for that, or 0.
+    /// Rule 2: makes the pages of these bytes durable, with the length that they need. Returns the last op
+    /// that the journal must commit for that, or 0.
     pub(super) fn sync(&mut self, bytes: Range<u64>) -> u64 {
         let mut last_journaled = self.resizes().last().map_or(0, |resize| resize.op);
         self.commit_resizes(last_journaled);

@@ -43,7 +43,8 @@ impl Image {
     }
 }
 
-/// Images with the same names, kinds, permissions and bytes have the same hash. Times and inode numbers do not count.
+/// Images with the same names, kinds, permissions and bytes have the same hash. Times and inode numbers do
+/// not count.
 impl Hash for Image {
     fn hash<H: Hasher>(&self, state: &mut H) {
         for Entry { path, kind, mode, content, .. } in &self.entries {

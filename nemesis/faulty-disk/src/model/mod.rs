@@ -1,10 +1,11 @@
 //! The crash model: ops go in, and the states that a power failure can leave come out. It does no I/O.
 //!
-//! A finding is only as good as this model, so it prefers missing a bug to producing a state that no disk leaves. The
-//! numbers of the rules are those in `docs/testing/disks.md`.
+//! A finding is only as good as this model, so it prefers missing a bug to producing a state that no disk
+//! leaves. The numbers of the rules are those in `docs/testing/disks.md`.
 //!
-//! Each file and each directory has a current state, a durable one, and the list of changes in between. A sync moves
-//! changes into the durable state. A [`Crash`] lists what a power failure has to decide about the remaining ones.
+//! Each file and each directory has a current state, a durable one, and the list of changes in between. A
+//! sync moves changes into the durable state. A [`Crash`] lists what a power failure has to decide about the
+//! remaining ones.
 //!
 //! The simulator has a separate disk model. Its harsher rules suit our own log, but would cause false alarms
 //! for third-party software.
@@ -77,7 +78,8 @@ impl Sector {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 #[non_exhaustive]
 pub enum NameModel {
-    /// As with ext4 and XFS: they survive in order, and a sync commits them up to the last one that concerns its file.
+    /// As with ext4 and XFS: they survive in order, and a sync commits them up to the last one that concerns
+    /// its file.
     #[default]
     Journal,
     /// Only what POSIX promises: they survive independently, and only a sync of their directory commits them.

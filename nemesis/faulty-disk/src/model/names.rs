@@ -98,8 +98,8 @@ impl Names {
         }
     }
 
-    /// The names after a power failure, and the changes that are lost. A change is also lost if it builds on a lost
-    /// one.
+    /// The names after a power failure, and the changes that are lost. A change is also lost if it builds on
+    /// a lost one.
     pub(super) fn after_crash(&self, survives: impl Fn(u64) -> bool) -> (Tree, Vec<&Change>) {
         let mut tree = self.durable.clone();
         let mut lost = Vec::new();

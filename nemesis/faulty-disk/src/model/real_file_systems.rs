@@ -1,10 +1,11 @@
 //! Compares the default model with ext4 and XFS: it must allow every state that they leave.
 //!
-//! A random program runs on a loop mount, and its calls also go to the model. The mount's image then holds what a power
-//! failure would leave. A copy of it is mounted, which replays the journal, and must equal an outcome of the model.
+//! A random program runs on a loop mount, and its calls also go to the model. The mount's image then holds
+//! what a power failure would leave. A copy of it is mounted, which replays the journal, and must equal an
+//! outcome of the model.
 //!
-//! Left out: the loop device has no cache that could reorder or tear writes. The programs also avoid one known state
-//! of XFS that the model lacks: see [`Program::write_back_truncated_page`].
+//! Left out: the loop device has no cache that could reorder or tear writes. The programs also avoid one
+//! known state of XFS that the model lacks: see [`Program::write_back_truncated_page`].
 
 use std::collections::BTreeMap;
 use std::fs::{self, File, Permissions};
@@ -168,10 +169,12 @@ impl Program {
         self.apply(&Op::Write(inode, bytes.start, data.into()));
     }
 
-    /// Writes back the page that a truncation has cut, if a write up to `end` would extend the file beyond that page.
+    /// Writes back the page that a truncation has cut, if a write up to `end` would extend the file beyond
+    /// that page.
     ///
-    /// XFS zeroes the rest of the page only in memory. If a later page reached the disk first, the truncated bytes
-    /// would reappear after a power failure. docs/testing/disks.md lists this difference from the model.
+    /// XFS zeroes the rest of the page only in memory. If a later page reached the disk first, the truncated
+    /// bytes would reappear after a power failure. docs/testing/disks.md lists this difference from the
+    /// model.
     fn write_back_truncated_page(&mut self, path: &str, inode: Inode, end: u64) {
         let Some(&len) = self.truncations.get(&inode) else { return };
         let page_end = len.next_multiple_of(PAGE);
@@ -283,8 +286,8 @@ fn distance(left: &Image, right: &Image) -> (usize, usize) {
     (other_files, other_pages)
 }
 
-/// Whether a power failure can leave this image. Only the first choice, the journal, limits others. So each of the rest
-/// can take its best pick in turn.
+/// Whether a power failure can leave this image. Only the first choice, the journal, limits others. So each
+/// of the rest can take its best pick in turn.
 fn allows(model: &FileSystem, real: &Image) -> bool {
     let crash = model.crash();
     let greatest = crash.greatest_picks();

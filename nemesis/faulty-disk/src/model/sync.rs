@@ -13,7 +13,8 @@ use super::{FileSystem, Inode, Kind, NameModel, WHOLE_FILE};
 /// Rule 9: the ages at which Linux writes back data and names by default.
 const MAX_AGE_OF_DATA: Duration = Duration::from_secs(35);
 const MAX_AGE_OF_NAMES: Duration = Duration::from_secs(5);
-/// Rule 9: the memory for unsynced changes, in bytes. Linux also starts to write when too many pages are dirty.
+/// Rule 9: the memory for unsynced changes, in bytes. Linux also starts to write when too many pages are
+/// dirty.
 pub(super) const MAX_UNSYNCED: u64 = 64 << 20;
 
 impl FileSystem {
@@ -44,7 +45,8 @@ impl FileSystem {
         self.commit_names();
     }
 
-    /// Makes all names durable, as the kernel does after some time, or when it needs the space of deleted files.
+    /// Makes all names durable, as the kernel does after some time, or when it needs the space of deleted
+    /// files.
     pub(crate) fn commit_names(&mut self) {
         match self.rules.names {
             NameModel::Journal => self.commit_journal(self.ops),

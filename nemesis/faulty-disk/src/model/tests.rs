@@ -66,7 +66,8 @@ impl Scenario {
         all.iter().map(|picks| crash.outcome(picks)).collect()
     }
 
-    /// All states, each as `name=content` for its files. A run of equal bytes is written once, and zeros as `0`.
+    /// All states, each as `name=content` for its files. A run of equal bytes is written once, and zeros as
+    /// `0`.
     fn states(&self) -> Vec<String> {
         let show = |image: &Image, path: &Path| {
             let mut bytes = image.read(path).unwrap();

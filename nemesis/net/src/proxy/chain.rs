@@ -1,8 +1,8 @@
 //! The toxics on one direction of a connection, and the bytes that are on their way through them.
 //!
-//! Each toxic is a [stage](super::stage) with a queue in front of it. Bytes carry the time at which they left the
-//! previous stage, not the time at which this was noticed: so delays are exact however late the caller is, and
-//! they do not add up for bytes that arrive together.
+//! Each toxic is a [stage](super::stage) with a queue in front of it. Bytes carry the time at which they left
+//! the previous stage, not the time at which this was noticed: so delays are exact however late the caller
+//! is, and they do not add up for bytes that arrive together.
 //!
 //! A chain does no I/O and reads no clock. Times count from the start of the connection.
 
@@ -74,8 +74,8 @@ pub(super) struct Chain {
 }
 
 impl Chain {
-    /// An empty chain. The same seed gives the same samples. Whether a connection is affected is sampled for each toxic
-    /// and direction, or once for all.
+    /// An empty chain. The same seed gives the same samples. Whether a connection is affected is sampled for
+    /// each toxic and direction, or once for all.
     pub(super) fn new(direction: Direction, seed: u64, sampling: Sampling) -> Chain {
         let mut rng = ChaCha8Rng::seed_from_u64(seed);
         let sample = (sampling == Sampling::ByConnection).then(|| rng.random());

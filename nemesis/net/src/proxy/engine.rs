@@ -3,12 +3,12 @@
 //! A [`ProxyListener`] accepts connections at one address. A [`LinkGate`] decides whether a link carries
 //! traffic. A listener serves one link, or several; then [`Routing`] assigns each connection to a link.
 //!
-//! A link can have [toxics](super::toxic), which delay bytes, slow them down, or end connections. They apply to
-//! connections that are open, too.
+//! A link can have [toxics](super::toxic), which delay bytes, slow them down, or end connections. They apply
+//! to connections that are open, too.
 //!
-//! Memory is bounded. Each direction of a connection has one buffer, and up to 1 MiB in its toxics. Further data
-//! stays in the buffers of the kernel, which slows the sender down. The number of connections per link is
-//! limited, so that a held link cannot use up what others behind the same listener need.
+//! Memory is bounded. Each direction of a connection has one buffer, and up to 1 MiB in its toxics. Further
+//! data stays in the buffers of the kernel, which slows the sender down. The number of connections per link
+//! is limited, so that a held link cannot use up what others behind the same listener need.
 
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};

@@ -1,7 +1,7 @@
 //! Runs a test in a process of its own.
 //!
-//! Between its `fork` and its `exec`, a process that another test starts has a copy of every socket of this program. A
-//! socket that a test closes meanwhile stays open.
+//! Between its `fork` and its `exec`, a process that another test starts has a copy of every socket of this
+//! program. A socket that a test closes meanwhile stays open.
 
 use std::process::Command;
 

@@ -1,7 +1,7 @@
 //! Names HTTP/1 requests by method and path. Headers and bodies are read only to find where a message ends.
 //!
-//! A message is reported at its first line. The end of a request would be too late for a fault, because a server can
-//! execute it without reading its body. Interim responses, such as `100 Continue`, don't count.
+//! A message is reported at its first line. The end of a request would be too late for a fault, because a
+//! server can execute it without reading its body. Interim responses, such as `100 Continue`, don't count.
 
 use std::collections::VecDeque;
 use std::mem;

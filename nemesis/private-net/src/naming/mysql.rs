@@ -1,7 +1,7 @@
 //! Names MySQL and MariaDB requests by their SQL.
 //!
-//! Sequence numbers show where commands and responses begin, so result sets need not be parsed. A command starts
-//! at 0, and its response continues the count. Login packets from the client never have the number 0.
+//! Sequence numbers show where commands and responses begin, so result sets need not be parsed. A command
+//! starts at 0, and its response continues the count. Login packets from the client never have the number 0.
 //!
 //! TLS, compression, replication and `LOAD DATA LOCAL` make the connection opaque.
 
@@ -36,7 +36,8 @@ const ERROR: u8 = 0xff;
 
 /// A payload of this length continues in the next packet.
 const MAX_PAYLOAD: usize = 0xff_ffff;
-/// MariaDB's ID for the statement that was prepared last. It lets a client prepare and execute in one round trip.
+/// MariaDB's ID for the statement that was prepared last. It lets a client prepare and execute in one round
+/// trip.
 const LAST_PREPARED: [u8; 4] = [0xff; 4];
 
 #[derive(Debug, Default)]
@@ -49,7 +50,8 @@ pub(super) struct Mysql {
     session: Session,
     statements: Prepared,
     pending: VecDeque<Command>,
-    /// True if the sequence number just wrapped around in a long response, so that 1 doesn't begin a new response.
+    /// True if the sequence number just wrapped around in a long response, so that 1 doesn't begin a new
+    /// response.
     wrapped: bool,
 }
 
@@ -167,7 +169,8 @@ impl Mysql {
         Ok(())
     }
 
-    /// Handles the first packet of a response. For a result set, returns the number of packets before its rows.
+    /// Handles the first packet of a response. For a result set, returns the number of packets before its
+    /// rows.
     fn on_response(
         &mut self,
         mut payload: &[u8],
@@ -193,7 +196,8 @@ impl Mysql {
             return Ok(None);
         }
 
-        // A zero after the column count means that MariaDB omits the definitions, which the client has cached.
+        // A zero after the column count means that MariaDB omits the definitions, which the client has
+        // cached.
         let columns = take_integer(&mut payload)?;
         let definitions = if matches!(payload, [0]) { 0 } else { columns };
         Ok(Some(definitions + usize::from(!self.has(CLIENT_DEPRECATE_EOF))))

@@ -1,7 +1,8 @@
 //! Names PostgreSQL requests by their SQL.
 //!
-//! A request is a `Query` message, or everything up to a `Sync`. Its response is reported at `ReadyForQuery` or at
-//! an error. Rows and `CommandComplete` are too early, because an implicit transaction commits only after them.
+//! A request is a `Query` message, or everything up to a `Sync`. Its response is reported at `ReadyForQuery`
+//! or at an error. Rows and `CommandComplete` are too early, because an implicit transaction commits only
+//! after them.
 //!
 //! A pipeline is one request, even if the client uses `Flush` to read some results before it sends `Sync`.
 

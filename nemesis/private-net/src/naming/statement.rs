@@ -26,7 +26,8 @@ pub(super) enum Statement {
 #[derive(Clone, Debug)]
 pub(super) struct Request {
     pub(super) name: String,
-    /// True if a row count of zero means that the request found nothing. This is false for `COMMIT` or `CALL`.
+    /// True if a row count of zero means that the request found nothing. This is false for `COMMIT` or
+    /// `CALL`.
     pub(super) counts_rows: bool,
     effect: Effect,
 }

@@ -72,7 +72,8 @@ pub(super) fn limit_length(name: String) -> String {
     if name.len() <= MAX_NAME_LENGTH { name } else { abbreviate(&name, &name) }
 }
 
-/// Fits `summary` into a name, and appends a fingerprint of `full` so that different requests keep different names.
+/// Fits `summary` into a name, and appends a fingerprint of `full` so that different requests keep different
+/// names.
 pub(super) fn abbreviate(summary: &str, full: &str) -> String {
     let suffix = fingerprint(full);
     let end = summary.floor_char_boundary(MAX_NAME_LENGTH - "… ".len() - suffix.len());

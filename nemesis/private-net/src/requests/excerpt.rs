@@ -1,4 +1,5 @@
-//! Keeps the first bytes of a connection's latest exchange, so that a report can tell which IDs a fault has hit.
+//! Keeps the first bytes of a connection's latest exchange, so that a report can tell which IDs a fault has
+//! hit.
 //!
 //! An exchange ends when the client sends again after a response, so pipelined requests form one exchange.
 
@@ -52,7 +53,8 @@ impl Exchanges {
     pub(super) fn into_excerpt(self) -> Excerpt {
         let Exchanges { current, previous } = self;
         let mut parts = vec![current.request, current.response];
-        // A commit has no values, so add the statement that it is named after. Its name may have been truncated.
+        // A commit has no values, so add the statement that it is named after. Its name may have been
+        // truncated.
         let statement =
             current.name.as_deref().and_then(|name| name.strip_prefix("COMMIT after ")?.split('…').next());
         if statement.zip(previous.name).is_some_and(|(start, name)| name.starts_with(start)) {

@@ -1,8 +1,9 @@
 //! Patterns that bring a deposed leader back before it has caught up.
 //!
-//! After an ordinary heal, the new leader corrects the old leader within milliseconds, so its stale state does no harm.
-//! These patterns prevent that. Either the new leader is cut off at the moment of the heal, so that the old leader may win
-//! the next election, or the old leader returns to a network in which only clients can reach it.
+//! After an ordinary heal, the new leader corrects the old leader within milliseconds, so its stale state
+//! does no harm. These patterns prevent that. Either the new leader is cut off at the moment of the heal, so
+//! that the old leader may win the next election, or the old leader returns to a network in which only
+//! clients can reach it.
 
 use std::time::Duration;
 
@@ -23,8 +24,8 @@ use crate::span::Span;
 /// The longest time that a frozen leader stays isolated after it resumes, in milliseconds.
 const MAX_ISOLATION: u64 = 600;
 
-/// Replaces some steps by partitions that favor the node which the previous step took away. When several of them follow
-/// each other, two leaders take turns, and each is cut off soon after its election.
+/// Replaces some steps by partitions that favor the node which the previous step took away. When several of
+/// them follow each other, two leaders take turns, and each is cut off soon after its election.
 pub(super) fn steer_elections(steps: &mut [AnyStep], failover_wait: Duration, rng: &mut impl Rng) {
     for index in 1..steps.len() {
         let (earlier, rest) = steps.split_at_mut(index);
@@ -41,7 +42,8 @@ pub(super) fn steer_elections(steps: &mut [AnyStep], failover_wait: Duration, rn
         if let Some(Aim::Partition { shape, .. }) = previous.aim.built_in() {
             previous.aim = Aim::Partition { shape: *shape, sever: Sever::Cut }.into();
         }
-        // If the new leader gets little time, the old leader's uncommitted entries may outnumber the new ones.
+        // If the new leader gets little time, the old leader's uncommitted entries may outnumber the new
+        // ones.
         if let Some(cue) = &mut previous.heal_cue
             && rng.random_ratio(2, 3)
         {
@@ -64,8 +66,9 @@ pub(super) fn steer_elections(steps: &mut [AnyStep], failover_wait: Duration, rn
     }
 }
 
-/// Adds a partition to most steps that freeze the leader, and keeps it in place after the leader resumes. The leader then
-/// handles the messages that arrived just after it froze, and its clients' requests, without learning of its successor.
+/// Adds a partition to most steps that freeze the leader, and keeps it in place after the leader resumes. The
+/// leader then handles the messages that arrived just after it froze, and its clients' requests, without
+/// learning of its successor.
 pub(super) fn isolate_frozen_leaders(
     steps: Vec<AnyStep>,
     failover_wait: Duration,

@@ -1,7 +1,7 @@
 //! Patterns that crash a node while it replays its log, repairs its files, catches up or runs maintenance.
 //!
-//! By default, a chain with `kill` or `power` gets them, because they need neither a visible leader nor several nodes. They only
-//! use the kinds of fault that were requested for a role.
+//! By default, a chain with `kill` or `power` gets them, because they need neither a visible leader nor
+//! several nodes. They only use the kinds of fault that were requested for a role.
 
 use std::time::Duration;
 
@@ -105,8 +105,8 @@ impl Patterns<'_> {
 
     /// Keeps one node away while the others restart, and may crash it while it catches up.
     ///
-    /// If all go down together, this is a staggered restart. If the others first work for some seconds, they may discard
-    /// the log that the node needs, so that it has to install a snapshot.
+    /// If all go down together, this is a staggered restart. If the others first work for some seconds, they
+    /// may discard the log that the node needs, so that it has to install a snapshot.
     pub(super) fn add_absence(&self, steps: &mut Vec<AnyStep>, rng: &mut impl Rng) {
         // The pattern needs a healthy cluster, and the next step must wait for its end.
         let cues = steps.iter().enumerate().filter_map(|(index, step)| Some((index, step.start_cue?)));
@@ -142,8 +142,9 @@ impl Patterns<'_> {
         let others = Aim::Exactly(harm.on(role.nodes() - &absent));
         let mut steps = vec![leave, brief_step(others, Trigger::PreviousBegan, lag, rng)];
 
-        // It takes seconds to make a node fall behind, so crash it at each rare file operation of its catch-up. The
-        // moment skips the kinds of operation that it has already caught, so each attempt gets further.
+        // It takes seconds to make a node fall behind, so crash it at each rare file operation of its
+        // catch-up. The moment skips the kinds of operation that it has already caught, so each attempt gets
+        // further.
         let max_wait = Some(head_start + 2 * self.recovery());
         if lag > 0 && self.crashes(role).contains(&Harm::Power) {
             let moment = Some(Moment { nth: 1, max_wait, ..Moment::random_rare(rng) });
@@ -152,8 +153,8 @@ impl Patterns<'_> {
             return Some(steps);
         }
 
-        // This step is due before the node returns, so only a moment can time it. A node that is cut off keeps
-        // printing, but has no reason for a rare file operation.
+        // This step is due before the node returns, so only a moment can time it. A node that is cut off
+        // keeps printing, but has no reason for a rare file operation.
         let mut crash = self.interruption(Aim::Exactly(harm.on(absent)), Trigger::PreviousHealed, rng);
         if let Some(moment) = &mut crash.moment
             && (!is_cut_off || moment.activity == Activity::Rare)

@@ -1,8 +1,8 @@
 //! Patterns that test how a node catches up after a fault.
 //!
-//! A returning node truncates its log or installs a snapshot within milliseconds, so a crash at a random time almost
-//! never interrupts it. A node may also fail to rejoin at all. Clients hardly notice that, and the next election or
-//! restart usually fixes it before the run ends.
+//! A returning node truncates its log or installs a snapshot within milliseconds, so a crash at a random time
+//! almost never interrupts it. A node may also fail to rejoin at all. Clients hardly notice that, and the
+//! next election or restart usually fixes it before the run ends.
 
 use std::time::Duration;
 
@@ -21,7 +21,8 @@ use crate::schedule::cue::{HealCue, Reaction, StartCue, Trigger};
 use crate::schedule::moment::Moment;
 use crate::span::Span;
 
-/// Adds these patterns to a chain. A slow system gets fewer of them, so that there is time for the chain's own faults.
+/// Adds these patterns to a chain. A slow system gets fewer of them, so that there is time for the chain's
+/// own faults.
 ///
 /// If a failover takes more than 2 s, the leader of a recovered cluster is isolated only once, at the end of
 /// the chain. If the style has a recovery time, no step waits for every node, and that isolation is left out.
@@ -85,8 +86,8 @@ fn crash_previous(harm: Harm, rng: &mut impl Rng) -> AnyStep {
     step
 }
 
-/// Makes the steps that wait for a successful write also wait for every node, so that they can't revive a stuck node.
-/// Returns true if all nodes should be able to serve at the end of the chain too.
+/// Makes the steps that wait for a successful write also wait for every node, so that they can't revive a
+/// stuck node. Returns true if all nodes should be able to serve at the end of the chain too.
 fn wait_for_all_nodes(steps: &mut [AnyStep]) -> bool {
     for step in steps {
         if let Some(cue) = &mut step.start_cue

@@ -1,8 +1,8 @@
 //! Names the targets of a schedule by role, so that a saved schedule survives changes to the cluster.
 //!
-//! `n2` is a label for one run: adding a replica or reordering the roles gives it to a different node. A saved
-//! schedule says `db.2` instead. If a fault hit every node of a role, the schedule says `db`, so that the fault
-//! also hits replicas that are added later.
+//! `n2` is a label for one run: adding a replica or reordering the roles gives it to a different node. A
+//! saved schedule says `db.2` instead. If a fault hit every node of a role, the schedule says `db`, so that
+//! the fault also hits replicas that are added later.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -22,16 +22,16 @@ use crate::schedule::any::{AnySchedule, AnyStep};
 use crate::schedule::turn::{Aimed, AnyFault};
 
 impl AnySchedule {
-    /// Writes a schedule that was parsed for these roles, and names its targets by role. A system without roles
-    /// keeps its node numbers.
+    /// Writes a schedule that was parsed for these roles, and names its targets by role. A system without
+    /// roles keeps its node numbers.
     pub fn to_toml_by_role(&self, roles: &Roles) -> String {
         let has_roles = roles.as_slice().iter().any(|role| role.name() != Roles::ONLY);
         let needs_names = has_roles || self.steps.iter().any(|step| isolated(step).is_some());
         self.clone().into_toml(Time::default(), &[], needs_names.then_some(roles))
     }
 
-    /// Converts a schedule for the `old` cluster into one that hits the same roles in the `new` cluster. Fails if
-    /// a target no longer exists.
+    /// Converts a schedule for the `old` cluster into one that hits the same roles in the `new` cluster.
+    /// Fails if a target no longer exists.
     pub fn retargeted(self, old: &Roles, new: &Roles) -> Result<AnySchedule, BadSchedule> {
         if old == new {
             return Ok(self);

@@ -1,7 +1,7 @@
 //! Plays the steps that wait for a request.
 //!
-//! Such a step doesn't begin on the player's turn. It stays due until [`RequestTraps`](crate::RequestTraps) reports a
-//! hit, and then affects only the node that sent the request.
+//! Such a step doesn't begin on the player's turn. It stays due until [`RequestTraps`](crate::RequestTraps)
+//! reports a hit, and then affects only the node that sent the request.
 
 use std::time::Duration;
 
@@ -17,8 +17,8 @@ use crate::{
 };
 
 impl Nemesis {
-    /// Begins the fault of a hit, which the caller must then inject. Its heal is an ordinary turn. Returns `None` if
-    /// the step has expired meanwhile, or if another fault has stopped the node that it would kill.
+    /// Begins the fault of a hit, which the caller must then inject. Its heal is an ordinary turn. Returns
+    /// `None` if the step has expired meanwhile, or if another fault has stopped the node that it would kill.
     pub fn begin_at_request(&mut self, hit: &RequestHit, now: Time, seen: &Seen) -> Option<AnyFault> {
         let nodes = Nodes::from([hit.link.from]);
         let fault = match KindSpec::find_table_only(hit.fault.name()) {
@@ -83,8 +83,8 @@ impl Nemesis {
         }
     }
 
-    /// Returns the step that repeats a fault at a request. It has a duration instead of an end time, because the
-    /// request may come later in a replay.
+    /// Returns the step that repeats a fault at a request. It has a duration instead of an end time, because
+    /// the request may come later in a replay.
     pub(super) fn request_step_to_repeat(&self, done: &Applied) -> Option<AnyStep> {
         let step = &self.steps[done.step].step;
         step.request_fault()?;

@@ -107,8 +107,8 @@ impl Network {
         &mut self.connections.get_mut(&number).expect("the connection is open").ends[side]
     }
 
-    /// Sends the bytes of a write without passing them through the socket. None if the socket cannot send, and false if it must
-    /// wait until its queue is shorter.
+    /// Sends the bytes of a write without passing them through the socket. None if the socket cannot send,
+    /// and false if it must wait until its queue is shorter.
     pub(crate) fn send_whole(
         &mut self,
         id: SocketId,
@@ -130,7 +130,8 @@ impl Network {
         Ok(Some(true))
     }
 
-    /// Empties a socket, unless too much is already on its way. A Unix socket holds only a few dozen small writes.
+    /// Empties a socket, unless too much is already on its way. A Unix socket holds only a few dozen small
+    /// writes.
     pub(crate) fn make_room(&mut self, id: SocketId, now: Time) -> Result<(), Errno> {
         match self.end_of(id) {
             Some((number, side)) if self.end(number, side).takes_more() => {
@@ -283,7 +284,8 @@ impl Network {
         let written = match socket::send(stream.as_raw_fd(), &bytes, MsgFlags::MSG_NOSIGNAL) {
             Ok(written) => written,
             Err(Errno::EAGAIN) => 0,
-            // The receiver has closed its socket. The sender learns that after all that the receiver had sent.
+            // The receiver has closed its socket. The sender learns that after all that the receiver had
+            // sent.
             Err(Errno::EPIPE | Errno::ECONNRESET) => {
                 // It may also have shut down only its reading.
                 if self.end(number, side).is_abandoned() {

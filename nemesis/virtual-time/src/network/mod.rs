@@ -1,8 +1,9 @@
 //! The TCP connections between the hosts of a [`Cluster`](crate::Cluster).
 //!
-//! Real TCP has timers of its own, and cuts a stream in other places each time. So a program gets a Unix socket for each
-//! TCP socket, with the network at the other end. The kernel still does the program's `read` and `epoll`. The
-//! network only decides when bytes pass from one socket to the next, and remembers the addresses.
+//! Real TCP has timers of its own, and cuts a stream in other places each time. So a program gets a Unix
+//! socket for each TCP socket, with the network at the other end. The kernel still does the program's `read`
+//! and `epoll`. The network only decides when bytes pass from one socket to the next, and remembers the
+//! addresses.
 //!
 //! ```text
 //! client ⇄ Unix socket ⇄ end ─ queue, with latency and cuts ─ end ⇄ Unix socket ⇄ server
@@ -131,8 +132,8 @@ pub struct Network {
     buffer: Vec<u8>,
 }
 
-/// The abstract name that stands for an address on a host. The kernel refuses a second socket with the same name, and a
-/// connection to a name whose socket is closed.
+/// The abstract name that stands for an address on a host. The kernel refuses a second socket with the same
+/// name, and a connection to a name whose socket is closed.
 fn name_of(host: Ipv4Addr, address: SocketAddrV4) -> String {
     format!("{host}/{address}")
 }
@@ -203,8 +204,8 @@ impl Network {
         stopped
     }
 
-    /// Returns the sender and the receiver of each link that has carried data or a connection attempt, and the time
-    /// when it last did.
+    /// Returns the sender and the receiver of each link that has carried data or a connection attempt, and
+    /// the time when it last did.
     pub fn last_used(&self) -> impl Iterator<Item = (Ipv4Addr, Ipv4Addr, Duration)> {
         self.last_used.iter().map(|(&(from, to), time)| (from, to, Duration::from_nanos(*time)))
     }
@@ -368,8 +369,9 @@ impl Network {
         Ok(peer)
     }
 
-    /// Returns the sockets that were reset since the last call, each with the network's side of it. The program sees the
-    /// reset when that side is dropped, and it sees an error too if that side has unread bytes then.
+    /// Returns the sockets that were reset since the last call, each with the network's side of it. The
+    /// program sees the reset when that side is dropped, and it sees an error too if that side has unread
+    /// bytes then.
     pub(crate) fn take_resets(&mut self) -> Vec<(SocketId, UnixStream)> {
         mem::take(&mut self.resets)
     }

@@ -23,8 +23,8 @@ const WALL_ORIGIN: Time = 1_893_456_000 * SECOND;
 const MONOTONIC_ORIGIN: Time = 100_000 * SECOND;
 /// Shorter sleeps count as spinning, as in Go's monitor thread.
 const MIN_SLEEP: Time = 100 * MICROSECOND;
-/// Go's monitor thread sleeps for between these two times, depending on the load. In a cluster it always gets the longer
-/// one, because it would otherwise cause a large share of all stops.
+/// Go's monitor thread sleeps for between these two times, depending on the load. In a cluster it always gets
+/// the longer one, because it would otherwise cause a large share of all stops.
 const GO_MONITOR_MIN_SLEEP: Time = 20 * MICROSECOND;
 const GO_MONITOR_MAX_SLEEP: Time = 10 * MILLISECOND;
 /// In a cluster, any other short `nanosleep` lasts at least this long.

@@ -1,8 +1,9 @@
 //! Hides the CPU's sources of randomness from the programs of a cluster.
 //!
-//! The `rdrand` and `rdseed` instructions can't be intercepted, but programs ask `cpuid` whether they exist, and fall back
-//! to a system call if they don't. For example, C++'s `std::random_device` does that, and `mongod` uses it to shuffle its
-//! startup code. So the tracer makes `cpuid` trap, and removes these features from its result.
+//! The `rdrand` and `rdseed` instructions can't be intercepted, but programs ask `cpuid` whether they exist,
+//! and fall back to a system call if they don't. For example, C++'s `std::random_device` does that, and
+//! `mongod` uses it to shuffle its startup code. So the tracer makes `cpuid` trap, and removes these features
+//! from its result.
 //!
 //! Not every CPU can trap `cpuid`. On the others, programs see the real features.
 
@@ -32,14 +33,16 @@ const RDPID: u32 = 1 << 22;
 const APIC_ID: u32 = 0xff << 24;
 
 impl Tracer {
-    /// Turns on the trap before a program's first traced call. Only the program itself can do that, and `exec` undoes it.
+    /// Turns on the trap before a program's first traced call. Only the program itself can do that, and
+    /// `exec` undoes it.
     pub(super) fn trap_cpuid(&mut self, call: &Call) -> Answer {
         let orig_rax = libc::SYS_arch_prctl.cast_unsigned();
         let registers = user_regs_struct { orig_rax, rdi: ARCH_SET_CPUID, rsi: 0, ..call.registers() };
         self.follow(call, registers, Return::Injected)
     }
 
-    /// Executes the instruction at which a thread got SIGSEGV, and returns true, if that instruction is `cpuid`.
+    /// Executes the instruction at which a thread got SIGSEGV, and returns true, if that instruction is
+    /// `cpuid`.
     pub(super) fn emulate_cpuid(&mut self, thread: ThreadId) -> Result<bool, Errno> {
         let stopped = Call::of(self.thread(thread).process, thread)?;
         let mut registers = stopped.registers();

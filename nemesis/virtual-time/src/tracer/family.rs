@@ -171,7 +171,8 @@ impl Tracer {
         Ok(!suspends)
     }
 
-    /// Handles a thread that has executed a program. It is now the only thread of its process, and has the process's id.
+    /// Handles a thread that has executed a program. It is now the only thread of its process, and has the
+    /// process's id.
     pub(super) fn on_exec(&mut self, thread: ThreadId) -> Result<(), Errno> {
         let process = self.thread(thread).process;
         self.forget_threads(process);
@@ -230,7 +231,8 @@ impl Tracer {
         }
     }
 
-    /// Handles the signals that the kernel has sent to the children of a process, if they set `PR_SET_PDEATHSIG`.
+    /// Handles the signals that the kernel has sent to the children of a process, if they set
+    /// `PR_SET_PDEATHSIG`.
     fn notify_orphans(&mut self, parent: ThreadId) {
         let children = self.members.iter().filter(|member| member.parent == Some(parent));
         for child in children.map(|member| member.id).collect::<Vec<_>>() {
@@ -269,7 +271,8 @@ impl Tracer {
         self.await_dying()
     }
 
-    /// Waits for the processes that die with their parent, so that no thread can see them disappear in real time.
+    /// Waits for the processes that die with their parent, so that no thread can see them disappear in real
+    /// time.
     pub(super) fn await_dying(&mut self) -> Result<(), Errno> {
         while let Some(process) = self.dying.pop() {
             self.may_be_ready = true;

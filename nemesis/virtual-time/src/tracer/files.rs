@@ -187,7 +187,8 @@ pub(super) fn bytes_of_write(call: &Call) -> Result<Vec<u8>, Errno> {
     read_buffers(call, &buffers_of_write(call)?)
 }
 
-/// Returns the bytes of a write that has no special flags, if a writable socket would certainly take them all.
+/// Returns the bytes of a write that has no special flags, if a writable socket would certainly take them
+/// all.
 pub(super) fn bytes_of_short_write(call: &Call) -> Option<Vec<u8>> {
     let [_, _, count, flags, ..] = call.arguments();
     let is_plain = match call.number() {

@@ -9,9 +9,11 @@ use super::ids::ID_CALLS;
 use super::sockets::INTERFACE_REQUESTS;
 use super::storage::LOCK_COMMANDS;
 
-/// Calls that fail as on an old kernel. libc probes them in every program and always falls back, so they aren't reported.
+/// Calls that fail as on an old kernel. libc probes them in every program and always falls back, so they
+/// aren't reported.
 const PROBES: &[c_long] = &[libc::SYS_clone3, libc::SYS_rseq];
-/// Calls that succeed and do nothing: the program stays on its core, and outside of a cluster in its process group.
+/// Calls that succeed and do nothing: the program stays on its core, and outside of a cluster in its process
+/// group.
 const IGNORED: &[c_long] = &[libc::SYS_sched_setaffinity];
 const OF_GROUPS: &[c_long] = &[libc::SYS_setpgid, libc::SYS_setsid];
 /// The offset of the first argument in the filter's input.
@@ -68,8 +70,9 @@ fn rules_on_arguments() -> Vec<sock_filter> {
     .concat()
 }
 
-/// Lets Go's scheduler check for network events without a stop, which saves a sixth of all stops in etcd. That call never
-/// waits. Polls with other arguments are still traced, because they may be spinning without making any other call.
+/// Lets Go's scheduler check for network events without a stop, which saves a sixth of all stops in etcd.
+/// That call never waits. Polls with other arguments are still traced, because they may be spinning without
+/// making any other call.
 fn pass_polls_of_go() -> Vec<sock_filter> {
     let mut block = vec![load(ARGUMENTS + 8 * 3)];
     block.extend(rule(libc::BPF_JGT, 0, libc::SECCOMP_RET_TRACE));

@@ -54,8 +54,8 @@ impl Tracer {
         Ok(Reply::Wait(Wait::Futex))
     }
 
-    /// Wakes the waiters of robust mutexes whose owner has just exited. The kernel has changed their words, but it
-    /// doesn't know about the waiters.
+    /// Wakes the waiters of robust mutexes whose owner has just exited. The kernel has changed their words,
+    /// but it doesn't know about the waiters.
     pub(super) fn wake_for_dead_owner(&mut self) {
         for thread in &self.threads {
             if let Some((call, Wait::Futex)) = &thread.stopped_in

@@ -1,7 +1,8 @@
 //! The ids of processes and threads, as the program sees them.
 //!
-//! Programs mix ids into their random numbers, so the ids come from the seed. The kernel knows only the real ones. The
-//! calls that return an id are therefore answered here, or followed to their end, where the result is replaced.
+//! Programs mix ids into their random numbers, so the ids come from the seed. The kernel knows only the real
+//! ones. The calls that return an id are therefore answered here, or followed to their end, where the result
+//! is replaced.
 #![expect(clippy::unnecessary_wraps, reason = "all handlers have one signature")]
 
 use std::collections::BTreeMap;
@@ -18,8 +19,8 @@ use super::returns::Return;
 use crate::scheduler::ThreadId;
 use crate::sys::SENDER_OFFSET;
 
-/// Above the largest id that Linux gives, so that a signal to such an id cannot reach another program. Threads are
-/// numbered from the end of this range.
+/// Above the largest id that Linux gives, so that a signal to such an id cannot reach another program.
+/// Threads are numbered from the end of this range.
 const PROCESS_IDS: Range<i32> = 5_000_000..9_999_999;
 
 /// The calls that are traced only because they take or return an id.
@@ -36,7 +37,8 @@ pub(super) const ID_CALLS: &[(c_long, Handler)] = &[
     (libc::SYS_sched_setscheduler, Tracer::pass_with_real_id),
 ];
 
-/// The virtual id for each real one. An entry outlives its process, whose parent still waits for it by that id.
+/// The virtual id for each real one. An entry outlives its process, whose parent still waits for it by that
+/// id.
 #[derive(Default)]
 pub(super) struct Ids {
     by_real_id: BTreeMap<ThreadId, i32>,

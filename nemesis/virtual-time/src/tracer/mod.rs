@@ -66,7 +66,8 @@ pub(crate) use crate::sys::continue_in_child;
 
 /// How far a busy program may get ahead of the time that its caller has set.
 const MAX_LEAD: Time = 1_000_000;
-/// How long an interrupted thread of a cluster sleeps. This is enough for a short timeout to end a runaway process.
+/// How long an interrupted thread of a cluster sleeps. This is enough for a short timeout to end a runaway
+/// process.
 const CLUSTER_INTERRUPTION: Time = 100_000_000;
 /// A program that has written this many bytes stops until the caller has taken them.
 const MAX_OUTPUT: usize = 1 << 20;
@@ -104,7 +105,8 @@ const PROGRAM_ERRORS: &[Errno] = &[
 ];
 
 pub(crate) struct Tracer {
-    /// The process group of the program, which has the id of its first process. In a cluster it is 1, for all groups.
+    /// The process group of the program, which has the id of its first process. In a cluster it is 1, for all
+    /// groups.
     group: ThreadId,
     hosts: Option<Hosts>,
     scheduler: Scheduler,

@@ -1,7 +1,8 @@
 //! What a program needs and a cluster does not have. A failure that follows from that is not the program's.
 //!
-//! Many programs ask for IPv6 or `io_uring`, and do well without. So such a lack is always reported, but it only excuses
-//! a crash or a hang that follows right after it, and only if no earlier process on the same host has done without.
+//! Many programs ask for IPv6 or `io_uring`, and do well without. So such a lack is always reported, but it
+//! only excuses a crash or a hang that follows right after it, and only if no earlier process on the same
+//! host has done without.
 
 use std::net::Ipv4Addr;
 use std::os::unix::process::ExitStatusExt as _;
@@ -92,7 +93,8 @@ impl Tracer {
             }
         }
 
-        // A start script may ignore that one of its commands has failed, so only the node's first process counts.
+        // A start script may ignore that one of its commands has failed, so only the node's first process
+        // counts.
         let parent = self.member(process).parent.filter(|parent| self.is_traced(*parent));
         let is_first = parent.is_some_and(|parent| !self.is_on_node(parent));
         if let Some(lack) = self.hosts().fatal_lacks.get(&host).copied()

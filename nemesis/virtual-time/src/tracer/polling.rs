@@ -270,8 +270,8 @@ impl Tracer {
             return self.report(call, wait, &events);
         }
         if is_signalled && has_signal(call.thread, wait.blocked) {
-            // The kernel knows whether the handler wants a read to be restarted, and only it can change the mask. It does
-            // not block with a signal pending.
+            // The kernel knows whether the handler wants a read to be restarted, and only it can change the
+            // mask. It does not block with a signal pending.
             return if matches!(wait.question, Question::Transfer | Question::Socket(_) | Question::Signal(_))
                 && call.number() != libc::SYS_connect
                 || wait.blocked.is_some()

@@ -1,8 +1,9 @@
 //! `signalfd`, which lets a program read its signals from a file.
 //!
-//! The tracer can't poll a real `signalfd`, because the kernel would check the tracer's own signals. So the program gets
-//! a datagram socket instead, which is connected to itself. The tracer keeps a datagram in that socket while one of the
-//! signals is pending. A read becomes a call of `rt_sigtimedwait`, whose result is converted.
+//! The tracer can't poll a real `signalfd`, because the kernel would check the tracer's own signals. So the
+//! program gets a datagram socket instead, which is connected to itself. The tracer keeps a datagram in that
+//! socket while one of the signals is pending. A read becomes a call of `rt_sigtimedwait`, whose result is
+//! converted.
 
 use std::mem::offset_of;
 use std::os::fd::{AsRawFd as _, OwnedFd};
@@ -80,7 +81,8 @@ impl Tracer {
         Ok(())
     }
 
-    /// True if this is a `signalfd`. It then reports the signals of this process, which may have inherited it.
+    /// True if this is a `signalfd`. It then reports the signals of this process, which may have inherited
+    /// it.
     pub(super) fn claim_signal_file(&mut self, process: ThreadId, id: FileId) -> bool {
         let Some(file) = self.signal_files.iter_mut().find(|file| file.id == id) else { return false };
         file.process = process;
@@ -88,7 +90,8 @@ impl Tracer {
         true
     }
 
-    /// Passes the files of a process that has exited back to their creator, or else to its first child, as a daemon needs.
+    /// Passes the files of a process that has exited back to their creator, or else to its first child, as a
+    /// daemon needs.
     pub(super) fn hand_over_signal_files(&mut self, process: ThreadId) {
         let child = self.members.iter().find(|member| member.parent == Some(process)).map(|member| member.id);
         for file in self.signal_files.iter_mut().filter(|file| file.process == process) {
@@ -127,7 +130,8 @@ impl Tracer {
         }
         let file = self.signal_files.iter().find(|file| file.id == id).ok_or(Errno::EBADF)?;
 
-        // The kernel reads the set and the zero timeout before it writes the result, so all three can share the buffer.
+        // The kernel reads the set and the zero timeout before it writes the result, so all three can share
+        // the buffer.
         call.write_words(buffer, &[file.signals, 0, 0])?;
         let registers = user_regs_struct {
             orig_rax: libc::SYS_rt_sigtimedwait.cast_unsigned(),
@@ -151,7 +155,8 @@ impl Tracer {
         let mut copy = |to: usize, from: usize, length| {
             record[to..][..length].copy_from_slice(&information[from..][..length]);
         };
-        // Both start with the signal, an error and a code. The sender's process and user follow, and then a value.
+        // Both start with the signal, an error and a code. The sender's process and user follow, and then a
+        // value.
         copy(0, 0, 12);
         copy(offset_of!(signalfd_siginfo, ssi_pid), 16, 8);
         if is_from_child {

@@ -54,7 +54,8 @@ pub(super) fn pending_signals(thread: ThreadId) -> u64 {
     Status::of(thread).pending()
 }
 
-/// Whether a signal is pending that would end a wait of this thread. `blocked` replaces the thread's own mask.
+/// Whether a signal is pending that would end a wait of this thread. `blocked` replaces the thread's own
+/// mask.
 pub(super) fn has_signal(thread: ThreadId, blocked: Option<u64>) -> bool {
     let status = Status::of(thread);
     let ignored = status.set("SigIgn:") | (HARMLESS & !status.set("SigCgt:"));
@@ -97,8 +98,9 @@ impl Tracer {
         let group_of = |process| getpgid(Some(Pid::from_raw(process))).map(Pid::as_raw);
         let group = if group == 0 { group_of(call.process)? } else { group };
 
-        // A signal from another host is meant for a whole node. A probe and SIGKILL reach every process that has left the
-        // group. Other signals reach only daemons, since the harness finds the rest of the family by itself.
+        // A signal from another host is meant for a whole node. A probe and SIGKILL reach every process that
+        // has left the group. Other signals reach only daemons, since the harness finds the rest of the
+        // family by itself.
         let caller = self.member(call.process).host;
         let family = self.with_descendants(group);
         let is_daemon = |member: &Member| {
@@ -189,8 +191,8 @@ impl Tracer {
         Ok(())
     }
 
-    /// Prepares the delivery of a signal. libc ignores its own signals unless they come from the same process, and the
-    /// kernel has recorded the tracer as their sender.
+    /// Prepares the delivery of a signal. libc ignores its own signals unless they come from the same
+    /// process, and the kernel has recorded the tracer as their sender.
     pub(super) fn name_sender(&mut self, thread: ThreadId, signal: i32) -> Result<(), Errno> {
         if !LIBC_SIGNALS.contains(&signal) {
             return Ok(());

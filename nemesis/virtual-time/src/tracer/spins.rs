@@ -1,10 +1,11 @@
 //! Parks a spinning thread at the same instruction in every run.
 //!
-//! The [watchdog](super::watchdog) stops a busy loop at an arbitrary instruction. If the loop takes a lock, other threads
-//! then find that lock held in one run and free in the next. So the tracer single-steps through the loop, picks one of its
-//! instructions by a fixed rule, and steps on until the thread is there.
+//! The [watchdog](super::watchdog) stops a busy loop at an arbitrary instruction. If the loop takes a lock,
+//! other threads then find that lock held in one run and free in the next. So the tracer single-steps through
+//! the loop, picks one of its instructions by a fixed rule, and steps on until the thread is there.
 //!
-//! This only makes a loop repeatable if its iterations are all alike. A long computation still stops at a random point.
+//! This only makes a loop repeatable if its iterations are all alike. A long computation still stops at a
+//! random point.
 
 use std::cmp::Reverse;
 
@@ -45,7 +46,8 @@ impl Tracer {
         Ok(())
     }
 
-    /// Executes one instruction and returns its position. Returns `None` if only a regular turn can execute it.
+    /// Executes one instruction and returns its position. Returns `None` if only a regular turn can execute
+    /// it.
     fn step(&mut self, id: ThreadId) -> Result<Option<Point>, Errno> {
         let stopped = Call::of(self.thread(id).process, id)?;
         let instruction = stopped.registers().rip;
@@ -58,7 +60,8 @@ impl Tracer {
         let Some(status) = self.await_stop(id)? else { return Ok(None) };
         match libc::WSTOPSIG(status) {
             libc::SIGTRAP => return Ok(Some(Point { stack: Reverse(stopped.stack_pointer()), instruction })),
-            // The instruction raises a fault again when the thread resumes, and SIGSTOP comes from the watchdog.
+            // The instruction raises a fault again when the thread resumes, and SIGSTOP comes from the
+            // watchdog.
             libc::SIGSEGV | libc::SIGBUS | libc::SIGFPE | libc::SIGILL | libc::SIGSTOP => {}
             // Resuming the thread would discard any other signal.
             signal => sys::signal(stopped.process, Some(id), signal)?,

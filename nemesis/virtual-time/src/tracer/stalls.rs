@@ -1,7 +1,8 @@
 //! Occasionally delays a thread at a file or socket call, as a busy machine would.
 //!
-//! A call takes only a microsecond, so without stalls a server would finish each request before the next one arrives.
-//! A race that spans several calls, such as an unlocked read followed by a write, would then never show.
+//! A call takes only a microsecond, so without stalls a server would finish each request before the next one
+//! arrives. A race that spans several calls, such as an unlocked read followed by a write, would then never
+//! show.
 
 use nix::libc::{self, c_long};
 use rand::seq::IndexedRandom as _;
@@ -14,7 +15,8 @@ use super::clocks::MICROSECOND;
 use super::storage::changes_files;
 use crate::scheduler::Time;
 
-/// A seed stalls one in this many calls. Frequent stalls find races, and rare ones leave timeouts undisturbed.
+/// A seed stalls one in this many calls. Frequent stalls find races, and rare ones leave timeouts
+/// undisturbed.
 const CALLS_PER_STALL: [u32; 3] = [60, 300, 2000];
 const SHORTEST: Time = 100 * MICROSECOND;
 /// A stall is up to this many times as long as the shortest.

@@ -99,7 +99,8 @@ impl Tracer {
     }
 
     fn attach(&mut self, first: ThreadId, fork_guard: ForkGuard) -> Result<(), Errno> {
-        // `spawn` can return while `exec` is still closing the inherited files. At the first stop, all are closed.
+        // `spawn` can return while `exec` is still closing the inherited files. At the first stop, all are
+        // closed.
         sys::wait(self.group)?;
         drop(fork_guard);
 

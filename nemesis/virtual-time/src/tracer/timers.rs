@@ -89,7 +89,8 @@ impl Tracer {
                 }
                 Effect::Signal { signal, timer, value, thread } => {
                     let thread = thread.or_else(|| self.receiver(process, signal));
-                    // Linux queues a timer's signal only once, but real-time signals from others would pile up.
+                    // Linux queues a timer's signal only once, but real-time signals from others would pile
+                    // up.
                     if pending_signals(thread.unwrap_or(process)) & bit(signal) != 0 {
                         continue;
                     }

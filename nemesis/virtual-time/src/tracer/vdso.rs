@@ -1,10 +1,13 @@
-//! Lets the programs of a cluster read their clocks without a stop. Otherwise, that is two thirds of all their calls.
+//! Lets the programs of a cluster read their clocks without a stop. Otherwise, that is two thirds of all
+//! their calls.
 //!
-//! Programs read clocks through the vDSO, a small library that the kernel maps into each process. The tracer overwrites it
-//! with one that reads a word at the top of the process's stack, and writes the time there before the process runs.
+//! Programs read clocks through the vDSO, a small library that the kernel maps into each process. The tracer
+//! overwrites it with one that reads a word at the top of the process's stack, and writes the time there
+//! before the process runs.
 //!
-//! Each reading adds a few nanoseconds to that word, so no two are equal. When the word reaches the next multiple of
-//! [`STRIDE`], the library makes the system call. So a thread that spins on a clock still comes to the tracer.
+//! Each reading adds a few nanoseconds to that word, so no two are equal. When the word reaches the next
+//! multiple of [`STRIDE`], the library makes the system call. So a thread that spins on a clock still comes
+//! to the tracer.
 
 use nix::errno::Errno;
 use nix::libc;
@@ -17,11 +20,13 @@ use super::clocks::origin;
 use crate::scheduler::{ThreadId, Time};
 use crate::sys::{CLOCK_CODE_SIZE, clock_code};
 
-/// Twice this is less than any call takes, so no reading is ahead of a later one. The library's code has it, too.
+/// Twice this is less than any call takes, so no reading is ahead of a later one. The library's code has it,
+/// too.
 const STRIDE: Time = 128;
 /// A value of the word at which the library makes the system call.
 const USED_UP: Time = STRIDE - 4;
-/// Frequent calls after which the word isn't updated until the thread's next turn, because their results contain no time.
+/// Frequent calls after which the word isn't updated until the thread's next turn, because their results
+/// contain no time.
 pub(super) const REVEALS_NO_TIME: &[libc::c_long] = &[
     libc::SYS_epoll_pwait,
     libc::SYS_epoll_wait,
@@ -44,7 +49,8 @@ const SYMBOL_VERSIONS: u64 = 360;
 const SYMBOLS: u64 = 368;
 const NAMES: u64 = 440;
 const CODE: u64 = 512;
-/// The code finds its data right after itself: the address of the word, and what each clock shows at the time 0.
+/// The code finds its data right after itself: the address of the word, and what each clock shows at the
+/// time 0.
 const DATA: u64 = CODE + CLOCK_CODE_SIZE as u64;
 const CLOCKS: i32 = 8;
 const END: u64 = DATA + 8 + 8 * CLOCKS as u64;
@@ -100,8 +106,8 @@ fn image(word: u64) -> Vec<u8> {
 }
 
 impl Tracer {
-    /// Replaces the vDSO of a program that has just been executed. `file_name` is the address of the highest text on its
-    /// stack, above which the kernel leaves one word unused.
+    /// Replaces the vDSO of a program that has just been executed. `file_name` is the address of the highest
+    /// text on its stack, above which the kernel leaves one word unused.
     pub(super) fn replace_vdso(&mut self, stopped: &Call, vdso: u64, file_name: u64) -> Result<(), Errno> {
         let address = (file_name + 1).next_multiple_of(4096) - 8;
         for (bytes, target) in image(address).as_chunks().0.iter().zip((size(vdso)..).step_by(8)) {

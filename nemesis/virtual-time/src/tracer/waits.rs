@@ -20,7 +20,8 @@ pub(super) enum Wait {
         remainder: u64,
     },
     Futex,
-    /// The disk, for a sync or a synchronous write. It holds the call's file, whose descriptor may be closed meanwhile.
+    /// The disk, for a sync or a synchronous write. It holds the call's file, whose descriptor may be closed
+    /// meanwhile.
     Sync(Option<OwnedFd>),
     Files(FileWait),
     /// The end of a child process.

@@ -82,8 +82,8 @@ fn patrol(current: &Current, dropped: &mpsc::Receiver<()>) {
     }
 }
 
-/// Whether the thread sleeps, and the CPU time that its own code has used. Time in the kernel doesn't count, because
-/// it depends on whether the program's pages are cached.
+/// Whether the thread sleeps, and the CPU time that its own code has used. Time in the kernel doesn't count,
+/// because it depends on whether the program's pages are cached.
 fn activity(Stretch { process, thread, .. }: Stretch) -> Option<(bool, u64)> {
     let status = fs::read_to_string(format!("/proc/{process}/task/{thread}/stat")).ok()?;
     // The fields after the name, which may contain anything. See proc_pid_stat(5).

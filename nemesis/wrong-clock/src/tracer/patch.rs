@@ -48,7 +48,8 @@ pub(super) struct Patch {
 }
 
 impl Patch {
-    /// Copies the stubs into a process that is stopped at `exec`. When it continues, it maps the clock and traps.
+    /// Copies the stubs into a process that is stopped at `exec`. When it continues, it maps the clock and
+    /// traps.
     pub(super) fn begin(process: Pid, clock: &Path) -> io::Result<Patch> {
         let memory = File::options().read(true).write(true).open(format!("/proc/{process}/mem"));
         let memory = memory.map_err(cannot("open its memory"))?;

@@ -1,7 +1,8 @@
-//! The access rule of every command and subcommand: its categories, and the permissions that its arguments need.
+//! The access rule of every command and subcommand: its categories, and the permissions that its arguments
+//! need.
 //!
-//! A command with subcommands has one entry for each of them, named like `config|get`. A request without an entry is
-//! denied to restricted users, so forgetting to add a new command here can't expose it.
+//! A command with subcommands has one entry for each of them, named like `config|get`. A request without an
+//! entry is denied to restricted users, so forgetting to add a new command here can't expose it.
 
 mod list;
 
@@ -80,8 +81,8 @@ pub(crate) struct Command {
 struct Catalog {
     /// The commands, sorted so that the subcommands of a command are adjacent.
     commands: Vec<Command>,
-    /// A hash table with linear probing, from a command's name to its entries. A free slot has an empty range.
-    /// `HashMap` would take longer than the rest of the check.
+    /// A hash table with linear probing, from a command's name to its entries. A free slot has an empty
+    /// range. `HashMap` would take longer than the rest of the check.
     slots: [Range<u16>; SLOTS],
 }
 
@@ -149,7 +150,8 @@ pub(super) fn find(spec: &Spec, words: &[&[u8]]) -> Option<&'static Command> {
     }
 }
 
-/// Returns the entries that a lowercase name in a rule stands for. For example, `config` includes `config|get`.
+/// Returns the entries that a lowercase name in a rule stands for. For example, `config` includes
+/// `config|get`.
 pub(super) fn named(name: &str) -> Result<Vec<&'static Command>, RuleError> {
     let entries = CATALOG.entries(name.split('|').next().unwrap_or(name));
     let found: Vec<&Command> =
@@ -172,7 +174,8 @@ pub(crate) fn in_category(category: &str) -> Option<Vec<&'static Command>> {
     CATEGORIES.contains(&category).then(|| all().iter().filter(is_member).collect())
 }
 
-/// Returns the access that `SET` needs with these options. `GET` returns the old value, and `IFEQ` confirms a guess of it.
+/// Returns the access that `SET` needs with these options. `GET` returns the old value, and `IFEQ` confirms a
+/// guess of it.
 pub(super) fn set_access(options: &[&[u8]]) -> Access {
     let reads = |option: &&[u8]| option.eq_ignore_ascii_case(b"get") || option.eq_ignore_ascii_case(b"ifeq");
     if options.iter().any(reads) { Access::ReadWrite } else { Access::Write }

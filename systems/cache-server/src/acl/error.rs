@@ -1,5 +1,5 @@
-//! Errors in the definitions of users. They identify a rule by its position and never quote it, because a mistyped rule
-//! may be a password.
+//! Errors in the definitions of users. They identify a rule by its position and never quote it, because a
+//! mistyped rule may be a password.
 
 use std::io;
 use std::path::PathBuf;

@@ -1,7 +1,7 @@
 //! Reads an ACL file, which has one `user NAME RULE...` line per user.
 //!
-//! As in Redis, spaces separate the words and quotes have no special meaning. We also accept comment lines, and the
-//! byte order mark and CRLF line endings that Windows editors write.
+//! As in Redis, spaces separate the words and quotes have no special meaning. We also accept comment lines,
+//! and the byte order mark and CRLF line endings that Windows editors write.
 
 use std::fs;
 use std::path::Path;
@@ -36,7 +36,8 @@ pub(super) fn parse(path: &Path, bytes: &[u8]) -> Result<Users, LoadError> {
 }
 
 fn parse_line(line: &[u8], users: &mut Users) -> Result<(), UserError> {
-    // Check comments too. Otherwise a file in the wrong format could pass as one long comment, and define no users.
+    // Check comments too. Otherwise a file in the wrong format could pass as one long comment, and define no
+    // users.
     if line.contains(&0) {
         return Err(UserError::NotUtf8);
     }

@@ -1,15 +1,18 @@
-//! Redis's access control lists (ACLs): users, their passwords, and the commands, keys and channels that they may use.
+//! Redis's access control lists (ACLs): users, their passwords, and the commands, keys and channels that they
+//! may use.
 //!
-//! Users come from `user` directives or from an ACL file. They aren't replicated: as in Redis Cluster, each node reads
-//! its own copy. `requirepass` is the password of the user `default`, so there is only one way to log in.
+//! Users come from `user` directives or from an ACL file. They aren't replicated: as in Redis Cluster, each
+//! node reads its own copy. `requirepass` is the password of the user `default`, so there is only one way to
+//! log in.
 //!
-//! A [`User`] has passwords and selectors. A selector is one set of permissions, and a request is allowed if a single
-//! selector allows all of it. The `catalog` says which permissions each command needs, and a restricted user can't run a
-//! command that it doesn't list. Each connection has a [`Login`], which the server checks before every command, including
-//! the commands of transactions and scripts.
+//! A [`User`] has passwords and selectors. A selector is one set of permissions, and a request is allowed if
+//! a single selector allows all of it. The `catalog` says which permissions each command needs, and a
+//! restricted user can't run a command that it doesn't list. Each connection has a [`Login`], which the
+//! server checks before every command, including the commands of transactions and scripts.
 //!
-//! Redis only checks the keys that a request names. We also protect the keys that a command reaches in other ways:
-//! for example, `FLUSHALL` needs write access to all keys, and `SCAN` skips the keys that the user may not read.
+//! Redis only checks the keys that a request names. We also protect the keys that a command reaches in other
+//! ways: for example, `FLUSHALL` needs write access to all keys, and `SCAN` skips the keys that the user may
+//! not read.
 
 pub(crate) mod catalog;
 mod error;

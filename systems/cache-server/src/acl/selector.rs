@@ -40,8 +40,8 @@ pub(crate) enum Denied {
 #[derive(Clone, PartialEq, Eq, Debug)]
 struct Pattern {
     text: String,
-    /// True if the only special character is a `*` at the end. Most patterns are like that, and comparing a prefix is
-    /// several times faster than matching a glob.
+    /// True if the only special character is a `*` at the end. Most patterns are like that, and comparing a
+    /// prefix is several times faster than matching a glob.
     is_prefix: bool,
 }
 
@@ -202,8 +202,8 @@ impl Selector {
         self.channels.iter().any(|pattern| pattern.matches(channel))
     }
 
-    /// Checks a pattern of `PSUBSCRIBE`. It must equal an allowed pattern: `&news.?` matches the string `news.*`, but
-    /// doesn't allow all channels that `news.*` matches.
+    /// Checks a pattern of `PSUBSCRIBE`. It must equal an allowed pattern: `&news.?` matches the string
+    /// `news.*`, but doesn't allow all channels that `news.*` matches.
     fn allows_pattern(&self, text: &[u8]) -> bool {
         self.allows_all_channels() || self.channels.iter().any(|pattern| pattern.text.as_bytes() == text)
     }

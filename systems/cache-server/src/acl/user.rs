@@ -1,4 +1,5 @@
-//! A user, and the rules that define it. A user starts without any access, and its rules apply from left to right.
+//! A user, and the rules that define it. A user starts without any access, and its rules apply from left to
+//! right.
 
 use std::fmt;
 
@@ -16,8 +17,8 @@ pub(super) const MAX_NAME_BYTES: usize = 256;
 /// The limit for the selectors in parentheses. Every request may have to be checked against each of them.
 pub(super) const MAX_SELECTORS: usize = 32;
 
-/// The SHA-256 hash of a password, as in Redis. The time that it takes to compare two hashes doesn't help to guess the
-/// password.
+/// The SHA-256 hash of a password, as in Redis. The time that it takes to compare two hashes doesn't help to
+/// guess the password.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Password(pub(crate) [u8; HASH_DIGITS / 2]);
 
@@ -80,7 +81,8 @@ impl User {
     pub(super) fn parse(words: &[impl AsRef<str>]) -> Result<User, UserError> {
         let mut words = words.iter().map(AsRef::as_ref);
         let name = words.next().ok_or(UserError::Syntax)?;
-        // Names appear in logs and replies, so a password must not become a name because the name was left out.
+        // Names appear in logs and replies, so a password must not become a name because the name was left
+        // out.
         let has_invalid_character = name.contains(|c: char| c.is_whitespace() || c.is_control());
         if name.is_empty() || name.len() > MAX_NAME_BYTES || has_invalid_character || name.starts_with('>') {
             return Err(UserError::InvalidName);
@@ -120,7 +122,8 @@ impl User {
                 "resetpass" => self.passwords = Some(Vec::new()),
                 "clearselectors" => self.selectors.clear(),
                 "reset" => *self = User::new(&self.name),
-                // Redis writes these rules into its files. They only affect `RESTORE`, which this server doesn't have.
+                // Redis writes these rules into its files. They only affect `RESTORE`, which this server
+                // doesn't have.
                 "sanitize-payload" | "skip-sanitize-payload" => {}
                 _ => self.root.apply(rule)?,
             },
@@ -201,7 +204,8 @@ impl User {
     }
 }
 
-/// Parses the rules up to the closing parenthesis. `first` is the word with the opening parenthesis, without it.
+/// Parses the rules up to the closing parenthesis. `first` is the word with the opening parenthesis, without
+/// it.
 fn parse_selector<'a>(
     first: (usize, &'a str),
     rest: &mut impl Iterator<Item = (usize, &'a str)>,

@@ -125,8 +125,8 @@ fn observe(address: SocketAddr, running: &[SocketAddr]) -> Result<Observation, C
     Ok(observation)
 }
 
-/// True if the running nodes serve all shards. If no node is down, all shards must also be where they belong, so that
-/// the next kill loses nothing.
+/// True if the running nodes serve all shards. If no node is down, all shards must also be where they belong,
+/// so that the next kill loses nothing.
 fn is_ready(status: &Fields, nodes: &[Registration<'_>], running: &[SocketAddr]) -> bool {
     let is_running =
         |node: &Registration<'_>| node.address.parse().is_ok_and(|address| running.contains(&address));

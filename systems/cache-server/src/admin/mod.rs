@@ -1,4 +1,5 @@
-//! The subcommands that query a running cluster: `status`, `locate`, `plan`, and the cache's part of `cluster`.
+//! The subcommands that query a running cluster: `status`, `locate`, `plan`, and the cache's part of
+//! `cluster`.
 
 mod client;
 mod local_cluster;

@@ -1,7 +1,8 @@
-//! Collects the state of a cluster: the map from one node's `CACHE STATUS`, and the keys from every node's `INFO`.
+//! Collects the state of a cluster: the map from one node's `CACHE STATUS`, and the keys from every node's
+//! `INFO`.
 //!
-//! The types here are the JSON output of `cache-server status`. A value is null if its node is unreachable, or if the
-//! queried node runs an earlier release that doesn't report it.
+//! The types here are the JSON output of `cache-server status`. A value is null if its node is unreachable,
+//! or if the queried node runs an earlier release that doesn't report it.
 
 use std::str::FromStr;
 use std::thread;
@@ -114,7 +115,8 @@ impl Fields {
         })
     }
 
-    /// Returns the number of shards in a `CACHE STATUS` reply. A release that doesn't report it is always sharded.
+    /// Returns the number of shards in a `CACHE STATUS` reply. A release that doesn't report it is always
+    /// sharded.
     pub(super) fn shards(&self) -> u64 {
         self.get("shards").unwrap_or(u64::from(cache::slots::SHARDS))
     }
@@ -163,8 +165,8 @@ pub(super) fn fetch(target: &Target) -> Result<Snapshot, ClientError> {
 
     let (status, has_leader) = match Fields::fetch(&mut client, &["CACHE", "STATUS"]) {
         Ok(status) => (status, true),
-        // An operator needs the table most when the cluster has lost its majority. An earlier release has no local
-        // view, and then the first error explains more than the second.
+        // An operator needs the table most when the cluster has lost its majority. An earlier release has no
+        // local view, and then the first error explains more than the second.
         Err(error @ ClientError::Server(_)) => {
             (Fields::fetch(&mut client, &["CACHE", "STATUS", "LOCAL"]).map_err(|_| error)?, false)
         }

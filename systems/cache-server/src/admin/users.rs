@@ -1,7 +1,8 @@
-//! Compares the users of a cluster's nodes. Each node reads its own ACL file, so an update can miss some of them.
+//! Compares the users of a cluster's nodes. Each node reads its own ACL file, so an update can miss some of
+//! them.
 //!
-//! The comparison needs `ACL LIST`. A digest in `INFO` would work with fewer permissions, but anyone who could read it
-//! could also use it to guess passwords offline.
+//! The comparison needs `ACL LIST`. A digest in `INFO` would work with fewer permissions, but anyone who
+//! could read it could also use it to guess passwords offline.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,12 +1,14 @@
 //! Blocking commands, such as `BLPOP`, `BLMOVE` and `XREAD`.
 //!
-//! The store executes these commands without blocking, and replies with null if there is nothing to pop. The server
-//! then withholds that reply and remembers the command. After each request that changes one of its keys, the server
-//! executes the command again, for the longest-waiting client first. No other request runs in between, so the push and
-//! the pop are replicated in the same record. `XREAD` removes nothing, so one entry wakes all of its waiters.
+//! The store executes these commands without blocking, and replies with null if there is nothing to pop. The
+//! server then withholds that reply and remembers the command. After each request that changes one of its
+//! keys, the server executes the command again, for the longest-waiting client first. No other request runs
+//! in between, so the push and the pop are replicated in the same record. `XREAD` removes nothing, so one
+//! entry wakes all of its waiters.
 //!
-//! Waiting is not replicated. The reply to a woken client is held until the replicas acknowledge, like any other reply,
-//! and so is the null reply after a timeout. A client whose shard moves gets `MOVED`, and has popped nothing.
+//! Waiting is not replicated. The reply to a woken client is held until the replicas acknowledge, like any
+//! other reply, and so is the null reply after a timeout. A client whose shard moves gets `MOVED`, and has
+//! popped nothing.
 
 mod waiters;
 
@@ -95,8 +97,8 @@ impl Turn<'_> {
         Ok(())
     }
 
-    /// Copies a request that is about to wait. Each `$` of `XREAD` is replaced with the stream's current last ID, because
-    /// a later attempt would otherwise skip the entry that woke it.
+    /// Copies a request that is about to wait. Each `$` of `XREAD` is replaced with the stream's current last
+    /// ID, because a later attempt would otherwise skip the entry that woke it.
     fn words_for_retry(&mut self, spec: &Spec, words: &[&[u8]]) -> Result<Vec<Bytes>, Refusal> {
         let mut saved: Vec<Bytes> = words.iter().copied().map(Bytes::copy_from_slice).collect();
         if spec.has(table::STREAM) {
@@ -124,7 +126,8 @@ impl Turn<'_> {
 }
 
 impl Server {
-    /// Gives a blocked client a turn. If `attempt` returns true or an error, the client gets its reply and is unblocked.
+    /// Gives a blocked client a turn. If `attempt` returns true or an error, the client gets its reply and is
+    /// unblocked.
     fn resume(&mut self, ticket: Ticket, attempt: impl FnOnce(&mut Turn<'_>) -> Result<bool, Refusal>) {
         let Some(place) = self.waiters.get_mut(ticket).map(|waiter| waiter.place) else { return };
         let Some(mut connection) = self.connections[place].take() else { return };
@@ -218,13 +221,15 @@ impl Server {
         }
     }
 
-    /// Ends a wait with the null reply, or with an error. Returns false if that isn't possible during a handover.
+    /// Ends a wait with the null reply, or with an error. Returns false if that isn't possible during a
+    /// handover.
     pub(crate) fn unblock(&mut self, ticket: Ticket, error: Option<Refusal>) -> bool {
         let Some(waiter) = self.waiters.get_mut(ticket) else { return false };
         let (database, key) = (waiter.database, waiter.keys[0].clone());
         self.resume(ticket, |turn| {
             error.map_or(Ok(()), Err)?;
-            // The null reply claims that the keys are empty. A deposed primary must not say that, so it counts as a read.
+            // The null reply claims that the keys are empty. A deposed primary must not say that, so it
+            // counts as a read.
             turn.peek(table::PEEK, database, &key)?;
             turn.connection.write_null_array();
             Ok(true)

@@ -177,7 +177,8 @@ impl Turn<'_> {
         Ok(())
     }
 
-    /// Closes the connections that meet these conditions, and returns their number. This one gets its reply first.
+    /// Closes the connections that meet these conditions, and returns their number. This one gets its reply
+    /// first.
     fn kill(&mut self, filters: &[Filter], spares_itself: bool) -> usize {
         let places = self.matching(filters).map(|(place, _)| place);
         let places: Vec<usize> = places.filter(|place| !spares_itself || *place != self.place).collect();

@@ -161,7 +161,8 @@ impl<'a> Turn<'a> {
                 } else if feature.is_named_in_script(spec, words)
                     && cluster.require(feature) == Err(Refusal::Later)
                 {
-                    // If the feature can't be enabled, the script still runs, because it may never call that command.
+                    // If the feature can't be enabled, the script still runs, because it may never call that
+                    // command.
                     return Err(Refusal::Later);
                 }
             }

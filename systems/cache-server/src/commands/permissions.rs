@@ -1,6 +1,7 @@
 //! The errors for requests that a user may not run, and the filter for commands that list keys.
 //!
-//! Redis words a denial differently for a client, a transaction and a script, and client libraries match these strings.
+//! Redis words a denial differently for a client, a transaction and a script, and client libraries match
+//! these strings.
 
 use cache::command::shown;
 use cache::command::table::Spec;
@@ -61,8 +62,8 @@ pub(super) fn denied_in_script(denied: Denied) -> String {
 }
 
 impl Turn<'_> {
-    /// Executes `KEYS` or `SCAN`, and removes the keys that the user may not read from the reply. The store knows nothing
-    /// about users, and in a cluster its reply is combined from many shards.
+    /// Executes `KEYS` or `SCAN`, and removes the keys that the user may not read from the reply. The store
+    /// knows nothing about users, and in a cluster its reply is combined from many shards.
     #[cold]
     pub(super) fn list_readable_keys(&mut self, spec: &Spec, words: &[&[u8]]) -> Done {
         let mut start = self.connection.replies.len();

@@ -31,8 +31,8 @@ impl Turn<'_> {
         Ok(())
     }
 
-    /// Treats shard channels like a read of keys. That redirects the client to the shard's primary, and keeps a
-    /// deposed primary from replying.
+    /// Treats shard channels like a read of keys. That redirects the client to the shard's primary, and keeps
+    /// a deposed primary from replying.
     fn route_shard_channels(&mut self, spec: &Spec, words: &[&[u8]]) -> Done {
         if let Some(channel) = spec.keys(words).next()
             && self.server.engine.cluster().is_some()

@@ -1,7 +1,8 @@
 //! `ROLE` and `INFO replication`: this cache's replication, in the terms of Redis.
 //!
-//! Redis replicates whole nodes, and this cache replicates shards. Every node is therefore a master, and its replicas
-//! are the nodes that hold an in-sync copy of at least one shard that it serves. Offsets count batches, not bytes.
+//! Redis replicates whole nodes, and this cache replicates shards. Every node is therefore a master, and its
+//! replicas are the nodes that hold an in-sync copy of at least one shard that it serves. Offsets count
+//! batches, not bytes.
 //!
 //! In an unsharded cluster, only the primary is a master. Sentinel clients check this after they connect.
 

@@ -13,8 +13,8 @@ use super::{Done, Turn, error};
 pub(crate) const NOTIFICATIONS: &str = "notify-keyspace-events";
 const PUBSUB_BUFFER_LIMIT: &str = "pubsub-buffer-limit";
 
-/// The settings that tune Redis's encodings of collections, with their aliases and defaults. Clients can read and change
-/// them, but they have no effect.
+/// The settings that tune Redis's encodings of collections, with their aliases and defaults. Clients can read
+/// and change them, but they have no effect.
 const ENCODING_HINTS: [(&[&str], i64); 5] = [
     (&["list-compress-depth"], 0),
     (&["list-max-listpack-size", "list-max-ziplist-size"], -2),
@@ -182,7 +182,8 @@ impl Turn<'_> {
         }
         self.server.settings = settings;
         self.server.limit(limit);
-        // Earlier commands of a transaction may have left events behind, so `dispatch` has to select the new classes.
+        // Earlier commands of a transaction may have left events behind, so `dispatch` has to select the new
+        // classes.
         self.server.needs_dispatch = true;
         if self.unit.is_none() && self.server.engine.cluster().is_none() {
             // This evicts keys, so that a lower memory limit takes effect before the next write.

@@ -12,7 +12,8 @@ use super::{Done, Turn, error, is};
 /// How many words of a request are kept, and how many bytes of each.
 const WORDS: usize = 32;
 const BYTES: usize = 128;
-/// The words after which a request may have a password, for example in `ACL SETUSER` or `COMMAND GETKEYS AUTH`.
+/// The words after which a request may have a password, for example in `ACL SETUSER` or
+/// `COMMAND GETKEYS AUTH`.
 const SECRET_WORDS: [&str; 5] = ["acl", "auth", "masterauth", "requirepass", "tls-key-file-pass"];
 
 /// The slow log. Entries are stored as encoded replies, newest first.

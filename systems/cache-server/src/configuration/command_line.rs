@@ -9,7 +9,8 @@ use node::settings::{flag_named, name_in};
 use super::Directive;
 use crate::commands::Settings;
 
-/// The Redis directives that are also accepted as flags. Other unknown flags are rejected, because they are probably typos.
+/// The Redis directives that are also accepted as flags. Other unknown flags are rejected, because they are
+/// probably typos.
 const FLAGS: &str = "aclfile activedefrag appenddirname appendfilename appendfsync appendonly \
     client-output-buffer-limit cluster-config-file cluster-enabled cluster-node-timeout daemonize databases \
     dbfilename dir hz include io-threads loadmodule logfile loglevel masterauth maxmemory-samples \

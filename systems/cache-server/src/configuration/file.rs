@@ -17,7 +17,8 @@ const UTF8_BOM: &[u8] = b"\xef\xbb\xbf";
 pub(super) struct Reader {
     pub(super) directives: Vec<Directive>,
     pub(super) warnings: Vec<String>,
-    /// The base of relative `include` and `aclfile` paths. Redis changes its working directory as soon as it reads `dir`.
+    /// The base of relative `include` and `aclfile` paths. Redis changes its working directory as soon as it
+    /// reads `dir`.
     pub(super) directory: PathBuf,
 }
 
@@ -83,8 +84,8 @@ fn read_bytes(path: &Path) -> Result<Vec<u8>, Problem> {
 /// Splits a line into words. A comment or a blank line has none, and a directive has at least two.
 fn split_line(line: &[u8]) -> Result<Vec<String>, Problem> {
     let line = line.trim_ascii();
-    // These checks also apply to comments. Otherwise a file in the wrong format could pass as one long comment, and its
-    // password would be ignored.
+    // These checks also apply to comments. Otherwise a file in the wrong format could pass as one long
+    // comment, and its password would be ignored.
     if line.contains(&0) {
         return Err(Problem::NulByte);
     }
@@ -108,8 +109,8 @@ fn has_wildcard(pattern: &[u8]) -> bool {
     pattern.iter().any(|byte| b"*?[".contains(byte))
 }
 
-/// Returns the paths that match a pattern, in sorted order. A path without wildcards is returned even if it doesn't exist,
-/// so that reading it fails.
+/// Returns the paths that match a pattern, in sorted order. A path without wildcards is returned even if it
+/// doesn't exist, so that reading it fails.
 fn expand(base: &Path, pattern: &Path) -> Result<Vec<PathBuf>, Problem> {
     if !has_wildcard(pattern.as_os_str().as_bytes()) {
         return Ok(vec![base.join(pattern)]);

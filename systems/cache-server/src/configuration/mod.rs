@@ -1,11 +1,13 @@
-//! Reads a configuration that was written for Redis: `redis.conf`, and directives on the command line, which take
-//! precedence.
+//! Reads a configuration that was written for Redis: `redis.conf`, and directives on the command line, which
+//! take precedence.
 //!
-//! A directive is applied if this server has a flag or a setting with the same name. Any other directive causes a warning,
-//! unless ignoring it would make the server less durable or less secure than Redis. That is an error.
+//! A directive is applied if this server has a flag or a setting with the same name. Any other directive
+//! causes a warning, unless ignoring it would make the server less durable or less secure than Redis. That is
+//! an error.
 //!
-//! Files are checked as strictly as Redis 7.0 checks them wherever security is at stake. For example, Redis rejects
-//! `requirepass sesame # shop`, and so do we, because guessing the password's extent could lock out clients.
+//! Files are checked as strictly as Redis 7.0 checks them wherever security is at stake. For example, Redis
+//! rejects `requirepass sesame # shop`, and so do we, because guessing the password's extent could lock out
+//! clients.
 
 mod command_line;
 mod error;
@@ -39,7 +41,8 @@ pub(crate) struct Configuration {
     pub(crate) settings: Settings,
     /// The users of the `user` directives.
     pub(crate) users: Users,
-    /// The error to report if other hosts could connect without authentication. `None` if protected mode is off.
+    /// The error to report if other hosts could connect without authentication. `None` if protected mode is
+    /// off.
     pub(crate) protected_mode: Option<ConfigError>,
     pub(crate) warnings: Vec<String>,
 }
@@ -143,8 +146,8 @@ impl Configuration {
         flag_named(command, name).is_some_and(|flag| is_given(flag, &self.arguments))
     }
 
-    /// Checks a directive from a file, and lowercases its value if that is a keyword. Returns false for an unknown
-    /// directive that is safe to skip.
+    /// Checks a directive from a file, and lowercases its value if that is a keyword. Returns false for an
+    /// unknown directive that is safe to skip.
     fn check(&mut self, command: &Command, directive: &mut Directive) -> Result<bool, ConfigError> {
         let name = &directive.name[..];
         let flag = match name {
@@ -182,7 +185,8 @@ impl Configuration {
         Ok(true)
     }
 
-    /// Warns about a directive that Redis 7.0 doesn't know either. It may be a typo, or come from a later version.
+    /// Warns about a directive that Redis 7.0 doesn't know either. It may be a typo, or come from a later
+    /// version.
     fn skip_unknown(&mut self, directive: &Directive) -> Result<(), ConfigError> {
         let hint = match syntax::suggest(&directive.name) {
             Some(intended) if syntax::is_critical(intended) => {
@@ -196,7 +200,8 @@ impl Configuration {
         Ok(())
     }
 
-    /// Decides between the sources of `requirepass`: the flag, the environment, its directive and the default user.
+    /// Decides between the sources of `requirepass`: the flag, the environment, its directive and the default
+    /// user.
     fn resolve_password(
         &mut self,
         command: &Command,
@@ -214,8 +219,9 @@ impl Configuration {
             return Err(directive.error(Problem::TwoPasswords));
         }
 
-        // An unrestricted default user with a single plaintext password is another way to write `requirepass`, so nodes
-        // also use that password with each other. As in Redis, it overrides `requirepass` in whichever order they appear.
+        // An unrestricted default user with a single plaintext password is another way to write
+        // `requirepass`, so nodes also use that password with each other. As in Redis, it overrides
+        // `requirepass` in whichever order they appear.
         let mut plaintexts = directive.arguments.iter().filter_map(|rule| rule.strip_prefix('>'));
         if let Some(password) = plaintexts.find(|text| user.passwords() == [Password::new(text)])
             && user.accepts(Some(Password::new(password)))
@@ -228,7 +234,8 @@ impl Configuration {
         Ok(())
     }
 
-    /// Rejects `port 0` without a TLS port. To Redis it means "no TCP port", but the flag would pick a free port.
+    /// Rejects `port 0` without a TLS port. To Redis it means "no TCP port", but the flag would pick a free
+    /// port.
     fn check_port(&self, command: &Command, directives: &Directives) -> Result<(), ConfigError> {
         let is_zero = |directive: &Directive| directive.value().parse::<u16>() == Ok(0);
         let has_tls_port = directives.get("tls-port").is_some_and(|port| !is_zero(port))
@@ -292,7 +299,8 @@ impl Configuration {
         self.protected_mode = (is_on == Some(true)).then(|| directive.error(Problem::Protected));
     }
 
-    /// Redis can listen on several addresses, but this server can't. Chooses the first address that other hosts can reach.
+    /// Redis can listen on several addresses, but this server can't. Chooses the first address that other
+    /// hosts can reach.
     fn bind(&mut self, list: &str) -> Result<(), Problem> {
         // A leading minus marks an address as optional.
         let addresses = list.split_whitespace().map(|address| match address.trim_start_matches('-') {
@@ -321,7 +329,8 @@ fn check_supervised(value: &str) -> Result<(), Problem> {
     }
 }
 
-/// Checks a value with its flag's parser, so that the error can name the line instead of a flag that nobody typed.
+/// Checks a value with its flag's parser, so that the error can name the line instead of a flag that nobody
+/// typed.
 fn check_flag_value(command: &Command, name: &str, value: &str) -> Result<(), Problem> {
     let arguments = ["cache-server".to_owned(), format!("--{name}={value}")];
     let Err(error) = command.clone().try_get_matches_from(arguments) else { return Ok(()) };

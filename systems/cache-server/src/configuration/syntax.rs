@@ -53,7 +53,8 @@ const LISTS: &str = "\
     bind client-output-buffer-limit latency-tracking-info-percentiles loadmodule oom-score-adj-values \
     rename-command replicaof save shutdown-on-sigint shutdown-on-sigterm slaveof user";
 
-/// The directives that make a server more secure or more durable. Ignoring a misspelling of one of these would be unsafe.
+/// The directives that make a server more secure or more durable. Ignoring a misspelling of one of these
+/// would be unsafe.
 const CRITICAL: &str = "\
     aclfile appendonly bind include min-replicas-to-write port protected-mode rename-command replicaof \
     requirepass save slaveof tls-auth-clients tls-ca-cert-dir tls-ca-cert-file tls-cert-file tls-cluster \
@@ -79,8 +80,8 @@ impl Syntax {
 
     /// Checks the arguments of a directive.
     pub(super) fn check(self, arguments: &[String]) -> Result<(), Problem> {
-        // Redis has no trailing comments. It rejects them as extra arguments, or as invalid ones. A user rule that
-        // starts with `#` is a password hash, which `acl` checks.
+        // Redis has no trailing comments. It rejects them as extra arguments, or as invalid ones. A user rule
+        // that starts with `#` is a password hash, which `acl` checks.
         let has_comment = arguments.iter().skip(1).any(|argument| is_comment(argument));
         if has_comment {
             return Err(Problem::TrailingComment);

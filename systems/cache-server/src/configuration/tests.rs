@@ -8,7 +8,8 @@ use crate::args::Flags;
 /// The SHA-256 of `sesame`.
 const SESAME_HASH: &str = "d0c04f4b1951e4aeaaec8223ed2039e542f3aae805a6fa7f6d794e5afff5d272";
 
-/// Resolves `redis.conf`, which is the first of these files. `DIR` stands for their directory, also in the error.
+/// Resolves `redis.conf`, which is the first of these files. `DIR` stands for their directory, also in the
+/// error.
 fn resolve_files(files: &[(&str, &[u8])], flags: &[&str]) -> Result<Configuration, String> {
     let directory = tempfile::tempdir().unwrap();
     let root = directory.path().to_str().unwrap();

@@ -1,9 +1,10 @@
 //! Pub/sub: channels, patterns, shard channels and keyspace notifications.
 //!
-//! A message is delivered at most once, to the clients that are subscribed at that moment. In a cluster, it first waits
-//! in the [`Outbox`] until the writes before it are replicated, so a subscriber never hears of a write that a failover
-//! could still lose. The node then delivers the message to its own subscribers and forwards it to the other nodes.
-//! Messages for shard channels aren't forwarded, because their publishers and subscribers all use the shard's primary.
+//! A message is delivered at most once, to the clients that are subscribed at that moment. In a cluster, it
+//! first waits in the [`Outbox`] until the writes before it are replicated, so a subscriber never hears of a
+//! write that a failover could still lose. The node then delivers the message to its own subscribers and
+//! forwards it to the other nodes. Messages for shard channels aren't forwarded, because their publishers and
+//! subscribers all use the shard's primary.
 
 mod outbox;
 mod subscriptions;
@@ -74,7 +75,8 @@ pub(crate) fn confirm(
 }
 
 impl Server {
-    /// Delivers the messages that no longer have to wait. `current` is the connection whose turn it is, if any.
+    /// Delivers the messages that no longer have to wait. `current` is the connection whose turn it is, if
+    /// any.
     pub(crate) fn release_messages(&mut self, mut current: Option<&mut Connection>) {
         while let Some(publication) = self.outbox.pop(self.engine.cluster()) {
             self.deliver(&publication, current.as_deref_mut());
@@ -135,8 +137,8 @@ impl Server {
         }
     }
 
-    /// Unsubscribes all clients from the channels of shards that have moved, as Redis does. Clients then subscribe
-    /// again at the new primary.
+    /// Unsubscribes all clients from the channels of shards that have moved, as Redis does. Clients then
+    /// subscribe again at the new primary.
     pub(crate) fn close_shard_channels(&mut self, moved: &[usize]) {
         let Engine::Cluster(cluster) = &self.engine else { return };
         let has_moved = |channel: &&Bytes| moved.contains(&cluster.node.shard_of(channel));

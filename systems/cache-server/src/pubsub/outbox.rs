@@ -1,7 +1,8 @@
 //! Holds published messages until the writes that came before them are replicated.
 //!
-//! Messages leave in the order in which they were published. A message is dropped in the same situations in which a
-//! held reply is dropped: when this node is no longer the primary, or when the replicas don't acknowledge in time.
+//! Messages leave in the order in which they were published. A message is dropped in the same situations in
+//! which a held reply is dropped: when this node is no longer the primary, or when the replicas don't
+//! acknowledge in time.
 
 use std::collections::VecDeque;
 use std::time::Duration;

@@ -35,7 +35,8 @@ pub(crate) struct Protection {
 }
 
 impl Protection {
-    /// True if a primary without a password must reject this client, because either node is meant to keep it out.
+    /// True if a primary without a password must reject this client, because either node is meant to keep it
+    /// out.
     fn rejects(self, header: &Header, client: SocketAddr) -> bool {
         let is_remote = !client.ip().to_canonical().is_loopback();
         is_remote && (header.requires_login || self.is_enabled && header.is_exposed)

@@ -1,7 +1,7 @@
 //! Closes the connections whose primary or relay is gone.
 //!
-//! A blocked or subscribed client sends nothing, so only a disconnect can tell it about a failover. Links need no
-//! heartbeats for this, because the replication streams between the same nodes already have them.
+//! A blocked or subscribed client sends nothing, so only a disconnect can tell it about a failover. Links
+//! need no heartbeats for this, because the replication streams between the same nodes already have them.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
@@ -81,8 +81,8 @@ impl View {
 }
 
 impl Server {
-    /// Updates the view of an unsharded cluster, and closes the connections that can't continue. Adds those that have
-    /// yet to drain to `turns`.
+    /// Updates the view of an unsharded cluster, and closes the connections that can't continue. Adds those
+    /// that have yet to drain to `turns`.
     pub(crate) fn check_routes(&mut self, turns: &mut Vec<usize>) {
         let view = match &self.engine {
             Engine::Cluster(cluster) if cluster.requires_unsharded || cluster.node.map().is_unsharded() => {

@@ -1,7 +1,8 @@
 //! The relay's side of a link: copies requests to the primary, and responses to the client.
 //!
-//! Each direction stops reading while its buffer is full, independently of the other direction. If a client writes a
-//! huge pipeline before it reads, the requests therefore end up in the primary's backlog, as they do without a relay.
+//! Each direction stops reading while its buffer is full, independently of the other direction. If a client
+//! writes a huge pipeline before it reads, the requests therefore end up in the primary's backlog, as they do
+//! without a relay.
 
 use std::io::{self, ErrorKind, Read as _, Write as _};
 use std::mem;
@@ -124,7 +125,8 @@ impl Link {
             match self.send() {
                 Err(error) if error.kind() == ErrorKind::WouldBlock => return Ok(()),
                 Ok(()) if !client.closing => return Ok(()),
-                // The client has half-closed, or the primary has closed. Responses may still arrive in both cases.
+                // The client has half-closed, or the primary has closed. Responses may still arrive in both
+                // cases.
                 _ => drop(self.stream.socket().shutdown(Shutdown::Write)),
             }
         }

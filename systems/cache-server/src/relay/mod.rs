@@ -1,16 +1,18 @@
 //! Lets every node of an unsharded cluster accept clients, by relaying their connections to the primary.
 //!
-//! Each relayed client has its own [`Link`] to the primary's peer port, which only nodes can use. The relay copies
-//! requests to it unparsed, and the primary treats it as an ordinary client connection. Logins, limits, transactions and
-//! subscriptions therefore exist only at the primary. A connection never changes its primary, so nothing is ever resent:
-//! [`failover`] closes it instead. Only a primary accepts links, so there are no chains.
+//! Each relayed client has its own [`Link`] to the primary's peer port, which only nodes can use. The relay
+//! copies requests to it unparsed, and the primary treats it as an ordinary client connection. Logins,
+//! limits, transactions and subscriptions therefore exist only at the primary. A connection never changes its
+//! primary, so nothing is ever resent: [`failover`] closes it instead. Only a primary accepts links, so there
+//! are no chains.
 //!
-//! [Node commands](is_node_command), such as `INFO`, apply to the node that the client connected to. The primary checks
-//! the permissions, and then returns the command in place of its response. The relay executes it at that position, if
-//! its own users allow that too. In a transaction or a script, node commands apply to the primary.
+//! [Node commands](is_node_command), such as `INFO`, apply to the node that the client connected to. The
+//! primary checks the permissions, and then returns the command in place of its response. The relay executes
+//! it at that position, if its own users allow that too. In a transaction or a script, node commands apply to
+//! the primary.
 //!
-//! Without a primary, a node executes node commands and connection setup under its own users, so that operators can
-//! still reach it. If that connection is relayed later, the primary checks the login again.
+//! Without a primary, a node executes node commands and connection setup under its own users, so that
+//! operators can still reach it. If that connection is relayed later, the primary checks the login again.
 
 mod admission;
 mod failover;
@@ -34,7 +36,8 @@ use crate::engine::Engine;
 
 /// How long a request waits for a primary.
 const PRIMARY_TIMEOUT: Duration = Duration::from_secs(3);
-/// The error after that wait. redis-py retries `LOADING` like a connection error, but never retries `MASTERDOWN`.
+/// The error after that wait. redis-py retries `LOADING` like a connection error, but never retries
+/// `MASTERDOWN`.
 pub(crate) const NO_PRIMARY: &str = "LOADING no primary is available, so the command was not executed";
 
 /// The destination of a connection's requests.
@@ -48,8 +51,8 @@ pub(crate) enum Route {
     Connecting(Box<Link>),
     /// The primary executes the requests.
     Relayed(Box<Link>),
-    /// The client gets its remaining responses, and its requests are discarded. Closing a socket with unread requests
-    /// would reset it and lose those responses.
+    /// The client gets its remaining responses, and its requests are discarded. Closing a socket with unread
+    /// requests would reset it and lose those responses.
     Draining,
     /// All responses were sent at this time, and the client has yet to close its side.
     Drained(Instant),
@@ -66,7 +69,8 @@ impl Route {
 pub(crate) fn is_node_command(spec: &Spec, words: &[&[u8]]) -> bool {
     match spec.name {
         "info" | "role" | "slowlog" | "cache" | "cluster" => true,
-        // Libraries such as Spring Session check and enable keyspace notifications, which only the primary publishes.
+        // Libraries such as Spring Session check and enable keyspace notifications, which only the primary
+        // publishes.
         "config" => !words.iter().any(|word| is(word, NOTIFICATIONS)),
         "acl" => !is(words[1], "whoami"),
         _ => false,
@@ -83,8 +87,8 @@ fn is_setup_command(spec: &Spec, words: &[&[u8]]) -> bool {
 }
 
 impl Turn<'_> {
-    /// Chooses the connection's route, for a request that has already waited for `waited`. Returns true if this node
-    /// executes the request now. Otherwise, the request stays in the connection's input.
+    /// Chooses the connection's route, for a request that has already waited for `waited`. Returns true if
+    /// this node executes the request now. Otherwise, the request stays in the connection's input.
     #[cold]
     pub(crate) fn choose_route(&mut self, words: &[&[u8]], waited: Duration) -> bool {
         if !self.connection.route.parses_requests() {
@@ -142,8 +146,8 @@ impl Turn<'_> {
         false
     }
 
-    /// Responds with an error and closes the connection. The rest of a pipeline must not run without its first request,
-    /// which may be `SELECT` or `MULTI`.
+    /// Responds with an error and closes the connection. The rest of a pipeline must not run without its
+    /// first request, which may be `SELECT` or `MULTI`.
     fn reject(&mut self, error: &str) {
         reply::error(&mut self.connection.replies, error);
         self.connection.drain();

@@ -1,8 +1,8 @@
 //! The protocol between a relay and the primary.
 //!
-//! The relay sends a greeting, the digest of the peer password if there is one, and a length-prefixed [`Header`]. The
-//! primary responds with `+OK`, or with an error for the client. After that, the link carries RESP with one additional
-//! type: a [`NodeCommand`], which is framed like a bulk string but starts with `@`.
+//! The relay sends a greeting, the digest of the peer password if there is one, and a length-prefixed
+//! [`Header`]. The primary responds with `+OK`, or with an error for the client. After that, the link carries
+//! RESP with one additional type: a [`NodeCommand`], which is framed like a bulk string but starts with `@`.
 
 use std::io::{self, ErrorKind};
 
@@ -53,7 +53,8 @@ impl Header {
     }
 }
 
-/// The state of a connection that both nodes need. It has credentials, because each node applies its own users.
+/// The state of a connection that both nodes need. It has credentials, because each node applies its own
+/// users.
 #[derive(Message)]
 pub(super) struct Session {
     #[prost(string, tag = "1")]
@@ -117,8 +118,8 @@ pub(super) enum Scanner {
 }
 
 impl Scanner {
-    /// Copies responses from `input` to `out` up to the next node command, and advances `input`. Returns `None` if it
-    /// needs more input.
+    /// Copies responses from `input` to `out` up to the next node command, and advances `input`. Returns
+    /// `None` if it needs more input.
     pub(super) fn copy(&mut self, input: &mut &[u8], out: &mut Vec<u8>) -> io::Result<Option<NodeCommand>> {
         let line_length = |bytes: &[u8]| bytes.iter().position(|byte| *byte == b'\n').map(|end| end + 1);
         while let Some(&kind) = input.first() {

@@ -1,6 +1,7 @@
 //! The commands of the Sentinel port.
 //!
-//! They reveal only the addresses of nodes, which every client needs. So they require a login, but no permissions.
+//! They reveal only the addresses of nodes, which every client needs. So they require a login, but no
+//! permissions.
 
 use bytes::Bytes;
 use cache::command::{Refused, shown, table};
@@ -15,8 +16,8 @@ use crate::engine::Engine;
 use crate::topology::host_and_port;
 
 impl Turn<'_> {
-    /// Responds to a request on the Sentinel port. Returns false if the command only concerns the connection, and
-    /// should be executed as on the client port.
+    /// Responds to a request on the Sentinel port. Returns false if the command only concerns the connection,
+    /// and should be executed as on the client port.
     pub(crate) fn sentinel_command(&mut self, words: &[&[u8]]) -> bool {
         let lowercase =
             |index: usize| shown(words.get(index).copied().unwrap_or_default()).to_ascii_lowercase();

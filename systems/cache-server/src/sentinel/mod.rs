@@ -1,11 +1,12 @@
 //! The discovery protocol of Redis Sentinel, with which clients find the primary of an unsharded cluster.
 //!
-//! A real Sentinel also monitors the servers and performs failovers. Here the cluster does that itself, so a node only
-//! reports its copy of the map, and publishes `+switch-master` when the primary changes.
+//! A real Sentinel also monitors the servers and performs failovers. Here the cluster does that itself, so a
+//! node only reports its copy of the map, and publishes `+switch-master` when the primary changes.
 //!
-//! That copy can be outdated. This is safe, because replication doesn't depend on where clients connect. But clients
-//! keep asking the first Sentinel that gives them an address, so a node that is cut off could keep them away from the
-//! new primary. Such a node therefore reports the primary as down, and clients ask the next node.
+//! That copy can be outdated. This is safe, because replication doesn't depend on where clients connect. But
+//! clients keep asking the first Sentinel that gives them an address, so a node that is cut off could keep
+//! them away from the new primary. Such a node therefore reports the primary as down, and clients ask the
+//! next node.
 //!
 //! Commands that configure Sentinel or force a failover are not supported.
 
@@ -38,8 +39,8 @@ impl Server {
         if old.as_ref() == Some(&new) {
             return;
         }
-        // The first primary is announced too, because a client that subscribed while this node was starting got no
-        // address from it.
+        // The first primary is announced too, because a client that subscribed while this node was starting
+        // got no address from it.
         let message = format!("{} {} {new}", self.sentinel.name, old.as_ref().unwrap_or(&new));
         let event =
             Publication { kind: Kind::Event, channel: "+switch-master".into(), message: message.into() };

@@ -41,8 +41,8 @@ fn is_reachable(cluster: &Cluster, node: NodeId) -> bool {
 pub(crate) fn is_primary_up(cluster: &Cluster) -> bool {
     let Some(primary) = primary(cluster) else { return false };
     let map = cluster.node.map();
-    // A failover needs a majority and a node with a copy. If either is missing on the other side of a partition, that
-    // side can't have a new primary.
+    // A failover needs a majority and a node with a copy. If either is missing on the other side of a
+    // partition, that side can't have a new primary.
     let reachable = map.nodes.keys().filter(|node| is_reachable(cluster, **node)).count();
     let reaches_all_copies = map.shards[0].members.iter().all(|node| is_reachable(cluster, *node));
     is_reachable(cluster, primary) && (2 * reachable > map.nodes.len() || reaches_all_copies)
@@ -62,7 +62,8 @@ pub(super) fn master(cluster: &Cluster, name: &str) -> Option<Fields> {
     Some(fields)
 }
 
-/// Describes all nodes but the primary. A node without a copy is included, because it also relays its clients.
+/// Describes all nodes but the primary. A node without a copy is included, because it also relays its
+/// clients.
 pub(super) fn replicas(cluster: &Cluster) -> Vec<Fields> {
     let Some(primary) = primary(cluster) else { return Vec::new() };
     let map = cluster.node.map();

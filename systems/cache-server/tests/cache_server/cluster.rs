@@ -95,7 +95,8 @@ impl Cluster {
         self.ask_primary(format!("EXISTS {key}\r\n").as_bytes()).0
     }
 
-    /// The index of the primary of an unsharded cluster, in which every node serves every key. No node may be paused.
+    /// The index of the primary of an unsharded cluster, in which every node serves every key. No node may be
+    /// paused.
     pub(crate) fn unsharded_primary(&self) -> usize {
         let is_primary = |node: &Running| node.try_ask(b"ROLE\r\n").is_ok_and(|role| role.contains("master"));
         until("a node is the primary", || self.nodes.iter().position(is_primary))
@@ -106,7 +107,8 @@ impl Cluster {
         self.ask_primary(requests).1
     }
 
-    /// Sends requests to one node after the other, until one serves them all. Returns that node and its replies.
+    /// Sends requests to one node after the other, until one serves them all. Returns that node and its
+    /// replies.
     pub(crate) fn ask_primary(&self, requests: &[u8]) -> (usize, String) {
         let ask = |node| Some((node, self.served_by(node, requests)?));
         until("a node serves the requests", || (0..self.nodes.len()).find_map(ask))

@@ -1,6 +1,7 @@
 //! Lists, sets, sorted sets, streams and pub/sub in a cluster of three processes.
 //!
-//! A busy machine can cause a failover at any time, which may drop a message or end a wait. The tests repeat such steps.
+//! A busy machine can cause a failover at any time, which may drop a message or end a wait. The tests repeat
+//! such steps.
 
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::TcpStream;
@@ -19,7 +20,8 @@ impl Listener {
         Listener(BufReader::new(stream))
     }
 
-    /// Reads until a line starts with `prefix`. Returns `None` if the connection ends or is silent for `timeout`.
+    /// Reads until a line starts with `prefix`. Returns `None` if the connection ends or is silent for
+    /// `timeout`.
     fn line_with(&mut self, prefix: &str, timeout: Duration) -> Option<String> {
         self.0.get_ref().set_read_timeout(Some(timeout)).unwrap();
         (&mut self.0).lines().map_while(Result::ok).find(|line| line.starts_with(prefix))
@@ -124,7 +126,8 @@ fn million_members_are_copied_without_a_failover() {
     cluster.nodes[replica].process.stop(TIMEOUT).unwrap();
     cluster.restart(replica);
 
-    // Keep writing during the copy. A failover or a removal would interrupt the replies or demote the other replica.
+    // Keep writing during the copy. A failover or a removal would interrupt the replies or demote the other
+    // replica.
     let other = (primary + 2) % 3;
     let mut size = 1_000_000;
     until("the replica has its copy", || {

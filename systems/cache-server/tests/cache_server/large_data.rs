@@ -30,8 +30,8 @@ fn total(cluster: &Cluster, prefix: &str) -> usize {
     values.sum()
 }
 
-/// Restarts each node as soon as the previous node has started, while a client pushes to a list. Checks that no
-/// acknowledged element and no shard is lost.
+/// Restarts each node as soon as the previous node has started, while a client pushes to a list. Checks that
+/// no acknowledged element and no shard is lost.
 fn restart_under_load(cluster: &mut Cluster) {
     cluster.until_whole();
     let addresses: Vec<_> = cluster.nodes.iter().map(|node| node.address).collect();

@@ -25,7 +25,8 @@ pub(crate) fn json(arguments: &[&str], node: &Running) -> Value {
     })
 }
 
-/// Waits until a subcommand succeeds and prints `expected`, in which `*` matches any word. The widths of the columns are ignored.
+/// Waits until a subcommand succeeds and prints `expected`, in which `*` matches any word. The widths of the
+/// columns are ignored.
 #[track_caller]
 fn until_printed(arguments: &[&str], node: &Running, expected: &str) {
     let patterns: Vec<&str> = expected.split_whitespace().collect();

@@ -1,12 +1,13 @@
-//! Two clients send random commands of all kinds to this server and to Redis. A sequence with different replies is
-//! minimized.
+//! Two clients send random commands of all kinds to this server and to Redis. A sequence with different
+//! replies is minimized.
 
 use crate::against_redis::{Random, Server, start};
 use crate::client::{Client, Reply};
 
 /// Commands for keys, which a script can call, too. A word in lower case stands for one of its [`CHOICES`].
 ///
-/// The last operation of `BITFIELD` always succeeds. If all of them fail, Redis extends the string but tells no watcher.
+/// The last operation of `BITFIELD` always succeeds. If all of them fail, Redis extends the string but tells
+/// no watcher.
 pub(crate) const OF_KEYS: &str = "GET key, SET key value, SET key value how, SET key value PXAT time, APPEND key value, \
     BITFIELD key OVERFLOW overflow INCRBY type offset number SET type offset number GET type offset \
     OVERFLOW WRAP INCRBY u1 0 0, \

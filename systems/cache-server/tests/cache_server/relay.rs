@@ -11,8 +11,8 @@ use crate::cluster::Cluster;
 use crate::fixtures::wait::{TIMEOUT, until};
 use crate::running::Running;
 
-/// Runs a scenario with the primary and a replica. On a busy machine, a stall can cause a failover, which closes all
-/// connections. A failed scenario is repeated only if the cluster map has changed meanwhile.
+/// Runs a scenario with the primary and a replica. On a busy machine, a stall can cause a failover, which
+/// closes all connections. A failed scenario is repeated only if the cluster map has changed meanwhile.
 fn with_stable_primary(cluster: &Cluster, scenario: impl Fn(&Running, &Running)) {
     until("the scenario runs without a failover", || {
         let version = cluster.status(0, "version");

@@ -1,4 +1,5 @@
-//! Checks that the changes which a store reports are enough to keep a replica equal. No process is needed for that.
+//! Checks that the changes which a store reports are enough to keep a replica equal. No process is needed for
+//! that.
 
 use std::collections::{BTreeSet, VecDeque};
 
@@ -32,7 +33,8 @@ impl Pair {
         }
     }
 
-    /// Executes a command on the primary, and replicates it. Returns the lines of the reply that aren't headers.
+    /// Executes a command on the primary, and replicates it. Returns the lines of the reply that aren't
+    /// headers.
     fn run(&mut self, command: &str) -> Vec<String> {
         let words: Vec<&[u8]> = command.split_whitespace().map(str::as_bytes).collect();
         let mut reply = Vec::new();

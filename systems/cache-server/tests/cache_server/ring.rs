@@ -19,7 +19,8 @@ fn holders(cluster: &Cluster) -> Vec<Vec<String>> {
     (0..KEYS).map(&mut locate).collect()
 }
 
-/// Waits until the cluster has this many nodes and every shard is on its assigned nodes. Returns the keys' nodes.
+/// Waits until the cluster has this many nodes and every shard is on its assigned nodes. Returns the keys'
+/// nodes.
 fn until_placed(cluster: &Cluster, nodes: usize) -> Vec<Vec<String>> {
     until("every shard is on its assigned nodes", || {
         let before = cluster.served_by(0, b"CACHE STATUS\r\n")?;

@@ -1,4 +1,5 @@
-//! Tests of the Sentinel port. On a busy machine the primary can change at any time, so they poll its description.
+//! Tests of the Sentinel port. On a busy machine the primary can change at any time, so they poll its
+//! description.
 
 use crate::client::Client;
 use crate::cluster::Cluster;

@@ -1,4 +1,5 @@
-//! Tests of signals, and of what the log says about lost data. The tests of `cache::policy` cover when a node exits.
+//! Tests of signals, and of what the log says about lost data. The tests of `cache::policy` cover when a node
+//! exits.
 
 use std::os::unix::net::UnixDatagram;
 
@@ -69,7 +70,8 @@ fn restarted_node_is_not_ready_while_its_cluster_rejects_it() {
     cluster.restart(0);
     until("the node is ready", notification);
 
-    // The first node of a stopped cluster can't register, but it must not keep the operator from starting the others.
+    // The first node of a stopped cluster can't register, but it must not keep the operator from starting the
+    // others.
     for node in &mut cluster.nodes {
         node.process.kill().unwrap();
     }

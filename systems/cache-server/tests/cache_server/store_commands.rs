@@ -4,8 +4,8 @@ use bytes::Bytes;
 use cache::command::table::TABLE;
 use cache::{Command, Millis, Store};
 
-/// Runs steps, each a command and its expected reply, with `~` for a line end. The step `+500` advances the clock by
-/// 500 ms.
+/// Runs steps, each a command and its expected reply, with `~` for a line end. The step `+500` advances the
+/// clock by 500 ms.
 fn play(steps: &[(&str, &str)]) {
     let (mut store, mut now) = (Store::default(), Millis(1_000_000));
     for (command, expected) in steps {

@@ -81,7 +81,8 @@ pub enum Command {
     CommandCount,
     /// A description of these commands.
     CommandInfo(Vec<Bytes>),
-    /// How many replicas have acknowledged the earlier commands. `WAIT` is parsed as [`WaitFor`](Command::WaitFor).
+    /// How many replicas have acknowledged the earlier commands. `WAIT` is parsed as
+    /// [`WaitFor`](Command::WaitFor).
     #[doc(hidden)]
     Wait,
     /// Wait until enough replicas have acknowledged the earlier commands, or until the timeout.

@@ -7,8 +7,8 @@ use bytes::Bytes;
 use super::{Condition, Expires, Refused, Unit, When, number};
 use crate::store::Millis;
 
-/// How an expiry time is given: as a duration or as a point in time, in seconds or in milliseconds. `name` is the name
-/// of the command.
+/// How an expiry time is given: as a duration or as a point in time, in seconds or in milliseconds. `name` is
+/// the name of the command.
 #[derive(Clone, Copy)]
 pub(crate) struct Clock<'a> {
     pub(crate) name: &'a str,
@@ -150,7 +150,8 @@ pub(crate) fn timeout(text: &[u8]) -> Result<Duration, Refused> {
     timeout.ok_or(Refused::Other("ERR timeout is out of range"))
 }
 
-/// The arguments of `XREAD`. Routing, permission checks and execution all use this split, so they agree on the keys.
+/// The arguments of `XREAD`. Routing, permission checks and execution all use this split, so they agree on
+/// the keys.
 pub(crate) struct StreamRead<'a, 'b> {
     /// The names and values before `STREAMS`.
     pub(crate) options: &'a [[&'b [u8]; 2]],

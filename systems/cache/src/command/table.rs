@@ -192,7 +192,8 @@ impl Spec {
         }
     }
 
-    /// Returns how long a valid request for a [blocking](BLOCKS) command may wait, or `None` if there is no limit.
+    /// Returns how long a valid request for a [blocking](BLOCKS) command may wait, or `None` if there is no
+    /// limit.
     pub fn timeout(&self, words: &[&[u8]]) -> Option<Duration> {
         if self.has(STREAM_READ) {
             let millis = integer(StreamRead::split(&words[1..]).block()?)?;

@@ -1,7 +1,7 @@
 //! The features that earlier releases lack, including the unsharded mode.
 //!
-//! An *unsharded* cluster keeps all keys in one shard, so that clients can treat its primary as a standalone Redis.
-//! The rules of the map and of replication are the same as for any other shard.
+//! An *unsharded* cluster keeps all keys in one shard, so that clients can treat its primary as a standalone
+//! Redis. The rules of the map and of replication are the same as for any other shard.
 
 use raft::Index;
 use serde::{Deserialize, Serialize};
@@ -34,12 +34,14 @@ impl Map {
         self.feature >= Some(Feature::Collections)
     }
 
-    /// True if nodes may send each other streams. See [`Machine::enable_streams`](super::Machine::enable_streams).
+    /// True if nodes may send each other streams. See
+    /// [`Machine::enable_streams`](super::Machine::enable_streams).
     pub fn has_streams(&self) -> bool {
         self.feature >= Some(Feature::Streams)
     }
 
-    /// True if shard 0 has all keys of all databases. This can't change once the cluster [is founded](Map::is_founded).
+    /// True if shard 0 has all keys of all databases. This can't change once the cluster [is
+    /// founded](Map::is_founded).
     pub fn is_unsharded(&self) -> bool {
         self.feature == Some(Feature::Unsharded)
     }
@@ -60,8 +62,8 @@ impl Map {
         true
     }
 
-    /// Makes the primary of an unsharded cluster the preferred primary, if it is a home node. Handing the shard back
-    /// to an earlier primary would close every client's connection, and wouldn't balance any load.
+    /// Makes the primary of an unsharded cluster the preferred primary, if it is a home node. Handing the
+    /// shard back to an earlier primary would close every client's connection, and wouldn't balance any load.
     pub(super) fn prefer_current_primary(&mut self) {
         if self.is_unsharded()
             && let Some(homes) = self.placement.homes.first_mut()

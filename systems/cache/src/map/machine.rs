@@ -138,28 +138,30 @@ impl Machine {
         &self.map
     }
 
-    /// Returns the log entry that makes a new cluster use the ring. It has no effect once the shards are assigned.
+    /// Returns the log entry that makes a new cluster use the ring. It has no effect once the shards are
+    /// assigned.
     pub fn select_ring() -> Bytes {
         append(vec![RING_VERSION], &RingEntry::Select).into()
     }
 
     /// Returns the log entry that enables lists, sets, sorted sets and pub/sub.
     ///
-    /// An older node can't decode the messages for these features. The entry has feature level 2, so it enters the log
-    /// only if every member supports that level. An older node that joins later halts at the entry, before it reads
-    /// its own registration, so it never holds a shard.
+    /// An older node can't decode the messages for these features. The entry has feature level 2, so it
+    /// enters the log only if every member supports that level. An older node that joins later halts at the
+    /// entry, before it reads its own registration, so it never holds a shard.
     pub fn enable_collections() -> Bytes {
         append(vec![FEATURE_VERSION], &Feature::Collections).into()
     }
 
-    /// Returns the log entry that enables streams, and with them [collections](Machine::enable_collections). It has
-    /// feature level 3.
+    /// Returns the log entry that enables streams, and with them [collections](Machine::enable_collections).
+    /// It has feature level 3.
     pub fn enable_streams() -> Bytes {
         append(vec![FEATURE_VERSION], &Feature::Streams).into()
     }
 
-    /// Returns the log entry that makes a new cluster [unsharded](Map::is_unsharded), and enables collections and
-    /// streams. It has feature level 3, and no effect once the shards are assigned or the ring is selected.
+    /// Returns the log entry that makes a new cluster [unsharded](Map::is_unsharded), and enables collections
+    /// and streams. It has feature level 3, and no effect once the shards are assigned or the ring is
+    /// selected.
     pub fn select_unsharded() -> Bytes {
         append(vec![FEATURE_VERSION], &Feature::Unsharded).into()
     }
@@ -219,8 +221,8 @@ impl StateMachine for Machine {
         if command.starts_with(&[FEATURE_VERSION]) {
             return decode(command, FEATURE_VERSION).unwrap_or(Feature::Collections).level();
         }
-        // An older member halts at the entry that selected the mode, so it never sees a later one. Waiting for its
-        // upgrade would only keep restarted nodes from registering.
+        // An older member halts at the entry that selected the mode, so it never sees a later one. Waiting
+        // for its upgrade would only keep restarted nodes from registering.
         if command.starts_with(&[RING_VERSION]) && !self.map.excludes_old_releases() { RING_LEVEL } else { 0 }
     }
 

@@ -1,16 +1,16 @@
 //! The log entries of a cluster that uses the hash ring.
 //!
-//! A release without the ring would compute different homes, so it must never take part in a ring cluster. Two rules
-//! ensure that:
+//! A release without the ring would compute different homes, so it must never take part in a ring cluster.
+//! Two rules ensure that:
 //!
-//! * [`RingEntry::Select`] has [feature level](raft::StateMachine::level) 1. It enters the log only if every member
-//!   supports it, and an older node that joins later halts when it reaches the entry.
+//! * [`RingEntry::Select`] has [feature level](raft::StateMachine::level) 1. It enters the log only if every
+//!   member supports it, and an older node that joins later halts when it reaches the entry.
 //! * An older node may propose its registration before it halts. So a ring cluster ignores a plain
 //!   [`Proposal::Register`], and accepts only [`RingEntry::Register`], which an older node can't write.
 //!
-//! An unsharded cluster uses the second rule too. A release that has the ring but not the unsharded mode only writes
-//! [`RingEntry::Register`] once its map uses the ring, which never happens in an unsharded cluster. Any other cluster
-//! has neither entry in its log.
+//! An unsharded cluster uses the second rule too. A release that has the ring but not the unsharded mode only
+//! writes [`RingEntry::Register`] once its map uses the ring, which never happens in an unsharded cluster.
+//! Any other cluster has neither entry in its log.
 
 use raft::Index;
 use serde::{Deserialize, Serialize};

@@ -109,8 +109,8 @@ fn restarted_node_is_removed_and_lost_shards_are_counted() {
     assert_eq!((map.losses, shard.generation, &shard.members), (4, Index(7), &nodes(&[2])));
 }
 
-/// Existing logs and snapshots have to stay readable: a change of these bytes needs a new format version, and a
-/// migration from this one.
+/// Existing logs and snapshots have to stay readable: a change of these bytes needs a new format version, and
+/// a migration from this one.
 #[test]
 fn log_and_snapshot_formats_are_stable() {
     let change = Change { added: Some((NodeId(3), Incarnation(300))), ..change(200, 1, &[1, 3]) };

@@ -1,8 +1,9 @@
-//! The mutations for databases other than 0. They need feature level 3, and only an unsharded cluster sends them.
+//! The mutations for databases other than 0. They need feature level 3, and only an unsharded cluster sends
+//! them.
 //!
-//! A list of mutations starts in database 0, and each command's mutations end there. For example, a `SET` in database
-//! 3 is sent as "select 3, put, select 0". So the mutations of several commands can be concatenated, and a command in
-//! database 0 sends nothing extra.
+//! A list of mutations starts in database 0, and each command's mutations end there. For example, a `SET` in
+//! database 3 is sent as "select 3, put, select 0". So the mutations of several commands can be concatenated,
+//! and a command in database 0 sends nothing extra.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -26,7 +27,8 @@ pub(crate) enum DatabaseOp {
 }
 
 impl DatabaseEffect {
-    /// Returns an effect that changes the same keys, for users that ignore databases, such as client tracking.
+    /// Returns an effect that changes the same keys, for users that ignore databases, such as client
+    /// tracking.
     pub(crate) fn to_effect(&self) -> Option<Effect> {
         match self.0.clone() {
             DatabaseOp::Select(_) => None,
@@ -64,7 +66,8 @@ impl Log<'_> {
         }
     }
 
-    /// Returns to database 0. If nothing has changed since [`enter`](Log::enter), neither call leaves a mutation.
+    /// Returns to database 0. If nothing has changed since [`enter`](Log::enter), neither call leaves a
+    /// mutation.
     pub(crate) fn leave(&mut self, database: usize) {
         if database != 0
             && let Some(mutations) = &mut self.0

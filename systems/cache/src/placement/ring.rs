@@ -1,16 +1,17 @@
 //! Consistent hashing: a hash ring with virtual nodes (Karger et al., 1997).
 //!
-//! The ring is the circle of all 64-bit numbers. The shards are spaced evenly around it, and each node is hashed to
-//! many points on it, its *virtual nodes*. To place a shard, walk clockwise from the shard. The first node that the
-//! walk meets is the primary, and the next distinct nodes are the replicas.
+//! The ring is the circle of all 64-bit numbers. The shards are spaced evenly around it, and each node is
+//! hashed to many points on it, its *virtual nodes*. To place a shard, walk clockwise from the shard. The
+//! first node that the walk meets is the primary, and the next distinct nodes are the replicas.
 //!
-//! A node's points depend only on its own number and weight. So a join or a removal doesn't reorder the other nodes,
-//! and every copy that moves goes to the new node or comes from the removed one. Unlike [`place`](super::place), the
-//! ring doesn't need the current assignment, but its balance is only statistical.
+//! A node's points depend only on its own number and weight. So a join or a removal doesn't reorder the other
+//! nodes, and every copy that moves goes to the new node or comes from the removed one. Unlike
+//! [`place`](super::place), the ring doesn't need the current assignment, but its balance is only
+//! statistical.
 //!
-//! All nodes of a cluster must compute the same result, so the hash function and the positions can never change.
-//! With 256 shards, shard `s` is at `s * 2^56`. Virtual node `i` of node `n`, with `i` counting from 0, is at
-//! the first output of `SplitMix64` for the seed `n * 2^32 + i`.
+//! All nodes of a cluster must compute the same result, so the hash function and the positions can never
+//! change. With 256 shards, shard `s` is at `s * 2^56`. Virtual node `i` of node `n`, with `i` counting from
+//! 0, is at the first output of `SplitMix64` for the seed `n * 2^32 + i`.
 
 use std::collections::BTreeMap;
 
@@ -23,16 +24,16 @@ pub const VIRTUAL_NODES: u32 = 100;
 
 /// Assigns each shard to `copies` nodes, or to all nodes if there are fewer.
 ///
-/// A node has `virtual_nodes` points for each unit of its weight. The walk skips a node whose zone already has a copy,
-/// and returns to the skipped nodes only if there are fewer zones than copies.
+/// A node has `virtual_nodes` points for each unit of its weight. The walk skips a node whose zone already
+/// has a copy, and returns to the skipped nodes only if there are fewer zones than copies.
 pub fn place(
     nodes: &BTreeMap<NodeId, NodeSpec>,
     shards: usize,
     copies: usize,
     virtual_nodes: u32,
 ) -> Assignment {
-    // A walk meets the nodes in the order of their nearest points. Finding only those points avoids sorting the whole
-    // ring, which has millions of points if the weights are high.
+    // A walk meets the nodes in the order of their nearest points. Finding only those points avoids sorting
+    // the whole ring, which has millions of points if the weights are high.
     let mut walks: Vec<Vec<(u64, NodeId)>> = vec![Vec::new(); shards];
     for (node, spec) in nodes {
         let points = spec.weight.saturating_mul(virtual_nodes);
@@ -50,7 +51,8 @@ pub fn place(
     assignment
 }
 
-/// Returns the clockwise distance from each shard to the node's nearest point, or nothing if the node has no points.
+/// Returns the clockwise distance from each shard to the node's nearest point, or nothing if the node has no
+/// points.
 fn distances(node: NodeId, points: u32, shards: usize) -> Vec<u64> {
     if shards == 0 {
         return Vec::new();
@@ -64,7 +66,8 @@ fn distances(node: NodeId, points: u32, shards: usize) -> Vec<u64> {
         *first = Some(first.map_or(point, |first| first.min(point)));
     }
 
-    // A shard whose arc is empty uses the point of the following shard. The last shards wrap around to the lowest point.
+    // A shard whose arc is empty uses the point of the following shard. The last shards wrap around to the
+    // lowest point.
     let Some(mut nearest) = first_in_arc.iter().flatten().next().copied() else { return Vec::new() };
     let mut distances = vec![0; shards];
     for shard in (0..shards).rev() {

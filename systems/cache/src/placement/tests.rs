@@ -41,8 +41,8 @@ fn copies_in_same_zone(nodes: &Nodes, shards: &[Vec<NodeId>]) -> usize {
     shards.iter().map(surplus).sum()
 }
 
-/// The quota of each node if every shard has this many copies, from the definition: the rest is divided by weight
-/// among the nodes that do not hold all shards.
+/// The quota of each node if every shard has this many copies, from the definition: the rest is divided by
+/// weight among the nodes that do not hold all shards.
 fn quotas(nodes: &Nodes, shards: usize, copies: usize) -> BTreeMap<NodeId, usize> {
     let mut quotas = BTreeMap::new();
     let mut by_weight: Vec<(usize, NodeId)> =

@@ -1,10 +1,11 @@
-//! Chooses the preferred primary of each shard, so that the shards of a failed node are spread over the survivors.
+//! Chooses the preferred primary of each shard, so that the shards of a failed node are spread over the
+//! survivors.
 //!
-//! A shard prefers its first home node. While that node is unavailable, the shard prefers its least loaded member.
-//! For example, if one of three nodes fails, each survivor takes over half of its shards.
+//! A shard prefers its first home node. While that node is unavailable, the shard prefers its least loaded
+//! member. For example, if one of three nodes fails, each survivor takes over half of its shards.
 //!
-//! That choice doesn't depend on which survivor leads the shard now. So all nodes that hear the same peers propose the
-//! same successors, and a handover never causes another handover.
+//! That choice doesn't depend on which survivor leads the shard now. So all nodes that hear the same peers
+//! propose the same successors, and a handover never causes another handover.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -28,8 +29,9 @@ pub(super) fn preferred(map: &Map, available: &BTreeSet<NodeId>) -> Vec<Option<N
         if primary.is_some() {
             continue;
         }
-        // A node that is being removed would have to hand the shard over again, so it comes last. The same goes
-        // for a spare node, which matters in an unsharded cluster because each handover closes all connections.
+        // A node that is being removed would have to hand the shard over again, so it comes last. The same
+        // goes for a spare node, which matters in an unsharded cluster because each handover closes all
+        // connections.
         let rank = |node: &NodeId| {
             let weight = map.traits.get(node).map_or(1, |traits| traits.weight.max(1));
             let is_spare = map.is_unsharded() && map.homes(0).all(|home| home != *node);

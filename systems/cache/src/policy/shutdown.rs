@@ -1,7 +1,7 @@
 //! Decides when a node that is shutting down may exit (A7).
 //!
-//! A handover takes as long as the data needs, so no timer ends it. But some handovers can never finish, and a node
-//! must not wait for those. A node exits in these cases:
+//! A handover takes as long as the data needs, so no timer ends it. But some handovers can never finish, and
+//! a node must not wait for those. A node exits in these cases:
 //!
 //! | Case | Wait | Data |
 //! |---|---|---|
@@ -12,8 +12,8 @@
 //!
 //! So a node with the last copy of a shard stays for as long as it hears a peer that isn't shutting down.
 //!
-//! Nodes announce a shutdown on their replication streams instead of through Raft, because a cluster that is being
-//! stopped loses its quorum.
+//! Nodes announce a shutdown on their replication streams instead of through Raft, because a cluster that is
+//! being stopped loses its quorum.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -24,13 +24,15 @@ use super::Policy;
 use crate::map::{Incarnation, Shard};
 use crate::replication::Node;
 
-/// How long a node waits for an impossible handover to become possible, for example because a peer is restarting.
+/// How long a node waits for an impossible handover to become possible, for example because a peer is
+/// restarting.
 const GIVE_UP_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a stopping cluster waits for nodes that stopped earlier. Such a node may have restarted already.
 const RESTART_GRACE: Duration = Duration::from_secs(3);
 /// A peer that has acknowledged nothing for this long doesn't count as running.
 const CONTACT_TIMEOUT: Duration = Duration::from_secs(2);
-/// The most that one tick adds to a timer. If this process was paused, its peers had no chance to be heard (A4).
+/// The most that one tick adds to a timer. If this process was paused, its peers had no chance to be heard
+/// (A4).
 const MAX_STEP: Duration = Duration::from_millis(500);
 
 /// The situation of a node that is shutting down.
@@ -78,8 +80,8 @@ pub(super) struct Shutdown {
     all_stopping_for: Option<Duration>,
 }
 
-/// A peer's latest sign of life. Unlike the failure detector's timers, `silence` isn't reset by a stall, so it runs out
-/// on a busy machine too.
+/// A peer's latest sign of life. Unlike the failure detector's timers, `silence` isn't reset by a stall, so
+/// it runs out on a busy machine too.
 #[derive(Clone, Debug)]
 struct Contact {
     progress: (Option<Incarnation>, u64),
@@ -102,8 +104,8 @@ impl Policy {
         self.has_leader = has_leader;
     }
 
-    /// True if a node that is shutting down can exit now. A node with the last copy of a shard can exit only if all
-    /// running nodes are shutting down, or if it has heard from no peer for 10 seconds.
+    /// True if a node that is shutting down can exit now. A node with the last copy of a shard can exit only
+    /// if all running nodes are shutting down, or if it has heard from no peer for 10 seconds.
     pub fn may_end(&self, node: &Node, _now: Duration) -> bool {
         let Some(shutdown) = &self.shutdown else { return false };
         if held_shards(node).next().is_none() {
@@ -176,15 +178,16 @@ impl Policy {
 
     /// True if this node is shutting down, and the shard has enough copies without it.
     pub(super) fn may_drop_copy(&self, node: &Node, shard: &Shard, now: Duration) -> bool {
-        // A member that crashed just before the signal isn't silent yet, so count only those that have responded since.
+        // A member that crashed just before the signal isn't silent yet, so count only those that have
+        // responded since.
         let confirmed = shard.members.iter().filter(|member| node.knows_of_stop(**member));
         self.shutdown.is_some()
             && confirmed.count() >= node.map().min_in_sync
             && !self.is_cluster_stopping(node, now)
     }
 
-    /// True if this node will soon exit as a member of its shards. It should stop leading them first, because the last
-    /// member of a shard needs a forced takeover to replace its primary (A8).
+    /// True if this node will soon exit as a member of its shards. It should stop leading them first, because
+    /// the last member of a shard needs a forced takeover to replace its primary (A8).
     pub(super) fn is_giving_up(&self) -> bool {
         self.has_leader
             && self.shutdown.as_ref().is_some_and(|shutdown| shutdown.blocked_for >= GIVE_UP_TIMEOUT / 2)
@@ -194,8 +197,8 @@ impl Policy {
     fn is_cluster_stopping(&self, node: &Node, now: Duration) -> bool {
         let is_gone =
             |peer| self.silence(peer) >= GIVE_UP_TIMEOUT || self.is_silent(peer, GIVE_UP_TIMEOUT, now);
-        // In a rolling restart, all peers may have announced a shutdown too, and their new processes may be about to
-        // register. The difference is that a rolling restart never stops two nodes at the same time.
+        // In a rolling restart, all peers may have announced a shutdown too, and their new processes may be
+        // about to register. The difference is that a rolling restart never stops two nodes at the same time.
         let is_concurrent =
             peers(node).next().is_none() || peers(node).any(|peer| node.stops_together_with(peer));
         is_concurrent && peers(node).all(|peer| node.is_stopping(peer) || is_gone(peer))
@@ -212,7 +215,8 @@ fn peers(node: &Node) -> impl Iterator<Item = NodeId> {
     node.peers().map(|(peer, ..)| peer)
 }
 
-/// Returns the shards of which this process is a member. Until it registers, the map describes its predecessor.
+/// Returns the shards of which this process is a member. Until it registers, the map describes its
+/// predecessor.
 fn held_shards(node: &Node) -> impl Iterator<Item = usize> {
     let shards = &node.map().shards;
     let is_registered = node.is_registered();

@@ -366,8 +366,8 @@ fn paused_node_removes_no_peer() {
     assert_eq!(cluster.map.version, before);
 }
 
-/// The nodes restart one after the other, each as soon as the one before has started again. No client waits long, and
-/// no data is lost.
+/// The nodes restart one after the other, each as soon as the one before has started again. No client waits
+/// long, and no data is lost.
 #[test]
 fn rolling_restart_loses_no_data() {
     let mut cluster = TestCluster::new(0);

@@ -1,9 +1,10 @@
 //! Adds a member to a shard, by sending it a full copy (D4).
 //!
-//! The primary takes a [snapshot](crate::store::Snapshot) and sends it in pieces, as fast as the receiver's [window](super::window)
-//! allows. The shard keeps serving, and the receiver buffers the new records until the copy is complete. The receiver
-//! then works off that backlog, a little with each batch. The primary proposes the receiver as a member only after
-//! that, because a new primary has to apply its whole backlog before it can respond to anyone.
+//! The primary takes a [snapshot](crate::store::Snapshot) and sends it in pieces, as fast as the receiver's
+//! [window](super::window) allows. The shard keeps serving, and the receiver buffers the new records until
+//! the copy is complete. The receiver then works off that backlog, a little with each batch. The primary
+//! proposes the receiver as a member only after that, because a new primary has to apply its whole backlog
+//! before it can respond to anyone.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -16,13 +17,13 @@ use super::{Action, Data, Holding, Joining, Node, Update};
 use crate::bug::Bug;
 use crate::map::{Change, Incarnation};
 
-/// The limit for the [cost](crate::mutation::Mutation::cost) of unacknowledged pieces, for all peers together. It bounds
-/// the memory that copies use in the streams.
+/// The limit for the [cost](crate::mutation::Mutation::cost) of unacknowledged pieces, for all peers
+/// together. It bounds the memory that copies use in the streams.
 pub(super) const MAX_IN_FLIGHT: usize = 16 << 20;
 /// The limit for the cost of the pieces in one batch. Neither side serves clients while it processes a batch.
 const MAX_PER_BATCH: usize = 1 << 20;
-/// How much the cost of the writes during a copy may exceed the cost of the pieces so far. Further writes have to wait,
-/// because the receiver must buffer all of them.
+/// How much the cost of the writes during a copy may exceed the cost of the pieces so far. Further writes
+/// have to wait, because the receiver must buffer all of them.
 const MAX_WRITES_AHEAD: usize = 32 << 20;
 /// The memory that one write may duplicate while a snapshot exists, which is one chunk of the store.
 const COPY_ON_WRITE_BYTES: usize = 32 << 10;
@@ -55,8 +56,9 @@ impl Node {
         joining.is_some_and(Joining::is_mid_copy)
     }
 
-    /// Estimates the memory that this pass has duplicated for the snapshot of an unsharded cluster. That snapshot shares
-    /// all data, so a long pass of random writes could duplicate everything, and take long enough for a failover.
+    /// Estimates the memory that this pass has duplicated for the snapshot of an unsharded cluster. That
+    /// snapshot shares all data, so a long pass of random writes could duplicate everything, and take long
+    /// enough for a failover.
     pub(super) fn copy_on_write_bytes(&self) -> usize {
         if !self.map.is_unsharded() || !self.is_mid_copy(0) {
             return 0;
@@ -75,8 +77,8 @@ impl Node {
         }
     }
 
-    /// Proposes the node that is being added as a member, if every node of the new set has acknowledged the whole copy
-    /// (D4). The same change removes the members in `without`. Returns whether it was proposed.
+    /// Proposes the node that is being added as a member, if every node of the new set has acknowledged the
+    /// whole copy (D4). The same change removes the members in `without`. Returns whether it was proposed.
     pub fn propose_joining(&mut self, shard: usize, without: &[NodeId]) -> bool {
         let known = &self.map.shards[shard];
         let Some(joining) = self.shards[shard].lead.as_ref().and_then(|lead| lead.joining.as_ref()) else {
@@ -148,8 +150,8 @@ impl Node {
         }
     }
 
-    /// Continues one copy, and returns the cost that this adds to the batch. `drained` collects the receivers whose
-    /// backlog this batch shortens, because all shards of a receiver share that allowance.
+    /// Continues one copy, and returns the cost that this adds to the batch. `drained` collects the receivers
+    /// whose backlog this batch shortens, because all shards of a receiver share that allowance.
     fn pack_copy(
         &mut self,
         shard: usize,
@@ -219,8 +221,8 @@ impl Joining {
         self.pieces > 0 && !self.is_whole
     }
 
-    /// True if writes to the shard must wait for the copy to advance. This only changes at the end of a pass, so it
-    /// can't interrupt a transaction.
+    /// True if writes to the shard must wait for the copy to advance. This only changes at the end of a pass,
+    /// so it can't interrupt a transaction.
     pub(super) fn throttles_writes(&self) -> bool {
         self.is_mid_copy() && self.backlog > self.cost + MAX_WRITES_AHEAD
     }

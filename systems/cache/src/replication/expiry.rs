@@ -7,8 +7,9 @@ use crate::bug::Bug;
 use crate::mutation::{Log, total_cost};
 use crate::store::Millis;
 
-/// The limit for the [cost](crate::mutation::Mutation::cost) of removals that replicas haven't acknowledged. Without
-/// it, a million keys that expire together would queue up in the streams, and the replicas would look silent.
+/// The limit for the [cost](crate::mutation::Mutation::cost) of removals that replicas haven't acknowledged.
+/// Without it, a million keys that expire together would queue up in the streams, and the replicas would look
+/// silent.
 const MAX_IN_FLIGHT: usize = 4 << 20;
 
 /// The state of [`Node::expire_backlog`].
@@ -28,8 +29,9 @@ impl Node {
         }
     }
 
-    /// Removes up to `max_keys` expired keys from the next shard that has any. Returns false if there are none, or if
-    /// the replicas have to catch up first. A server calls this repeatedly, for as long as it can spare the time.
+    /// Removes up to `max_keys` expired keys from the next shard that has any. Returns false if there are
+    /// none, or if the replicas have to catch up first. A server calls this repeatedly, for as long as it can
+    /// spare the time.
     pub fn expire_backlog(&mut self, now: Millis, max_keys: usize) -> bool {
         let in_flight = &mut self.expiry.in_flight;
         while in_flight.pop_front_if(|(batch, _)| *batch <= self.confirmed).is_some() {}
@@ -54,7 +56,8 @@ impl Node {
         false
     }
 
-    /// Removes up to `max_keys` expired keys from a shard, if this process leads it. Returns the cost of the removals.
+    /// Removes up to `max_keys` expired keys from a shard, if this process leads it. Returns the cost of the
+    /// removals.
     fn expire_shard(&mut self, shard: usize, now: Millis, max_keys: usize) -> usize {
         let Holding { data: Some(data), lead: Some(lead), .. } = &mut self.shards[shard] else { return 0 };
         // During a handover, the next primary wouldn't learn of the removals (D7).

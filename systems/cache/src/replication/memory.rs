@@ -9,11 +9,11 @@
 //! With [`Policy::NoEviction`], commands that need memory are rejected while any member of the shard is above
 //! its limit.
 //!
-//! Expired keys don't count toward the limit, because they are about to be removed. A replica can't remove them itself,
-//! and would otherwise cause rejections or evictions until the primary's removals arrive.
+//! Expired keys don't count toward the limit, because they are about to be removed. A replica can't remove
+//! them itself, and would otherwise cause rejections or evictions until the primary's removals arrive.
 //!
-//! A tick only evicts a limited number of keys from each shard, which may be too few in an unsharded cluster. The next
-//! ticks then continue the work, and writes have to wait if they add data faster than it is evicted.
+//! A tick only evicts a limited number of keys from each shard, which may be too few in an unsharded cluster.
+//! The next ticks then continue the work, and writes have to wait if they add data faster than it is evicted.
 
 use raft::{Index, NodeId};
 
@@ -25,8 +25,8 @@ use crate::store::{Limit, Millis, Policy};
 const WHOLE: usize = 1_000_000;
 /// The number of heartbeats between eviction requests.
 const INTERVAL: u32 = 2;
-/// The maximum number of expired keys whose memory is added up. This bounds the time that it takes, and the amount by
-/// which a replica with a fast clock can exceed its limit.
+/// The maximum number of expired keys whose memory is added up. This bounds the time that it takes, and the
+/// amount by which a replica with a fast clock can exceed its limit.
 const MAX_DISCOUNTED_KEYS: usize = 10_000;
 
 /// The state for enforcing a process's memory limit.
@@ -47,7 +47,8 @@ pub(super) struct Memory {
     expected: usize,
     /// While an eviction takes several ticks, the lowest memory usage that it has reached.
     low_mark: Option<usize>,
-    /// True if the last tick ended above `low_mark`. Only a tick changes this, so it can't interrupt a transaction.
+    /// True if the last tick ended above `low_mark`. Only a tick changes this, so it can't interrupt a
+    /// transaction.
     pub(super) throttles_writes: bool,
 }
 
@@ -135,7 +136,8 @@ impl Node {
         }
     }
 
-    /// If commands are being rejected for lack of memory, checks whether enough keys have expired or been deleted since.
+    /// If commands are being rejected for lack of memory, checks whether enough keys have expired or been
+    /// deleted since.
     pub fn recheck_memory(&mut self, now: Millis) {
         if self.memory.is_full && now > self.memory.checked {
             self.memory.checked = now;
@@ -143,7 +145,8 @@ impl Node {
         }
     }
 
-    /// Makes each shard reject commands that need memory if one of its members is full, and accept them otherwise.
+    /// Makes each shard reject commands that need memory if one of its members is full, and accept them
+    /// otherwise.
     fn close_full_shards(&mut self) {
         let Limit { bytes, policy } = self.memory.limit;
         // `CONFIG SET` may have changed the policy, and any other policy would evict a closed shard's keys.
@@ -182,7 +185,8 @@ impl Node {
     pub(super) fn on_memory_request(&mut self, from: NodeId, share: u32) {
         let Some(peer) = self.peers.get_mut(&from) else { return };
         peer.share = share;
-        // Nodes hold similar data. Once ours has shrunk by that share, writes needn't wait for the peer's next report.
+        // Nodes hold similar data. Once ours has shrunk by that share, writes needn't wait for the peer's
+        // next report.
         let used = self.counted_memory();
         let excess = used.saturating_mul(share as usize).div_ceil(WHOLE);
         if let Some(peer) = self.peers.get_mut(&from) {

@@ -125,7 +125,8 @@ impl Hello {
 }
 
 impl Frame {
-    /// The version of the sender's map. The message takes effect only when the receiver's map is at least as new (D1).
+    /// The version of the sender's map. The message takes effect only when the receiver's map is at least as
+    /// new (D1).
     pub fn map(&self) -> Index {
         match self {
             Frame::Batch(batch) => batch.map,

@@ -1,48 +1,49 @@
-//! In-memory primary-backup replication for each shard. A failover never undoes a result that a client has seen.
+//! In-memory primary-backup replication for each shard. A failover never undoes a result that a client has
+//! seen.
 //!
-//! A shard's primary executes commands immediately, and sends their effects to the other members. **It holds back
-//! every reply, even for a read, until all of the shard's members have acknowledged the corresponding batch.**
-//! Everything that a client has seen is therefore on every node that could become the next primary.
+//! A shard's primary executes commands immediately, and sends their effects to the other members. **It holds
+//! back every reply, even for a read, until all of the shard's members have acknowledged the corresponding
+//! batch.** Everything that a client has seen is therefore on every node that could become the next primary.
 //!
-//! The same rule stops a deposed primary from replying, without relying on clocks. A new primary is always one of
-//! the nodes whose acknowledgment the old primary needs before it can reply (rules D3 and D4 below). The new
-//! primary's acknowledgments carry the version of the [map](crate::map) that records the failover, and the old
-//! primary must read that map before it processes them (D1). The old primary therefore learns that it was replaced
-//! before it can send another reply.
+//! The same rule stops a deposed primary from replying, without relying on clocks. A new primary is always
+//! one of the nodes whose acknowledgment the old primary needs before it can reply (rules D3 and D4 below).
+//! The new primary's acknowledgments carry the version of the [map](crate::map) that records the failover,
+//! and the old primary must read that map before it processes them (D1). The old primary therefore learns
+//! that it was replaced before it can send another reply.
 //!
-//! A *batch* is everything that a process sends to its peers in one pass of its event loop. A *record* holds the
-//! changes that one pass made to one shard. A *primary term* is an uninterrupted period in which one process is a
-//! shard's primary. It is identified by the index of the Raft log entry that started it (`since`), and is unrelated
-//! to Raft's terms.
+//! A *batch* is everything that a process sends to its peers in one pass of its event loop. A *record* holds
+//! the changes that one pass made to one shard. A *primary term* is an uninterrupted period in which one
+//! process is a shard's primary. It is identified by the index of the Raft log entry that started it
+//! (`since`), and is unrelated to Raft's terms.
 //!
 //! The code refers to these rules by name:
 //!
-//! * **D1** A message is only processed once the receiver's map is at least as new as the sender's. Until then, the
-//!   receiver queues it, and keeps queued messages in order.
-//! * **D2** A replica buffers incoming records in a *tail*. It applies them once the primary that sent them confirms
-//!   that all members have the batch. A confirmation from a different primary doesn't count, because each process
-//!   numbers its batches independently.
-//! * **D3** Before it replies, a primary waits for acknowledgments from all current members, and from any node that
-//!   is being added (see D4). Writes need at least `min_in_sync` members.
-//! * **D4** A new node receives a full copy of the shard, in pieces. Once the last piece is sent, replies wait for
-//!   the new node too. When the new node and the existing members have acknowledged the batch that contains that
-//!   piece, the primary proposes the new node as a member.
+//! * **D1** A message is only processed once the receiver's map is at least as new as the sender's. Until
+//!   then, the receiver queues it, and keeps queued messages in order.
+//! * **D2** A replica buffers incoming records in a *tail*. It applies them once the primary that sent them
+//!   confirms that all members have the batch. A confirmation from a different primary doesn't count, because
+//!   each process numbers its batches independently.
+//! * **D3** Before it replies, a primary waits for acknowledgments from all current members, and from any
+//!   node that is being added (see D4). Writes need at least `min_in_sync` members.
+//! * **D4** A new node receives a full copy of the shard, in pieces. Once the last piece is sent, replies
+//!   wait for the new node too. When the new node and the existing members have acknowledged the batch that
+//!   contains that piece, the primary proposes the new node as a member.
 //! * **D5** A new primary applies its tail, and sends it to the members before anything else.
-//! * **D6** A primary has been replaced if the map shows a different primary, *or a later primary term on the same
-//!   node*. A later term means that another node was the primary in between.
-//! * **D7** During a planned handover to a new primary, the shard is paused until the map shows whether the handover
-//!   succeeded.
-//! * **D8** A node keeps a shard's data while it is a member, or while it is receiving a copy from the current
-//!   primary.
+//! * **D6** A primary has been replaced if the map shows a different primary, *or a later primary term on the
+//!   same node*. A later term means that another node was the primary in between.
+//! * **D7** During a planned handover to a new primary, the shard is paused until the map shows whether the
+//!   handover succeeded.
+//! * **D8** A node keeps a shard's data while it is a member, or while it is receiving a copy from the
+//!   current primary.
 //! * **D9** A primary keeps retrying a proposed map change until the shard's epoch changes.
 //!
-//! [Async mode](early) relaxes these guarantees. A primary may reply before the members have acknowledged a batch, so
-//! a failover may lose the latest writes.
+//! [Async mode](early) relaxes these guarantees. A primary may reply before the members have acknowledged a
+//! batch, so a failover may lose the latest writes.
 //!
 //! A [`Node`] uses no clocks, sockets or threads. The server passes it commands, messages and maps, calls
-//! [`flush_frames`](Node::flush_frames) at the end of each pass, and calls [`progress`](Node::progress) to find out which replies
-//! it can send. [`policy`](super::policy) decides when to copy a shard, remove a member or hand a shard over to
-//! another primary. Safety doesn't depend on those decisions.
+//! [`flush_frames`](Node::flush_frames) at the end of each pass, and calls [`progress`](Node::progress) to
+//! find out which replies it can send. [`policy`](super::policy) decides when to copy a shard, remove a
+//! member or hand a shard over to another primary. Safety doesn't depend on those decisions.
 
 mod copy;
 mod early;
@@ -99,7 +100,8 @@ pub struct Node {
     number: u64,
     /// The highest batch that every peer in `awaited` has acknowledged.
     confirmed: u64,
-    /// The peers that must acknowledge batches before this process can reply, across all shards that it leads.
+    /// The peers that must acknowledge batches before this process can reply, across all shards that it
+    /// leads.
     awaited: BTreeSet<NodeId>,
     /// The shards that have data to send at the end of the current event loop pass.
     touched: BTreeSet<usize>,
@@ -121,8 +123,8 @@ pub struct Node {
     expiry: expiry::Expiry,
     /// True once this process is shutting down.
     is_stopping: bool,
-    /// In async mode, the batch that the peers must acknowledge before this process can start replying without
-    /// waiting for them.
+    /// In async mode, the batch that the peers must acknowledge before this process can start replying
+    /// without waiting for them.
     trusted: u64,
     /// In async mode, the writes that were acknowledged to clients before they were fully replicated.
     answered: early::Answered,
@@ -133,14 +135,14 @@ pub struct Node {
 struct Holding {
     data: Option<Data>,
     lead: Option<Lead>,
-    /// The last batch of this process's previous term as the shard's primary. Any reply that is still waiting for an
-    /// acknowledgment of that batch, or of an earlier batch, is dropped.
+    /// The last batch of this process's previous term as the shard's primary. Any reply that is still waiting
+    /// for an acknowledgment of that batch, or of an earlier batch, is dropped.
     ended: u64,
-    /// In async mode, the last batch that all members had acknowledged when this process last stopped being the
-    /// shard's primary.
+    /// In async mode, the last batch that all members had acknowledged when this process last stopped being
+    /// the shard's primary.
     ended_with: u64,
-    /// In async mode, the last batch whose writes may have been lost, because this process stopped being the primary
-    /// before all members had acknowledged the batch.
+    /// In async mode, the last batch whose writes may have been lost, because this process stopped being the
+    /// primary before all members had acknowledged the batch.
     unsure: u64,
 }
 
@@ -173,8 +175,8 @@ struct Lead {
     since: Index,
     /// The changes made in the current pass.
     effects: Vec<Mutation>,
-    /// The tail that a new primary must send before anything else (D5), paired with the sequence number of the record
-    /// that precedes the tail.
+    /// The tail that a new primary must send before anything else (D5), paired with the sequence number of
+    /// the record that precedes the tail.
     takeover: Option<(u64, Vec<Vec<Mutation>>)>,
     /// The last batch that involved this shard.
     last: u64,
@@ -185,8 +187,8 @@ struct Lead {
     proposed: Option<Change>,
     /// True if new commands are rejected because their replies would wait for an unresponsive node.
     is_stalled: bool,
-    /// In async mode, true while a new primary waits for the map to record how much data it inherited (rule E2 in
-    /// `early.rs`). The shard is paused during that wait.
+    /// In async mode, true while a new primary waits for the map to record how much data it inherited (rule
+    /// E2 in `early.rs`). The shard is paused during that wait.
     is_unreported: bool,
 }
 
@@ -206,14 +208,14 @@ struct Joining {
     bytes: usize,
     /// The total [cost](Mutation::cost) of the pieces so far.
     cost: usize,
-    /// The [cost](Mutation::cost) of the records that the receiver has buffered during the copy and may not have
-    /// applied yet.
+    /// The [cost](Mutation::cost) of the records that the receiver has buffered during the copy and may not
+    /// have applied yet.
     backlog: usize,
     /// True once the last piece has been sent.
     is_whole: bool,
     is_proposed: bool,
-    /// True if the primary needs this node's acknowledgment before replying, once the copy is complete. Only the
-    /// deliberate bug `ReuseCopy` sets this field to false.
+    /// True if the primary needs this node's acknowledgment before replying, once the copy is complete. Only
+    /// the deliberate bug `ReuseCopy` sets this field to false.
     is_required: bool,
 }
 
@@ -229,12 +231,14 @@ struct Peer {
     taken: u64,
     /// True if this process owes the peer an acknowledgment.
     is_owed: bool,
-    /// The peer's current eviction request, as a fraction of each shard's data. The unit is parts per million. A peer
-    /// asks for evictions when it exceeds its memory limit.
+    /// The peer's current eviction request, as a fraction of each shard's data. The unit is parts per
+    /// million. A peer asks for evictions when it exceeds its memory limit.
     share: u32,
-    /// While the peer exceeds its memory limit, the amount of data on this node at which the peer would have room again.
+    /// While the peer exceeds its memory limit, the amount of data on this node at which the peer would have
+    /// room again.
     ceiling: Option<usize>,
-    /// The last eviction request sent to the peer, as a fraction of each shard's data. The unit is parts per million.
+    /// The last eviction request sent to the peer, as a fraction of each shard's data. The unit is parts per
+    /// million.
     told: u32,
     /// In async mode, the batches that the peer hasn't acknowledged, with their send times.
     unacked: VecDeque<(u64, Duration)>,
@@ -310,8 +314,8 @@ impl Node {
         }
     }
 
-    /// Sets the target size of each piece of a shard copy, in bytes. Keys are added to a piece until it reaches
-    /// this size.
+    /// Sets the target size of each piece of a shard copy, in bytes. Keys are added to a piece until it
+    /// reaches this size.
     #[must_use]
     pub fn with_pieces_of(self, piece: usize) -> Node {
         Node { piece, ..self }
@@ -353,12 +357,14 @@ impl Node {
         if self.map.is_unsharded() { 0 } else { self.shard_of_slot(slot(key)) }
     }
 
-    /// Returns this process's copy of a shard, if it has one. The copy may be incomplete or have unconfirmed changes.
+    /// Returns this process's copy of a shard, if it has one. The copy may be incomplete or have unconfirmed
+    /// changes.
     pub fn store(&self, shard: usize) -> Option<&Store> {
         self.shards[shard].data.as_ref().map(|data| &data.store)
     }
 
-    /// If this process is the shard's primary, returns the index of the Raft log entry that made it the primary.
+    /// If this process is the shard's primary, returns the index of the Raft log entry that made it the
+    /// primary.
     pub fn term(&self, shard: usize) -> Option<Index> {
         self.shards[shard].lead.as_ref().map(|lead| lead.since)
     }
@@ -369,13 +375,14 @@ impl Node {
         self.shards[shard].data.as_ref().map(|data| data.seq + data.tail.len() as u64)
     }
 
-    /// Returns the number of a shard's last applied record and a digest of its contents, or `None` if this process
-    /// doesn't hold the shard.
+    /// Returns the number of a shard's last applied record and a digest of its contents, or `None` if this
+    /// process doesn't hold the shard.
     pub fn digest(&self, shard: usize) -> Option<(u64, u64)> {
         self.shards[shard].data.as_ref().map(|data| (data.seq, data.store.digest()))
     }
 
-    /// Returns each peer's ID, the last batch sent to the peer, and the last batch that the peer has acknowledged.
+    /// Returns each peer's ID, the last batch sent to the peer, and the last batch that the peer has
+    /// acknowledged.
     pub fn peers(&self) -> impl Iterator<Item = (NodeId, u64, u64)> {
         self.peers.iter().map(|(node, peer)| (*node, peer.sent, peer.acked))
     }
@@ -397,9 +404,9 @@ impl Node {
         led.map(|shard| self.map.shards[shard].members.len().saturating_sub(1)).min().unwrap_or(0)
     }
 
-    /// Returns the size in bytes of the keys and values changed in the current pass. These changes are sent as one
-    /// message. While an unsharded cluster is being copied, this includes the memory that the changes may have
-    /// duplicated. A server should end the pass when the size gets large.
+    /// Returns the size in bytes of the keys and values changed in the current pass. These changes are sent
+    /// as one message. While an unsharded cluster is being copied, this includes the memory that the changes
+    /// may have duplicated. A server should end the pass when the size gets large.
     pub fn changed(&self) -> usize {
         self.changed + self.copy_on_write_bytes()
     }

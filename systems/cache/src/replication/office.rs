@@ -11,8 +11,8 @@ use crate::map::{Map, Shard};
 use crate::store::Limit;
 
 impl Node {
-    /// Adopts a map, if it is newer. Versions may be skipped, so the primary terms are compared, and not only the
-    /// primaries.
+    /// Adopts a map, if it is newer. Versions may be skipped, so the primary terms are compared, and not only
+    /// the primaries.
     ///
     /// The current pass must be flushed first, because its changes were made under the old map.
     ///
@@ -114,7 +114,8 @@ impl Node {
         }
     }
 
-    /// Keeps the data of a shard while this node is a member, or while the current primary copies the shard to it (D8).
+    /// Keeps the data of a shard while this node is a member, or while the current primary copies the shard
+    /// to it (D8).
     fn keep_or_drop(&mut self, shard: usize, known: &Shard, is_member: bool) -> Result<(), Fault> {
         let drops = self.has(Bug::DropCopy);
         let data = &mut self.shards[shard].data;

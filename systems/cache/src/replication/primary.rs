@@ -170,8 +170,8 @@ impl Node {
         }
     }
 
-    /// Proposes the next primary, if no reply of the shard waits for an acknowledgement any more. Returns whether it
-    /// was proposed.
+    /// Proposes the next primary, if no reply of the shard waits for an acknowledgement any more. Returns
+    /// whether it was proposed.
     pub fn propose_handover(&mut self, shard: usize) -> bool {
         let known = &self.map.shards[shard];
         let Some(lead) = &self.shards[shard].lead else { return false };
@@ -255,7 +255,8 @@ impl Node {
         }
     }
 
-    /// Adds this pass's changes to a shard to the next batch, for its members and for a node that is being added.
+    /// Adds this pass's changes to a shard to the next batch, for its members and for a node that is being
+    /// added.
     fn pack(&mut self, shard: usize, parcels: &mut BTreeMap<NodeId, Vec<Update>>) {
         let forgets = self.has(Bug::ForgetExpiry);
         let members = self.map.shards[shard].members.iter().copied().filter(|node| *node != self.id);

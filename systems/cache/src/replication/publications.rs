@@ -1,8 +1,8 @@
 //! Keyspace events, and pub/sub messages between nodes.
 //!
-//! An event reveals a write, just as a reply does. So it comes with a [`Wait`], and must not be announced before that
-//! wait is over (D3). Pub/sub messages travel in the batches of the replication streams, which deliver them in order
-//! and at most once. Replicas don't store them.
+//! An event reveals a write, just as a reply does. So it comes with a [`Wait`], and must not be announced
+//! before that wait is over (D3). Pub/sub messages travel in the batches of the replication streams, which
+//! deliver them in order and at most once. Replicas don't store them.
 
 use std::mem;
 

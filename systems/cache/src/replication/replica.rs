@@ -9,12 +9,12 @@ use crate::bug::Bug;
 use crate::map::Incarnation;
 use crate::mutation::total_cost;
 
-/// The number of records per shard that a batch always applies, if that many are confirmed. A batch adds at most one
-/// record to a tail, so a backlog shrinks even while writes continue.
+/// The number of records per shard that a batch always applies, if that many are confirmed. A batch adds at
+/// most one record to a tail, so a backlog shrinks even while writes continue.
 const MIN_RECORDS_PER_BATCH: usize = 2;
 
-/// The maximum [cost](crate::mutation::Mutation::cost) of the other records that a batch applies. All writes during a
-/// long copy wait in the tail, and applying them in one pass would make this node look unresponsive.
+/// The maximum [cost](crate::mutation::Mutation::cost) of the other records that a batch applies. All writes
+/// during a long copy wait in the tail, and applying them in one pass would make this node look unresponsive.
 pub(super) const MAX_BACKLOG_PER_BATCH: usize = 256 << 10;
 
 /// The reason why a message was rejected.
@@ -161,8 +161,8 @@ impl Node {
 }
 
 impl Data {
-    /// Applies records from batches up to `confirmed`, and charges `budget` for them. Leaving a confirmed record in the
-    /// tail is safe, because that is the same state as if the confirmation had been delayed.
+    /// Applies records from batches up to `confirmed`, and charges `budget` for them. Leaving a confirmed
+    /// record in the tail is safe, because that is the same state as if the confirmation had been delayed.
     fn apply_through(&mut self, confirmed: u64, budget: &mut usize) {
         let mut applied = 0;
         while let Some((batch, record)) = self.tail.front()

@@ -15,8 +15,9 @@ use crate::slots::{SLOTS, slot};
 use crate::store::commands::databases::ONLY_DATABASE_0;
 use crate::store::{Context, Millis, Store};
 
-/// No write is executed once a pass has changed this many bytes: its message must have less than 4 GiB. Only a script or a
-/// series of commands such as `SUNIONSTORE` gets that far, because other effects are about as long as their commands.
+/// No write is executed once a pass has changed this many bytes: its message must have less than 4 GiB. Only
+/// a script or a series of commands such as `SUNIONSTORE` gets that far, because other effects are about as
+/// long as their commands.
 const MAX_CHANGED: usize = 1 << 30;
 
 /// The error for a write to a collection while some replica may be unable to decode it.
@@ -27,7 +28,8 @@ const NOT_ENABLED: &str = "TRYAGAIN lists, sets and sorted sets are not enabled 
 pub enum Refusal {
     /// The client gets this error.
     Error(String),
-    /// Its shard is being handed over, or a copy or an eviction has to catch up. Retry it after the next tick.
+    /// Its shard is being handed over, or a copy or an eviction has to catch up. Retry it after the next
+    /// tick.
     Later,
 }
 
@@ -67,7 +69,8 @@ impl Node {
         common_slot(None, spec.keys(words))
     }
 
-    /// Executes a command that [`find`](crate::command::table::find) has accepted. Its reply may be sent when the wait is over.
+    /// Executes a command that [`find`](crate::command::table::find) has accepted. Its reply may be sent when
+    /// the wait is over.
     pub fn call(
         &mut self,
         spec: &Spec,
@@ -142,8 +145,8 @@ impl Node {
         usize::from(slot) * self.shards.len() / usize::from(SLOTS)
     }
 
-    /// Executes a command for one shard. Returns whether it changed something, apart from keys that had expired or were
-    /// evicted.
+    /// Executes a command for one shard. Returns whether it changed something, apart from keys that had
+    /// expired or were evicted.
     fn carry_out(&mut self, shard: usize, spec: &Spec, words: &[&[u8]], context: &mut Context<'_>) -> bool {
         let holding = &mut self.shards[shard];
         let (Some(data), Some(lead)) = (&mut holding.data, &mut holding.lead) else { return false };
@@ -180,8 +183,8 @@ impl Node {
         has_changed
     }
 
-    /// Executes a command for the shards that this process leads, and combines their replies. The cursor of `SCAN` is the
-    /// number of the next shard.
+    /// Executes a command for the shards that this process leads, and combines their replies. The cursor of
+    /// `SCAN` is the number of the next shard.
     fn call_all(
         &mut self,
         combine: Combine,

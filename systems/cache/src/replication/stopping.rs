@@ -8,9 +8,9 @@ use super::{Action, Node, Update};
 
 /// The shard number that marks an update as a stop notice.
 ///
-/// A new kind of [`Action`] would need a feature level, because earlier releases can't decode it. But the notice is
-/// needed during the rolling upgrade itself, and must not prevent a rollback. Every release ignores an update for a
-/// shard that doesn't exist.
+/// A new kind of [`Action`] would need a feature level, because earlier releases can't decode it. But the
+/// notice is needed during the rolling upgrade itself, and must not prevent a rollback. Every release ignores
+/// an update for a shard that doesn't exist.
 const STOP_NOTICE: u16 = u16::MAX;
 
 impl Update {
@@ -36,7 +36,8 @@ impl Node {
         self.peers.get(&peer).is_some_and(|peer| peer.is_stopping)
     }
 
-    /// True if the peer has announced its shutdown, and was still running when this process announced its own.
+    /// True if the peer has announced its shutdown, and was still running when this process announced its
+    /// own.
     pub(crate) fn stops_together_with(&self, peer: NodeId) -> bool {
         self.is_stopping(peer) && self.knows_of_stop(peer)
     }

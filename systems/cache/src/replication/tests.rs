@@ -1,5 +1,5 @@
-//! One shard on three processes, message by message. The model checker tries every order of such steps. The scenarios
-//! here explain the rules, and one test pins the encoding of the messages.
+//! One shard on three processes, message by message. The model checker tries every order of such steps. The
+//! scenarios here explain the rules, and one test pins the encoding of the messages.
 
 use bytes::Bytes;
 
@@ -159,7 +159,8 @@ fn replaced_primary_cannot_reply() {
     cluster.learn(3);
     cluster.settle();
     assert_eq!(cluster.answer(2, "SET key new"), "+OK\r\n");
-    // The old primary has not read the new map. The others acknowledge its batches, but their map is newer (D1).
+    // The old primary has not read the new map. The others acknowledge its batches, but their map is newer
+    // (D1).
     let (reply, wait) = cluster.ask(1, "GET key");
     cluster.settle();
     assert_eq!((reply.as_str(), cluster.progress(1, wait.as_ref())), ("$3\r\nold\r\n", Progress::Waiting));

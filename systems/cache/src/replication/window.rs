@@ -1,11 +1,12 @@
 //! Flow control for the copies that are sent to one peer.
 //!
-//! A copy over a long link is only fast if several pieces are in flight. But the pieces share a stream with ordinary
-//! replication, so any piece that waits in a queue delays replies to clients, and can make the peer look silent. No
-//! fixed limit suits both a distant peer and a slow one.
+//! A copy over a long link is only fast if several pieces are in flight. But the pieces share a stream with
+//! ordinary replication, so any piece that waits in a queue delays replies to clients, and can make the peer
+//! look silent. No fixed limit suits both a distant peer and a slow one.
 //!
-//! The window therefore adapts to the time that acknowledgments take. For example, suppose that the target is 60 ms.
-//! If a piece was sent with 4 MiB in flight and is acknowledged after 120 ms, the window shrinks to 2 MiB.
+//! The window therefore adapts to the time that acknowledgments take. For example, suppose that the target is
+//! 60 ms. If a piece was sent with 4 MiB in flight and is acknowledged after 120 ms, the window shrinks to 2
+//! MiB.
 //!
 //! All sizes here are [costs](crate::mutation::Mutation::cost), which are at least the sizes in bytes.
 
@@ -19,8 +20,9 @@ const QUEUE_DELAY: Duration = Duration::from_millis(60);
 /// The longest round trip to aim for. It leaves a margin below the failure detector's timeouts.
 const MAX_ROUND_TRIP: Duration = Duration::from_millis(250);
 
-/// Returns the extra time that a message of this size gets before its link counts as broken. A copy can't split a hash
-/// field or a list element, so one piece can be as large as the largest value. This assumes a link of 4 Mbit/s.
+/// Returns the extra time that a message of this size gets before its link counts as broken. A copy can't
+/// split a hash field or a list element, so one piece can be as large as the largest value. This assumes a
+/// link of 4 Mbit/s.
 pub fn transfer_allowance(bytes: usize) -> Duration {
     Duration::from_secs((bytes / (512 << 10)) as u64)
 }
@@ -75,12 +77,14 @@ impl Window {
         while let Some(piece) = self.pieces.pop_front_if(|piece| piece.batch <= acked) {
             self.in_flight -= piece.cost;
             let round_trip = now.saturating_sub(piece.sent_at);
-            // With the smallest window, the delay isn't ours to remove. It comes from the link or from clients.
+            // With the smallest window, the delay isn't ours to remove. It comes from the link or from
+            // clients.
             if self.size == MIN_SIZE || round_trip < self.base_round_trip {
                 self.base_round_trip = round_trip;
             }
 
-            // Estimate the load at which the round trip would have met the target, but at most double the load.
+            // Estimate the load at which the round trip would have met the target, but at most double the
+            // load.
             let target = (self.base_round_trip + QUEUE_DELAY).min(MAX_ROUND_TRIP);
             let load = (piece.ahead + piece.cost) as u128;
             let ideal = load * target.as_nanos() / round_trip.max(target / 2).as_nanos();

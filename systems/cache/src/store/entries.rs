@@ -297,8 +297,8 @@ fn own(bytes: &CowVec<u8>) -> usize {
     bytes.capacity() + bytes.capacity() / 8 + 40
 }
 
-/// The size class of an entry with this many bytes: multiples of 8 bytes up to 128, then eight sizes for each power of
-/// two.
+/// The size class of an entry with this many bytes: multiples of 8 bytes up to 128, then eight sizes for each
+/// power of two.
 pub(super) fn class(length: usize) -> u8 {
     if length > LARGEST {
         return LARGE / 2;
@@ -471,7 +471,8 @@ impl Entries {
             }
             None => (&mut self.large[class % 2][place.index()], 0),
         };
-        // The access time is only a hint for eviction, so it isn't worth copying a chunk that a snapshot still needs.
+        // The access time is only a hint for eviction, so it isn't worth copying a chunk that a snapshot
+        // still needs.
         if chunk.is_shared() {
             return;
         }

@@ -18,7 +18,8 @@ use super::copy_on_write::CowVec;
 const FIELD: usize = 96;
 /// The fixed overhead of a large hash, in bytes.
 const LARGE: usize = 160;
-/// The number of fields in a chunk of a large hash. During a snapshot, a write copies only the chunks that it changes.
+/// The number of fields in a chunk of a large hash. During a snapshot, a write copies only the chunks that it
+/// changes.
 const CHUNK: usize = 64;
 
 /// The size limits for a packed hash.

@@ -25,8 +25,8 @@ struct Request<'a> {
 }
 
 impl Store {
-    /// Applies changes that commands have made in another store. The mutations of a command outside database 0 must be
-    /// passed in one call.
+    /// Applies changes that commands have made in another store. The mutations of a command outside database
+    /// 0 must be passed in one call.
     pub fn apply_mutations(&mut self, mutations: &[Mutation]) {
         let mut database = 0;
         for next in mutations.chunks(AHEAD) {
@@ -124,7 +124,8 @@ fn parse_ahead(bytes: &[u8], from: usize) -> ([Request<'_>; AHEAD], usize) {
     (requests, count)
 }
 
-/// The plain request that begins at `from`, if there is one. Everything unusual is left to [`request`](crate::request).
+/// The plain request that begins at `from`, if there is one. Everything unusual is left to
+/// [`request`](crate::request).
 fn parse(bytes: &[u8], from: usize) -> Option<Request<'_>> {
     let (name, rest) = bytes.get(from..)?.split_first_chunk()?;
     let sets = match name {

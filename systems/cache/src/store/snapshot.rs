@@ -1,10 +1,12 @@
 //! A point-in-time view of a store, from which a shard is copied to another node.
 //!
-//! Copying a large shard in one step would double its memory, and would block the event loop for long enough to cause
-//! a failover. A snapshot therefore [shares](super::copy_on_write) the store's chunks of memory, and converts them to
-//! mutations only when they are about to be sent. The store copies a chunk if it has to change the chunk before then.
+//! Copying a large shard in one step would double its memory, and would block the event loop for long enough
+//! to cause a failover. A snapshot therefore [shares](super::copy_on_write) the store's chunks of memory, and
+//! converts them to mutations only when they are about to be sent. The store copies a chunk if it has to
+//! change the chunk before then.
 //!
-//! Large values are split into several mutations, so that no single message keeps a link or its receiver busy.
+//! Large values are split into several mutations, so that no single message keeps a link or its receiver
+//! busy.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -18,8 +20,8 @@ use super::table::Table;
 use crate::effect::Effect;
 use crate::mutation::Mutation;
 
-/// Returns the target size of each mutation of a large value, in bytes. Every mutation repeats the key, so a long key
-/// needs larger mutations.
+/// Returns the target size of each mutation of a large value, in bytes. Every mutation repeats the key, so a
+/// long key needs larger mutations.
 fn part_size(key: &[u8]) -> usize {
     key.len().max(64 << 10)
 }
@@ -36,8 +38,8 @@ impl Snapshot {
         Snapshot { tables: tables.map(TableSnapshot::new).enumerate().collect() }
     }
 
-    /// Returns the mutation that selects the current database, unless that is database 0. Each piece of a copy must
-    /// start with it, because the pieces are applied separately.
+    /// Returns the mutation that selects the current database, unless that is database 0. Each piece of a
+    /// copy must start with it, because the pieces are applied separately.
     pub(crate) fn selection(&self) -> Option<Mutation> {
         let &(database, _) = self.tables.front()?;
         (database != 0).then(|| Mutation::select(database))

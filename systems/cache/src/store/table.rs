@@ -25,8 +25,8 @@ use crate::command::Expires;
 const DUE: usize = 36;
 /// A part with a capacity below this never shrinks.
 const SMALL: usize = 64;
-/// A table with one part is split when it reaches this many keys. Most shards stay smaller, but a shard with a million
-/// keys in one part would pause for so long when it grows that its node would look silent.
+/// A table with one part is split when it reaches this many keys. Most shards stay smaller, but a shard with
+/// a million keys in one part would pause for so long when it grows that its node would look silent.
 const SPLIT_KEYS: usize = 50_000;
 /// The number of parts after a split.
 const SPLIT_PARTS: usize = 128;
@@ -37,8 +37,8 @@ pub(super) struct Table {
     parts: Vec<HashTable<Place>>,
     hasher: SeedableRandomState,
     entries: Entries,
-    /// The expiry times, and the hashes of the keys. Should two keys have the same hash and the same time, one of them
-    /// may be removed only when it is read.
+    /// The expiry times, and the hashes of the keys. Should two keys have the same hash and the same time,
+    /// one of them may be removed only when it is read.
     due: BTreeSet<(Millis, u64)>,
     /// The memory of all parts, in bytes.
     index: usize,
@@ -120,10 +120,11 @@ impl Table {
         self.hasher.hash_one(key)
     }
 
-    /// The part for a hash. The sizes of the parts grow evenly from the last to the first, which is twice as large.
+    /// The part for a hash. The sizes of the parts grow evenly from the last to the first, which is twice as
+    /// large.
     fn part(&self, hash: u64) -> usize {
-        // x = 0.344 x (1 - x) + x is close to log2(1 + x), for x from 0 to 1 in units of 2^-16. These bits of the hash
-        // are not used by the table of a part.
+        // x = 0.344 x (1 - x) + x is close to log2(1 + x), for x from 0 to 1 in units of 2^-16. These bits of
+        // the hash are not used by the table of a part.
         let x = hash >> 40 & 0xffff;
         let x = (x * (88_080 - ((22_544 * x) >> 16))) >> 16;
         usize::try_from((x * self.parts.len() as u64) >> 16).unwrap_or(0)
@@ -210,7 +211,8 @@ impl Table {
                 entries.set_expiry(*place, at);
             }
         } else {
-            // A collection is only ever overwritten by another type, or by itself with a new size or expiry time.
+            // A collection is only ever overwritten by another type, or by itself with a new size or expiry
+            // time.
             if kind != Kind::Collection {
                 self.collections.release(entries.get(*place));
             }

@@ -9,8 +9,8 @@ use cache::placement::Strategy;
 use proptest::prelude::*;
 use raft::{Entry, EntryId, NodeId, Payload, StateMachine as _, Wall};
 
-/// Computes the homes from the members' numbers and weights, as the manual describes it. It shares no code with the
-/// cache: it sorts all points and walks along them.
+/// Computes the homes from the members' numbers and weights, as the manual describes it. It shares no code
+/// with the cache: it sorts all points and walks along them.
 fn expected_homes(weights: &BTreeMap<u16, u32>, shards: usize) -> Vec<Vec<NodeId>> {
     let mut ring = Vec::new();
     for (node, weight) in weights {
@@ -142,7 +142,8 @@ fn earlier_release_cannot_register_in_a_ring_cluster() {
     assert!(cluster.propose(&register(4, 3)));
 }
 
-/// A halted older node stays a Raft member, and must not keep the other nodes from registering after a restart.
+/// A halted older node stays a Raft member, and must not keep the other nodes from registering after a
+/// restart.
 #[test]
 fn only_selecting_the_ring_needs_level_1() {
     let cluster = Cluster::new(Strategy::Ring, 3, 8);

@@ -1,8 +1,9 @@
-//! Lets `etcdctl --user` log in, so that operators can still change the membership while authentication is on.
+//! Lets `etcdctl --user` log in, so that operators can still change the membership while authentication is
+//! on.
 //!
-//! etcd's clients trade their password for a token, and send that in the `token` header. The token that we return is
-//! simply the Basic credentials. Every node therefore accepts it without a table of tokens, and it stops working as
-//! soon as the password does.
+//! etcd's clients trade their password for a token, and send that in the `token` header. The token that we
+//! return is simply the Basic credentials. Every node therefore accepts it without a table of tokens, and it
+//! stops working as soon as the password does.
 
 use axum::http::HeaderValue;
 use events::access::{Caller, Role};

@@ -1,11 +1,11 @@
 //! Checks the credentials and the access rule of each request, before the request's body is read.
 //!
-//! The usual request costs no round trip, because it is checked against this node's own state. That state may lag, for
-//! example just after a user was created through another node. Before the gate rejects a login, it therefore catches up
-//! with a linearizable read and checks again.
+//! The usual request costs no round trip, because it is checked against this node's own state. That state may
+//! lag, for example just after a user was created through another node. Before the gate rejects a login, it
+//! therefore catches up with a linearizable read and checks again.
 //!
-//! A client can send a request's headers, and hold back its body until after a revocation. The gate therefore checks a
-//! privileged call again at the end of its body, which is when the handler starts.
+//! A client can send a request's headers, and hold back its body until after a revocation. The gate therefore
+//! checks a privileged call again at the end of its body, which is when the handler starts.
 
 use std::net::IpAddr;
 use std::sync::atomic::Ordering;
@@ -138,8 +138,9 @@ impl Auth {
     /// Returns the state against which a request with a local rule is checked.
     async fn access_for(&self, has_credentials: bool) -> Arc<AccessControl> {
         let local = self.local.get();
-        // If there are users, authentication may have been enabled a moment ago. Ignoring the password would then make
-        // the store reject a valid request. Without a quorum, the later checks still protect the data.
+        // If there are users, authentication may have been enabled a moment ago. Ignoring the password would
+        // then make the store reject a valid request. Without a quorum, the later checks still protect the
+        // data.
         if has_credentials && !local.is_enabled() && local.users().next().is_some() {
             let latest = Box::pin(self.streams.reader.view(true)).await;
             return latest.map_or(local, |view| Arc::clone(view.access()));

@@ -1,9 +1,10 @@
 //! Authentication: checks passwords, and manages users.
 //!
-//! Every request passes the `gate`, which turns its Basic credentials (`login`) into a [`Caller`] and applies the
-//! method's access rule (`rules`). The gate mostly uses this node's own state, which may lag behind the cluster. It only
-//! rejects requests early, and the authoritative checks come later: a handler authorizes a read against the view that
-//! it reads, and the store authorizes a write when it applies the entry. See [`events::access`].
+//! Every request passes the `gate`, which turns its Basic credentials (`login`) into a [`Caller`] and applies
+//! the method's access rule (`rules`). The gate mostly uses this node's own state, which may lag behind the
+//! cluster. It only rejects requests early, and the authoritative checks come later: a handler authorizes a
+//! read against the view that it reads, and the store authorizes a write when it applies the entry. See
+//! [`events::access`].
 //!
 //! `users` serves `KurrentDB`'s `Users` service. `switch` turns authentication on and off. `etcd_login` lets
 //! `etcdctl` log in.
@@ -33,8 +34,9 @@ pub(crate) use self::switch::{AdminSetup, DisableAuth, EnableAuth, GetAuthStatus
 use crate::errors::{Error, exception};
 use crate::streams::Service;
 
-/// The size limit for a request that has a password. Hundreds of these requests may be waiting for the hasher, and a
-/// login can come from anyone. The largest valid request, a user with 32 long groups, has about 5 KiB.
+/// The size limit for a request that has a password. Hundreds of these requests may be waiting for the
+/// hasher, and a login can come from anyone. The largest valid request, a user with 32 long groups, has about
+/// 5 KiB.
 const MAX_PASSWORD_REQUEST_SIZE: usize = 16 << 10;
 
 /// The users and default ACLs that this node has applied. Clones share them.
@@ -69,7 +71,8 @@ pub(crate) struct Auth {
     peer_port: Result<(), OpenPeerPortError>,
     hasher: PasswordHasher,
     failed_logins: FailedLogins,
-    /// True until `--admin-password-file` has taken effect. Meanwhile, the node must not serve anonymous clients.
+    /// True until `--admin-password-file` has taken effect. Meanwhile, the node must not serve anonymous
+    /// clients.
     is_setting_up: AtomicBool,
 }
 

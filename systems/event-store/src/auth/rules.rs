@@ -1,7 +1,7 @@
 //! The access rule of every gRPC method and HTTP route on the client port.
 //!
-//! A request whose path has no rule never reaches a handler, even while authentication is off. A new method therefore
-//! doesn't work at all until it is listed here.
+//! A request whose path has no rule never reaches a handler, even while authentication is off. A new method
+//! therefore doesn't work at all until it is listed here.
 
 use events::access::Role;
 
@@ -13,7 +13,8 @@ pub(super) enum Rule {
     /// The caller needs this role according to this node's own state. A method that writes, or that makes a
     /// linearizable read, must check the caller again at that point.
     Local(Role),
-    /// The caller needs this role according to a linearizable read. The handler doesn't have to check it again.
+    /// The caller needs this role according to a linearizable read. The handler doesn't have to check it
+    /// again.
     Latest(Role),
     /// The caller must log in even while authentication is off.
     Login,

@@ -1,11 +1,11 @@
 //! Turns authentication on and off, for the whole cluster.
 //!
-//! There are two ways to turn it on. An admin can call [`EnableAuth`], or a node can start with `--admin-password-file`.
-//! The flag needs no login, because whoever can start a member can also read its data directory. That makes it the way
-//! to recover from a lost password too.
+//! There are two ways to turn it on. An admin can call [`EnableAuth`], or a node can start with
+//! `--admin-password-file`. The flag needs no login, because whoever can start a member can also read its
+//! data directory. That makes it the way to recover from a lost password too.
 //!
-//! A peer can propose any log entry, including one from the server's own identity. Passwords would therefore be useless
-//! with an open peer port, so the two are never allowed together.
+//! A peer can propose any log entry, including one from the server's own identity. Passwords would therefore
+//! be useless with an open peer port, so the two are never allowed together.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -84,7 +84,8 @@ impl Auth {
             auth.commit(&caller, &Change::Enable(settings), "").await
         });
         let router = admin::route(router, self, |auth, caller, DisableAuth {}| async move {
-            // The entry has feature level 3, so don't write it to a cluster that has never used authentication.
+            // The entry has feature level 3, so don't write it to a cluster that has never used
+            // authentication.
             if !auth.latest().await?.is_enabled() {
                 return Ok(());
             }
@@ -140,8 +141,8 @@ impl Auth {
         self.commit(&Caller::System, &change, "").await
     }
 
-    /// Follows the switch for as long as the node may run. Returns only if authentication is on while this node's peer
-    /// port is open.
+    /// Follows the switch for as long as the node may run. Returns only if authentication is on while this
+    /// node's peer port is open.
     pub(crate) async fn supervise(&self, was_enabled: bool) -> OpenPeerPortError {
         let mut changes = self.local.0.subscribe();
         let mut was_enabled = was_enabled;
@@ -153,8 +154,8 @@ impl Auth {
             if is_enabled != was_enabled {
                 was_enabled = is_enabled;
                 tracing::info!("authentication is {}", if is_enabled { "on" } else { "off" });
-                // A restarted node serves stale reads from its snapshot until it hears from a leader. With a snapshot
-                // from before the switch, it would serve them to anyone.
+                // A restarted node serves stale reads from its snapshot until it hears from a leader. With a
+                // snapshot from before the switch, it would serve them to anyone.
                 if let Err(why) = self.handle.reclaim(Reclaim::Shrunk).await {
                     tracing::warn!(%why, "cannot save the new state of authentication in a snapshot");
                 }

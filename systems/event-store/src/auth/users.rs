@@ -1,7 +1,7 @@
 //! `KurrentDB`'s `Users` service.
 //!
-//! Passwords are hashed here, so only hashes reach the log. The service also works while authentication is off, which
-//! lets an operator create the users before enforcing them.
+//! Passwords are hashed here, so only hashes reach the log. The service also works while authentication is
+//! off, which lets an operator create the users before enforcing them.
 
 use std::net::IpAddr;
 
@@ -90,7 +90,8 @@ impl Users for Auth {
         let client = request.remote_addr().map(|address| address.ip());
         let options = request.into_inner().options.ok_or_else(|| missing_part("options"))?;
         let define_req::Options { login_name, password, full_name, groups } = options;
-        // Some clients always send a password here. Ignoring a new one would leave the old password valid unnoticed.
+        // Some clients always send a password here. Ignoring a new one would leave the old password valid
+        // unnoticed.
         if !password.is_empty() {
             let user = self.account(&caller, &login_name).await?;
             if !self.has_password(&user, &password, client).await? {

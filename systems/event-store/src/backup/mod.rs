@@ -1,10 +1,11 @@
 //! Backups of a running store, and new clusters that begin with one.
 //!
-//! A backup is a folder with copies of the event files, and the file `state`: a snapshot, which names these files by their
-//! hashes and has the later events. Event files never change, so the next backup copies only new ones. `state` is replaced
-//! last, in one step, so an interrupted backup leaves the previous one.
+//! A backup is a folder with copies of the event files, and the file `state`: a snapshot, which names these
+//! files by their hashes and has the later events. Event files never change, so the next backup copies only
+//! new ones. `state` is replaced last, in one step, so an interrupted backup leaves the previous one.
 //!
-//! Projections are not copied. Their definitions and their output are events, from which each node computes their state.
+//! Projections are not copied. Their definitions and their output are events, from which each node computes
+//! their state.
 
 mod restore;
 mod scavenge;

@@ -1,8 +1,9 @@
 //! `event-store restore`: writes the data directory of one node of a new cluster.
 //!
-//! As with etcd, the command runs once for each node. Raft assumes that nodes with the same log position have the same
-//! state, and never compares the restored snapshots. So the new cluster's name gets a suffix that is a hash of the snapshot.
-//! Nodes with different cluster names reject each other, which also keeps out the nodes of the old cluster.
+//! As with etcd, the command runs once for each node. Raft assumes that nodes with the same log position have
+//! the same state, and never compares the restored snapshots. So the new cluster's name gets a suffix that is
+//! a hash of the snapshot. Nodes with different cluster names reject each other, which also keeps out the
+//! nodes of the old cluster.
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
@@ -141,8 +142,8 @@ impl Restore {
     }
 }
 
-/// Hashes everything that the nodes of the new cluster must agree on: the member list and the whole state. The state
-/// includes the hashes of its event files.
+/// Hashes everything that the nodes of the new cluster must agree on: the member list and the whole state.
+/// The state includes the hashes of its event files.
 fn fingerprint(store: &Store, members: &[String]) -> u32 {
     let mut hasher = Sha256::new();
     let members = Bytes::from(members.join(","));

@@ -78,7 +78,8 @@ impl Backup {
         file.finish().map_err(at(&draft))?;
         let store = state::read(&draft)?;
 
-        // The older backup must stay whole until the new one is, so none of its files may get another content.
+        // The older backup must stay whole until the new one is, so none of its files may get another
+        // content.
         if let Some(older) = &older {
             let have_same_files = older.attachments().iter().zip(&*store.attachments()).all(|(a, b)| a == b);
             self.require_same_store(have_same_files && older.position() <= store.position())?;

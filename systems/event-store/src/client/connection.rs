@@ -70,9 +70,11 @@ impl Node {
         self.certificates.tls().or(self.url.tls.as_ref())
     }
 
-    /// The credentials of the flags, or else those of the connection string, or else those of the environment.
+    /// The credentials of the flags, or else those of the connection string, or else those of the
+    /// environment.
     pub(super) fn login(&self) -> Option<Login> {
-        // Otherwise an admin who tries an application's connection string would see the admin's own permissions.
+        // Otherwise an admin who tries an application's connection string would see the admin's own
+        // permissions.
         let is_from_environment = std::env::var(USER_VARIABLE).ok() == self.user;
         if is_from_environment && self.url.login.is_some() {
             return self.url.login.clone();
@@ -104,8 +106,8 @@ impl Node {
     }
 }
 
-/// Connects to the first node that knows a leader. A successful connection isn't enough, because the kernel also accepts
-/// connections for a node that hangs, and a partitioned node can't serve requests.
+/// Connects to the first node that knows a leader. A successful connection isn't enough, because the kernel
+/// also accepts connections for a node that hangs, and a partitioned node can't serve requests.
 pub(crate) async fn connect(node: &Node) -> Result<Channel, String> {
     if let [only] = &node.url.addresses[..] {
         return node.connect_to(only).await;

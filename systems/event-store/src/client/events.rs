@@ -1,4 +1,5 @@
-//! `event-store append` and `event-store read`: for trying things out, for scripts, and for a look at what happened.
+//! `event-store append` and `event-store read`: for trying things out, for scripts, and for a look at what
+//! happened.
 
 use std::error::Error as _;
 use std::io::{self, BufRead as _, Write as _};
@@ -58,8 +59,8 @@ pub(crate) struct Append {
 
 #[derive(Args, Clone, Debug)]
 pub(crate) struct Read {
-    /// Stream to read; `$all` reads all events, `$ce-order` a category, `$et-placed` a type, and a prefix such as
-    /// `order-*` all matching streams, including deleted ones
+    /// Stream to read; `$all` reads all events, `$ce-order` a category, `$et-placed` a type, and a prefix
+    /// such as `order-*` all matching streams, including deleted ones
     stream: String,
     /// Start at this revision, or at this position when reading several streams
     #[arg(long, value_name = "REVISION")]
@@ -328,7 +329,8 @@ impl Read {
         }
     }
 
-    /// Prints the events up to position `last`, and keeps `next` at the revision or position at which to continue.
+    /// Prints the events up to position `last`, and keeps `next` at the revision or position at which to
+    /// continue.
     async fn print_events(
         &self,
         channel: Channel,
@@ -367,7 +369,8 @@ impl Read {
                 break;
             }
             *next = Some(place + 1);
-            // The target of a link may be hidden or deleted. If the link reports a deletion, print the link itself.
+            // The target of a link may be hidden or deleted. If the link reports a deletion, print the link
+            // itself.
             let Some(event) = event.or(link.filter(is_deletion_link)) else { continue };
             if !print(&line(event).to_string()).map_err(|why| ReadError::Other(why.to_string()))? {
                 break;
@@ -415,8 +418,8 @@ fn line(event: RecordedEvent) -> Value {
     line
 }
 
-/// Adds a part of an event. What is no JSON is shown as a text. If it is no text either, the text has a mark in the place of
-/// each invalid part, and a second field has all bytes in Base64.
+/// Adds a part of an event. What is no JSON is shown as a text. If it is no text either, the text has a mark
+/// in the place of each invalid part, and a second field has all bytes in Base64.
 fn add(line: &mut Value, name: &str, bytes: &[u8]) {
     line[name] =
         serde_json::from_slice(bytes).unwrap_or_else(|_| Value::from(String::from_utf8_lossy(bytes)));

@@ -169,8 +169,8 @@ pub(crate) fn told(status: &Status) -> String {
     }
 }
 
-/// Prints a result, with the control characters of names escaped. An empty one prints nothing. Returns whether more can
-/// follow: a reader such as `head` may have enough.
+/// Prints a result, with the control characters of names escaped. An empty one prints nothing. Returns
+/// whether more can follow: a reader such as `head` may have enough.
 pub(crate) fn print(text: &str) -> std::io::Result<bool> {
     if text.is_empty() { Ok(true) } else { print_exactly(&printable_lines(text)) }
 }

@@ -165,7 +165,8 @@ impl Document {
             if done {
                 return Ok(format!("{name}: replaced{}", emits(output)));
             }
-            // Later calls continue with this version, and do not begin again if another command has come first.
+            // Later calls continue with this version, and do not begin again if another command has come
+            // first.
             version = building.or(version);
             let progress = format!("{name}: the new version includes {position} of {last_position} events");
             // If it cannot be shown, the work continues all the same.

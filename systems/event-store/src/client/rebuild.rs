@@ -1,4 +1,5 @@
-//! `event-store projection rebuild`: requests a rebuild, and shows its progress until every node has finished.
+//! `event-store projection rebuild`: requests a rebuild, and shows its progress until every node has
+//! finished.
 
 use std::io::Write as _;
 use std::time::{Duration, Instant};

@@ -1,4 +1,5 @@
-//! `event-store projection snapshot` and `snapshots`: takes and lists the snapshots of a projection on one node.
+//! `event-store projection snapshot` and `snapshots`: takes and lists the snapshots of a projection on one
+//! node.
 
 use clap::Args;
 use history::printable;

@@ -44,7 +44,8 @@ pub(super) enum UrlError {
     Certificates(#[from] BadTls),
 }
 
-/// The value parser of `--url`. clap quotes an invalid value in its error, so this parser removes the password first.
+/// The value parser of `--url`. clap quotes an invalid value in its error, so this parser removes the
+/// password first.
 #[derive(Clone)]
 pub(super) struct UrlParser;
 
@@ -93,7 +94,8 @@ fn parse(url: &str) -> Result<NodeList, UrlError> {
     Ok(NodeList { addresses, tls: None, login: None, has_ignored_login: rest.contains('@') })
 }
 
-/// Removes the `USER:PASSWORD@` after each scheme. In an address, it would be sent with every request and quoted in errors.
+/// Removes the `USER:PASSWORD@` after each scheme. In an address, it would be sent with every request and
+/// quoted in errors.
 fn without_logins(url: &str) -> Result<String, UrlError> {
     let mut parts = Vec::new();
     // Split at the schemes, because a password can contain a comma.

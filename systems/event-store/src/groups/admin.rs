@@ -88,8 +88,8 @@ impl Call for ChangeParked {
     type Response = u64;
 }
 
-/// A call and its caller, as a follower forwards them to the leader. Only the peer port decodes this type, so a client
-/// can't choose its own identity.
+/// A call and its caller, as a follower forwards them to the leader. Only the peer port decodes this type, so
+/// a client can't choose its own identity.
 #[derive(Clone, Serialize, Deserialize)]
 pub(super) struct WithCaller<C> {
     #[serde(flatten)]
@@ -123,7 +123,8 @@ impl Groups {
         router.merge(http::routes(Arc::clone(self)))
     }
 
-    /// Executes a call that a follower has forwarded. It is not forwarded again. None if the topic is unknown.
+    /// Executes a call that a follower has forwarded. It is not forwarded again. None if the topic is
+    /// unknown.
     pub(crate) async fn answer_peer(&self, topic: &str, call: &Bytes) -> Option<Result<Bytes, Status>> {
         match topic {
             ListGroups::NAME => Some(admin::execute(call, |call| self.list_here(call)).await),
@@ -132,7 +133,8 @@ impl Groups {
         }
     }
 
-    /// Lists a page of groups. If the leader has just failed, this waits for the election and asks the new leader.
+    /// Lists a page of groups. If the leader has just failed, this waits for the election and asks the new
+    /// leader.
     pub(super) async fn list_groups(&self, call: WithCaller<ListGroups>) -> Result<GroupPage, Status> {
         let term = self.node.handle.replica_status().term;
         let page = self.list_at_leader(call.clone()).await;

@@ -23,7 +23,8 @@ pub(super) async fn connect(
     (id, options, client): (GroupId, read_req::Options, Client),
     requests: Streaming<ReadReq>,
 ) -> Result<impl Stream<Item = Result<ReadResp, Status>>, Status> {
-    // The consumer is connected by the task that disconnects it, so a call that ends early leaves none behind.
+    // The consumer is connected by the task that disconnects it, so a call that ends early leaves none
+    // behind.
     let (reply, connection) = oneshot::channel();
     let capacity = usize::try_from(options.buffer_size).unwrap_or(0);
     let attendant = tokio::spawn(attend(inbox, (capacity, client), requests, reply));
@@ -43,7 +44,8 @@ pub(super) async fn connect(
     let end = stream::once(async move {
         match error.await {
             Ok(error) => Some(Err(error)),
-            // A client that stops closes its requests before it cancels the call, and would report an error between the two.
+            // A client that stops closes its requests before it cancels the call, and would report an error
+            // between the two.
             Err(_) if matches!(attendant.await, Ok(Some(Departure::Voluntary))) => None,
             Err(_) => Some(Err(dropped(&id))),
         }
@@ -59,7 +61,8 @@ enum Departure {
     Dropped,
 }
 
-/// Connects a consumer, passes its answers on until it leaves, and disconnects it. None if the group's task has ended.
+/// Connects a consumer, passes its answers on until it leaves, and disconnects it. None if the group's task
+/// has ended.
 async fn attend(
     inbox: mpsc::Sender<Message>,
     (capacity, client): (usize, Client),
@@ -97,7 +100,8 @@ fn answer(consumer: ConsumerId, request: ReadReq) -> Option<Message> {
         read_req::Content::Ack(ack) => (ack.ids, Action::Finish),
         read_req::Content::Nack(nack) => match nack.action() {
             nack::Action::Unknown | nack::Action::Retry => (nack.ids, Action::Retry),
-            // Despite its name, a stop in `KurrentDB` only drops the events, and the consumer stays connected.
+            // Despite its name, a stop in `KurrentDB` only drops the events, and the consumer stays
+            // connected.
             nack::Action::Skip | nack::Action::Stop => (nack.ids, Action::Finish),
             nack::Action::Park => (nack.ids, Action::Park(nack.reason)),
         },

@@ -1,4 +1,5 @@
-//! The read-only routes under `/subscriptions`, with the JSON keys of `KurrentDB`'s HTTP API and a few of our own.
+//! The read-only routes under `/subscriptions`, with the JSON keys of `KurrentDB`'s HTTP API and a few of our
+//! own.
 
 use std::sync::Arc;
 

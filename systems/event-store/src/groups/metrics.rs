@@ -1,4 +1,5 @@
-//! The Prometheus metrics of each group. Those that `KurrentDB` has keep its names and labels, so its dashboards work.
+//! The Prometheus metrics of each group. Those that `KurrentDB` has keep its names and labels, so its
+//! dashboards work.
 //!
 //! Only the leader exports them. A sum over all nodes therefore counts each group once.
 
@@ -12,7 +13,8 @@ use tonic::Status;
 use super::report::scan_deadline;
 use super::{GroupReport, Groups};
 
-/// The time after which a scrape goes on without the groups, so that a slow disk doesn't hide the node's other metrics.
+/// The time after which a scrape goes on without the groups, so that a slow disk doesn't hide the node's
+/// other metrics.
 const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The name of a metric, its description, and its value for a group that has one.

@@ -1,11 +1,12 @@
 //! Consumer groups: the service `PersistentSubscriptions`.
 //!
-//! The rules are in [`events::group`]. Only the leader serves groups, and the other nodes redirect to it. From its first
-//! consumer on, a group has a task (`task`) that runs its dispatcher, until the leader or the group changes. `service`
-//! takes the calls, `requests` decodes them, `consumer` serves one consumer, and `parked` replays or discards parked events.
+//! The rules are in [`events::group`]. Only the leader serves groups, and the other nodes redirect to it.
+//! From its first consumer on, a group has a task (`task`) that runs its dispatcher, until the leader or the
+//! group changes. `service` takes the calls, `requests` decodes them, `consumer` serves one consumer, and
+//! `parked` replays or discards parked events.
 //!
-//! `report` describes the state of a group. It is rendered for clients (`info`), for `/subscriptions` (`http`), for
-//! Prometheus (`metrics`), and for `event-store group` (`admin`).
+//! `report` describes the state of a group. It is rendered for clients (`info`), for `/subscriptions`
+//! (`http`), for Prometheus (`metrics`), and for `event-store group` (`admin`).
 
 mod admin;
 mod consumer;

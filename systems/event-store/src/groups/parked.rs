@@ -13,8 +13,8 @@ use super::requests::group_id;
 use super::{Groups, missing};
 use crate::errors::missing_part;
 
-/// The gRPC method that discards parked events. The released service trait lacks it, so it has its own route. Its
-/// messages are the same on the wire as those of `ReplayParked`.
+/// The gRPC method that discards parked events. The released service trait lacks it, so it has its own route.
+/// Its messages are the same on the wire as those of `ReplayParked`.
 pub(super) const TRUNCATE_PARKED: &str =
     "/event_store.client.persistent_subscriptions.PersistentSubscriptions/TruncateParked";
 
@@ -73,7 +73,8 @@ impl Groups {
         let command = match action {
             ParkedAction::Replay => Change::Replay { id: id.clone(), until }.encode(),
             ParkedAction::Truncate => {
-                // Events that are being replayed come first in the same stream, so they would be discarded too.
+                // Events that are being replayed come first in the same stream, so they would be discarded
+                // too.
                 let replaying = self.report(&view, group, term, Instant::now()).await?.replaying;
                 if replaying > 0 {
                     return Err(Status::failed_precondition(format!(

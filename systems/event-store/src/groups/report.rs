@@ -17,7 +17,8 @@ use super::requests::STRATEGIES;
 use super::task::Activity;
 use super::{Groups, failed};
 
-/// The time that one request may spend scanning `$all` for the lag of its groups. The next request continues the scan.
+/// The time that one request may spend scanning `$all` for the lag of its groups. The next request continues
+/// the scan.
 const SCAN_TIME: Duration = Duration::from_secs(1);
 
 /// The state of a group. `event-store group list --json` prints these fields, so scripts rely on their names.
@@ -86,7 +87,8 @@ pub(crate) struct ConsumerReport {
 }
 
 impl GroupReport {
-    /// Removes the name of a stream that the recipient of this report may not read. Names can contain private data.
+    /// Removes the name of a stream that the recipient of this report may not read. Names can contain private
+    /// data.
     pub(super) fn redact(&mut self, view: &View, recipient: &Caller) {
         let Some(denial) = &mut self.access_denied else { return };
         denial.stream.take_if(|stream| {
@@ -225,7 +227,8 @@ impl Groups {
 
 /// The status of a group with this many events that no consumer holds.
 fn status(waiting: u64, consumers: &[ConsumerReport], settings: &Settings) -> GroupStatus {
-    // Under load there are always a few events on their way to a consumer with free slots. That is not falling behind.
+    // Under load there are always a few events on their way to a consumer with free slots. That is not
+    // falling behind.
     let has_room = consumers.iter().any(|consumer| consumer.available_slots > 0);
     let tolerated = if has_room { settings.live_buffer_size.into() } else { 0 };
     if waiting > tolerated { GroupStatus::Behind } else { GroupStatus::Live }

@@ -1,7 +1,7 @@
 //! The task that runs the dispatcher of a group.
 //!
-//! Each consumer has a channel that holds one page. The task reads a consumer's next events only when it is empty, so
-//! a consumer that does not read costs two pages at most.
+//! Each consumer has a channel that holds one page. The task reads a consumer's next events only when it is
+//! empty, so a consumer that does not read costs two pages at most.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -32,7 +32,8 @@ const INBOX: usize = 16;
 const LEADERSHIP_CHECK: Duration = Duration::from_millis(250);
 /// After this time, a task takes a step even if it was not woken.
 const MAX_SLEEP: Duration = Duration::from_secs(30);
-/// Events that a filter skips don't wake a task. It looks for them this often, to move the checkpoint past them.
+/// Events that a filter skips don't wake a task. It looks for them this often, to move the checkpoint past
+/// them.
 const SKIPPED_CHECK: Duration = Duration::from_secs(1);
 /// The minimum time between two log messages about parked events, or about missing permissions.
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
@@ -102,7 +103,8 @@ impl Running {
         self.inbox.is_closed()
     }
 
-    /// Whether the task runs for this version of a group in this term, or for later ones that the caller has not seen.
+    /// Whether the task runs for this version of a group in this term, or for later ones that the caller has
+    /// not seen.
     pub(super) fn serves(&self, group: &Group, term: Term) -> bool {
         self.version >= group.version() && self.term >= term && !self.has_ended()
     }

@@ -182,8 +182,8 @@ impl Projections {
         let mut latest = Known { registry: runner.registry().clone(), folds, position: runner.position() };
         let mut known = self.known();
         for (id, shown) in &mut latest.folds {
-            // Another request may still need it. Queries of a projection that has stopped need no records, and a rebuild
-            // makes the earlier records obsolete.
+            // Another request may still need it. Queries of a projection that has stopped need no records,
+            // and a rebuild makes the earlier records obsolete.
             let Some(before) = known.folds.get_mut(id) else { continue };
             let was_rebuilt =
                 matches!(shown.rebuild, Some((_, RebuildState::Done))) && shown.rebuild != before.rebuild;

@@ -83,7 +83,8 @@ impl Service {
         let entry = registry.entries().get(&name).ok_or_else(|| unknown(&name, &registry))?;
         let version = entry.current.number;
 
-        // The event names the version, so it has no effect if a concurrent command replaces or deletes the projection.
+        // The event names the version, so it has no effect if a concurrent command replaces or deletes the
+        // projection.
         let event = Named { name: name.clone(), version }.rebuild_request(EventId(rand::random()));
         let (_, request) = self.writer.append(caller, STREAM.into(), Expected::Any, vec![event]).await?;
         Ok(WatchRebuild { name, version, request })
@@ -149,8 +150,8 @@ impl Service {
     }
 }
 
-/// The progress once the rebuilt state is in use. If the previous state was behind or had stopped, the rebuilt state still
-/// has to apply the remaining events.
+/// The progress once the rebuilt state is in use. If the previous state was behind or had stopped, the
+/// rebuilt state still has to apply the remaining events.
 fn after_replay(fold: &Fold, records: usize, request: u64, last: u64) -> NodeProgress {
     let position = fold.position();
     match fold.failure() {

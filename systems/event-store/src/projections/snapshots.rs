@@ -54,7 +54,8 @@ pub(crate) struct Header {
     pub(crate) bytes: u64,
 }
 
-/// Asks the projections' thread for a snapshot. Only that thread writes state files. The reply is the snapshot's position.
+/// Asks the projections' thread for a snapshot. Only that thread writes state files. The reply is the
+/// snapshot's position.
 pub(super) struct SnapshotRequest {
     pub(super) id: Id,
     pub(super) reply: oneshot::Sender<Result<u64, SnapshotError>>,

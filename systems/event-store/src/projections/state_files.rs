@@ -13,7 +13,8 @@ use projections::{Id, Storage};
 const SUFFIX: &str = ".state";
 /// The extension of a state file whose rebuild has not finished. The next attempt overwrites it.
 const STAGED: &str = "staged";
-/// The file, next to a version's state files, with the position of the last rebuild request that this node has finished.
+/// The file, next to a version's state files, with the position of the last rebuild request that this node
+/// has finished.
 const REBUILT: &str = "rebuilt";
 
 /// The state files in a data directory.

@@ -201,7 +201,8 @@ async fn subscriber_past_the_backup_misses_no_events_after_a_bump() {
     let mut restored = start_restored(&backup, &["--bump-position", "1000"], &[]);
     let mut client = restored.client().await;
 
-    // The backup ends at position 41 and revision 39. Revisions have no gaps, so a later one must be rejected.
+    // The backup ends at position 41 and revision 39. Revisions have no gaps, so a later one must be
+    // rejected.
     for request in [of_stream("a", 45), all(AllFrom::At(2000), 0)] {
         let error = client.read(subscription(request)).await.unwrap_err();
         assert!(error.message().contains("restored from a backup"), "{error}");

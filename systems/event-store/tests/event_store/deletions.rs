@@ -9,8 +9,9 @@ use wire::event_store::client::groups::persistent_subscriptions_client::Persiste
 use super::backups::{back_up, start_restored};
 use super::*;
 
-/// A backup that release 80b3236 wrote. It contains an event in `person-1`, that stream's tombstone, and one event each in
-/// `person-2` and `person-3`. The group `workers` on `$ce-person` has acknowledged the links up to `person-2`.
+/// A backup that release 80b3236 wrote. It contains an event in `person-1`, that stream's tombstone, and one
+/// event each in `person-2` and `person-3`. The group `workers` on `$ce-person` has acknowledged the links up
+/// to `person-2`.
 pub(super) const OLD_BACKUP: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/event_store/backup-80b3236");
 
 pub(super) async fn tombstone(client: &mut StreamsClient<Channel>, stream: &str) {
@@ -91,7 +92,8 @@ async fn deletion_has_no_link_and_cannot_be_undone_while_a_member_is_outdated() 
     nodes[0].until_logged("until all members are upgraded");
     assert_eq!(category(&nodes[1]).await, ["0@person-1"]);
 
-    // The delete guard can't be enabled either, so a write that would undo a delete has to wait for the upgrade.
+    // The delete guard can't be enabled either, so a write that would undo a delete has to wait for the
+    // upgrade.
     append(&mut client, "person-2", vec![event(2, "2")]).await.unwrap();
     append(&mut client, "$$person-2", vec![event(3, r#"{"$tb":9223372036854775807}"#)]).await.unwrap();
     let rejected = append(&mut client, "$$person-2", vec![event(4, "{}")]).await.unwrap_err();

@@ -61,7 +61,8 @@ impl Running {
         poll(refusal, |refusal| refusal.contains(text));
     }
 
-    /// Waits until the last line of `projection list` has these words. The list does not wait for the latest events.
+    /// Waits until the last line of `projection list` has these words. The list does not wait for the latest
+    /// events.
     fn lists(&self, words: [&str; 6]) {
         let has_words = |list: &String| list.lines().last().unwrap().split_whitespace().eq(words);
         poll(|| self.answer("projection list"), has_words);

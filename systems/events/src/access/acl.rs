@@ -1,10 +1,11 @@
 //! Access control lists (ACLs), in the JSON format of `KurrentDB`.
 //!
-//! An ACL has up to five fields, each of which lists the roles that may perform one operation. For each operation, the
-//! first of these ACLs that has the field decides:
+//! An ACL has up to five fields, each of which lists the roles that may perform one operation. For each
+//! operation, the first of these ACLs that has the field decides:
 //!
 //! 1. `$acl` in the stream's metadata.
-//! 2. The entries of `$streamPrefixAcls` in `$settings` that match the stream, from the longest prefix to the shortest.
+//! 2. The entries of `$streamPrefixAcls` in `$settings` that match the stream, from the longest prefix to the
+//!    shortest.
 //! 3. `$userStreamAcl` or `$systemStreamAcl` in `$settings`.
 //!
 //! If none has the field, only admins may perform the operation.
@@ -55,7 +56,8 @@ impl Roles {
     }
 }
 
-/// The roles that may perform each operation. Unknown keys are errors, because a typo must not leave a stream open.
+/// The roles that may perform each operation. Unknown keys are errors, because a typo must not leave a stream
+/// open.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Acl {
@@ -129,16 +131,16 @@ impl DefaultAcls {
     }
 }
 
-/// True if `$systemStreamAcl` applies to a stream. That includes the output of projections, which can contain data from
-/// any stream.
+/// True if `$systemStreamAcl` applies to a stream. That includes the output of projections, which can contain
+/// data from any stream.
 fn is_system_stream(stream: &[u8]) -> bool {
     stream.starts_with(b"$") || stream.starts_with(b"emitted-")
 }
 
 /// The content of `$settings` at one revision, for the command that enables authentication.
 ///
-/// The last event of `$settings` may be in an event file, which the state machine can't read. The server therefore reads
-/// the event, and the command is rejected if the stream has changed since.
+/// The last event of `$settings` may be in an event file, which the state machine can't read. The server
+/// therefore reads the event, and the command is rejected if the stream has changed since.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct StoredSettings {

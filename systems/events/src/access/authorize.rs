@@ -1,8 +1,8 @@
 //! Decides whether a caller may read a stream, see an event or execute a command.
 //!
-//! `$all`, categories and links contain events from other streams. Permission to read such a source isn't enough to see
-//! those events: the caller also needs permission to read each event's own stream. Otherwise, anyone who can write to
-//! one stream could read every stream by appending links.
+//! `$all`, categories and links contain events from other streams. Permission to read such a source isn't
+//! enough to see those events: the caller also needs permission to read each event's own stream. Otherwise,
+//! anyone who can write to one stream could read every stream by appending links.
 
 use std::sync::Arc;
 
@@ -43,8 +43,8 @@ impl View {
         self.authorize_stream(caller, Operation::Read, &event.stream).is_ok()
     }
 
-    /// True if a caller may see the computed link to an event. A soft delete is recorded in a metadata stream, but its
-    /// link is meant for the readers of the deleted stream.
+    /// True if a caller may see the computed link to an event. A soft delete is recorded in a metadata
+    /// stream, but its link is meant for the readers of the deleted stream.
     pub(crate) fn may_see_link_to(&self, caller: &Caller, event: &Event) -> bool {
         if !self.access.is_enabled {
             return true;
@@ -53,15 +53,16 @@ impl View {
         self.authorize_stream(caller, Operation::Read, stream).is_ok()
     }
 
-    /// Removes a link's target if the caller may not see it. The link then looks like a link to a deleted event.
+    /// Removes a link's target if the caller may not see it. The link then looks like a link to a deleted
+    /// event.
     pub(crate) fn hide_forbidden_target(&self, caller: &Caller, item: &mut Item) {
         if matches!(&item.target, Target::Found(target) if !self.may_see(caller, target)) {
             item.target = Target::Gone;
         }
     }
 
-    /// Checks that a caller may execute a command. This runs before any other check, so that a rejection reveals nothing
-    /// about a stream.
+    /// Checks that a caller may execute a command. This runs before any other check, so that a rejection
+    /// reveals nothing about a stream.
     pub(crate) fn authorize_command(&self, caller: &Caller, command: &AnyCommand) -> Result<(), AccessError> {
         match command {
             AnyCommand::Access(change) => change.authorize(&self.access, caller),
@@ -102,7 +103,8 @@ impl View {
         for stream in &written {
             self.authorize_stream(caller, Operation::Write, stream)?;
         }
-        // A failed condition reveals the stream's revision, so a condition on any other stream counts as a read.
+        // A failed condition reveals the stream's revision, so a condition on any other stream counts as a
+        // read.
         for (stream, _) in &append.conditions {
             if written.binary_search(stream).is_err() {
                 self.authorize_stream(caller, Operation::Read, stream)?;
@@ -132,7 +134,8 @@ impl View {
         let own = match self.rules(stream).map(|rules| &rules.acl) {
             None | Some(StreamAcl::Missing) => None,
             Some(StreamAcl::Valid(acl)) => acl.roles(operation),
-            // The ACL was stored while authentication was off. Its author wanted some restriction, so fail closed.
+            // The ACL was stored while authentication was off. Its author wanted some restriction, so fail
+            // closed.
             Some(StreamAcl::Invalid) => return false,
         };
         let roles = own.or_else(|| self.access.defaults.roles(operation, stream));

@@ -18,7 +18,8 @@ use crate::view::View;
 /// The user that [`Change::SetUpAdmin`] creates.
 const FIRST_ADMIN: &str = "admin";
 
-/// A change to the users, or to whether they are enforced. The server hashes passwords before it builds a change.
+/// A change to the users, or to whether they are enforced. The server hashes passwords before it builds a
+/// change.
 #[derive(Clone, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]
@@ -62,12 +63,13 @@ pub enum Change {
         /// The hash of the new password.
         password_hash: String,
     },
-    /// Switches authentication on. The caller must be an admin, which proves that someone can still log in afterwards.
+    /// Switches authentication on. The caller must be an admin, which proves that someone can still log in
+    /// afterwards.
     Enable(StoredSettings),
     /// Switches authentication off, and keeps the users.
     Disable,
-    /// Makes `admin` an enabled member of `$admins` with this password, and switches authentication on. Only the server
-    /// itself may do this.
+    /// Makes `admin` an enabled member of `$admins` with this password, and switches authentication on. Only
+    /// the server itself may do this.
     SetUpAdmin {
         /// The hash of the password.
         password_hash: String,
@@ -130,7 +132,8 @@ fn is_name(name: &str) -> bool {
     (1..=MAX_NAME_LENGTH).contains(&name.len()) && !name.chars().any(char::is_control)
 }
 
-/// A login name is also a role, so it must not look like `$admins`. HTTP Basic credentials end the name at a colon.
+/// A login name is also a role, so it must not look like `$admins`. HTTP Basic credentials end the name at a
+/// colon.
 fn is_login_name(name: &str) -> bool {
     is_name(name) && !name.starts_with('$') && !name.contains(':')
 }

@@ -54,9 +54,9 @@ impl StateMachine for AuthStore {
 
     fn level_of(&self, command: &Bytes) -> u32 {
         match Command::level_of(command) {
-            // A member that was just added counts as level 0 until it has caught up. With authentication on, every
-            // write has level 3, so adding a member would stop all writes. Waiting wouldn't help either, because an
-            // older release already can't read this store.
+            // A member that was just added counts as level 0 until it has caught up. With authentication on,
+            // every write has level 3, so adding a member would stop all writes. Waiting wouldn't help
+            // either, because an older release already can't read this store.
             Ok(level) if self.0.view.level >= level.max(LEVEL) => 0,
             Ok(level) => level,
             Err(_) => u32::MAX,
@@ -69,7 +69,8 @@ impl StateMachine for AuthStore {
             Ok(logged) => logged,
             Err(why) => return Ok(store.refuse(entry, Refusal::Malformed(why))),
         };
-        // The node that accepted the request may have had outdated permissions, so only this check is authoritative.
+        // The node that accepted the request may have had outdated permissions, so only this check is
+        // authoritative.
         store.view.authorize_command(&logged.caller, &logged.command)?;
         match logged.command {
             AnyCommand::Access(change) => store.change_access(entry.stamp, *change),

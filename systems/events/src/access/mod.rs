@@ -1,18 +1,19 @@
 //! Users, and the rules that decide which streams they may read and change.
 //!
-//! A server checks a client's password, and turns it into a [`Caller`]. The password goes no further. Permissions are
-//! checked later, against the same state that the request operates on:
+//! A server checks a client's password, and turns it into a [`Caller`]. The password goes no further.
+//! Permissions are checked later, against the same state that the request operates on:
 //!
-//! - A log entry records its caller, and is authorized when it is applied. A write that follows a revocation in the log
-//!   therefore fails on every node, even if a lagging node accepted the request.
-//! - A read is authorized against the [`View`](crate::View) that it reads. A linearizable read therefore sees every
-//!   acknowledged revocation.
+//! - A log entry records its caller, and is authorized when it is applied. A write that follows a revocation
+//!   in the log therefore fails on every node, even if a lagging node accepted the request.
+//! - A read is authorized against the [`View`](crate::View) that it reads. A linearizable read therefore sees
+//!   every acknowledged revocation.
 //!
-//! Users are replicated state, but they aren't events, so password hashes never appear in `$all`. Entries that record a
-//! caller or change users need feature level 3. A store that has neither keeps writing the older formats.
+//! Users are replicated state, but they aren't events, so password hashes never appear in `$all`. Entries
+//! that record a caller or change users need feature level 3. A store that has neither keeps writing the
+//! older formats.
 //!
-//! `users` has the accounts, and `change` has the commands that manage them. `acl` parses access control lists (ACLs),
-//! and `authorize` applies them. [`AuthStore`] is the state machine that enforces them.
+//! `users` has the accounts, and `change` has the commands that manage them. `acl` parses access control
+//! lists (ACLs), and `authorize` applies them. [`AuthStore`] is the state machine that enforces them.
 
 mod acl;
 mod authorize;
@@ -43,7 +44,8 @@ const USER: u8 = 1;
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum Caller {
-    /// A client that hasn't logged in. It may do everything while authentication is off, and nothing while it is on.
+    /// A client that hasn't logged in. It may do everything while authentication is off, and nothing while it
+    /// is on.
     #[default]
     Anonymous,
     /// The server itself, for example when it stores a group's checkpoint.
@@ -59,7 +61,8 @@ pub enum Caller {
 }
 
 impl Caller {
-    /// Records this caller in an encoded command. An anonymous command stays as it is, so older releases can read it.
+    /// Records this caller in an encoded command. An anonymous command stays as it is, so older releases can
+    /// read it.
     pub fn attach(&self, command: Bytes) -> Bytes {
         if *self == Caller::Anonymous {
             return command;

@@ -162,8 +162,8 @@ impl Index {
         Ok(events)
     }
 
-    /// The first revision and the positions of a stream's events in this file. None if the file has no events of the
-    /// stream.
+    /// The first revision and the positions of a stream's events in this file. None if the file has no events
+    /// of the stream.
     pub(super) fn stream(&self, files: &impl Files, name: &[u8]) -> Result<Option<(u64, Vec<u64>)>, Damaged> {
         let behind = self.streams.partition_point(|(_, first)| &first[..] <= name);
         let Some(first) = behind.checked_sub(1) else { return Ok(None) };

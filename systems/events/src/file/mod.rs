@@ -1,7 +1,7 @@
 //! Immutable event files, each holding the events of one full tail.
 //!
-//! The content depends only on the events, the number of the file and the file before, so it is the same on every node.
-//! All numbers are little-endian:
+//! The content depends only on the events, the number of the file and the file before, so it is the same on
+//! every node. All numbers are little-endian:
 //!
 //! ```text
 //! header   magic "evt-file", level u16, number u64, first position u64, SHA-256 of the file before (32)
@@ -142,8 +142,8 @@ impl<F: Files> Archive<F> {
         self.index(number, stored)?.events(&self.files, &at[..here], enough)
     }
 
-    /// The first revision and the positions of a stream's events in this file. None if the file has no events of the
-    /// stream.
+    /// The first revision and the positions of a stream's events in this file. None if the file has no events
+    /// of the stream.
     pub(crate) fn stream(
         &self,
         number: u64,

@@ -1,11 +1,12 @@
 //! Measures how much work a group has left: its lag and its oldest parked event.
 //!
-//! The *lag* is the number of events that consumers still have to finish. It is the sum of the events in the dispatcher's
-//! window and the events that the dispatcher has not read yet. Without a dispatcher, counting starts at the checkpoint.
+//! The *lag* is the number of events that consumers still have to finish. It is the sum of the events in the
+//! dispatcher's window and the events that the dispatcher has not read yet. Without a dispatcher, counting
+//! starts at the checkpoint.
 //!
-//! For a stream or an index, the number of unread events is a subtraction. On `$all`, a filter decides which events count,
-//! so they have to be scanned. The meter remembers what it has scanned. It reads each event at most twice: once to add it
-//! to the count, and once to subtract it after the group has passed it.
+//! For a stream or an index, the number of unread events is a subtraction. On `$all`, a filter decides which
+//! events count, so they have to be scanned. The meter remembers what it has scanned. It reads each event at
+//! most twice: once to add it to the count, and once to subtract it after the group has passed it.
 
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -31,7 +32,8 @@ const SPAN: u64 = 4096;
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub struct Backlog {
-    /// The number of events that consumers still have to finish, including events in flight and replayed events.
+    /// The number of events that consumers still have to finish, including events in flight and replayed
+    /// events.
     pub lag: u64,
     /// False if the scan of `$all` was cut short. `lag` and `last` are then upper bounds.
     pub is_exact: bool,
@@ -106,8 +108,8 @@ impl BacklogMeter {
         matches!(self.counter, Counter::Links(_) | Counter::Index(_))
     }
 
-    /// Measures the backlog. `statistics` come from the group's dispatcher, if it has one. A scan stops when `keep_going`
-    /// returns false, and the next call continues it.
+    /// Measures the backlog. `statistics` come from the group's dispatcher, if it has one. A scan stops when
+    /// `keep_going` returns false, and the next call continues it.
     ///
     /// # Errors
     /// Events cannot be read.

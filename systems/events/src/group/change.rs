@@ -19,8 +19,8 @@ use crate::store::Store;
 
 /// A client's request to change a group.
 ///
-/// It is refused with [`Refusal::Unexpected`] if the group exists or is missing against the expectation, or if there are
-/// too many groups. `last` is then the version of the group, if there is one.
+/// It is refused with [`Refusal::Unexpected`] if the group exists or is missing against the expectation, or
+/// if there are too many groups. `last` is then the version of the group, if there is one.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]
@@ -29,8 +29,8 @@ pub enum Change {
     Create {
         /// What the client has asked for.
         definition: Definition,
-        /// The position or revision at which it begins. The end of a computed stream is not part of the replicated
-        /// state, so the server looks it up.
+        /// The position or revision at which it begins. The end of a computed stream is not part of the
+        /// replicated state, so the server looks it up.
         start: u64,
     },
     /// Replaces the settings of a group.
@@ -101,7 +101,8 @@ pub(super) struct ParkingNote {
     pub(super) position: u64,
 }
 
-/// Returns the metadata of a parked link without the consumer's reason. `None` if the metadata is not a parking note.
+/// Returns the metadata of a parked link without the consumer's reason. `None` if the metadata is not a
+/// parking note.
 pub(crate) fn erase_parking_reason(metadata: &[u8]) -> Option<Bytes> {
     let note: ParkingNote = serde_json::from_slice(metadata).ok()?;
     Some(json(&ParkingNote { reason: "the event was erased".to_owned(), ..note }).into())
@@ -133,11 +134,12 @@ impl Command {
 }
 
 impl Group {
-    /// Encodes a command that discards the parked events before a revision of their stream. The store rejects it if the
-    /// group has been updated or deleted since.
+    /// Encodes a command that discards the parked events before a revision of their stream. The store rejects
+    /// it if the group has been updated or deleted since.
     pub fn truncate_parked(&self, before: u64) -> Bytes {
-        // For the store, discarded events are the same as events that were replayed and finished. The other fields
-        // leave the checkpoint as it is. At worst, a dispatcher misses the confirmation of a write and repeats it.
+        // For the store, discarded events are the same as events that were replayed and finished. The other
+        // fields leave the checkpoint as it is. At worst, a dispatcher misses the confirmation of a write and
+        // repeats it.
         let progress = Progress {
             id: self.definition.id.clone(),
             version: self.version,

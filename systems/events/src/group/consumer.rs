@@ -1,11 +1,11 @@
 //! The events that one consumer holds, and when they time out.
 //!
-//! Clients buffer events, so an event that was sent may not have reached the application yet. If its timeout ran from
-//! the moment it was sent, a slow worker would use up the retries of events that it has never seen. So the timeout
-//! restarts whenever the consumer responds to an event that was sent earlier.
+//! Clients buffer events, so an event that was sent may not have reached the application yet. If its timeout
+//! ran from the moment it was sent, a slow worker would use up the retries of events that it has never seen.
+//! So the timeout restarts whenever the consumer responds to an event that was sent earlier.
 //!
-//! For example, a worker receives 100 events and takes 10 s for each. With a timeout of 30 s, none of them times out.
-//! If it skips the third event, that event times out 30 s after the response to the second.
+//! For example, a worker receives 100 events and takes 10 s for each. With a timeout of 30 s, none of them
+//! times out. If it skips the third event, that event times out 30 s after the response to the second.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -25,7 +25,8 @@ const MAX_TIMES: usize = 1000;
 struct Delivery {
     key: Key,
     sent_at: Mono,
-    /// The start of the timeout. It is exact for the oldest delivery, which passes it on to the next when it ends.
+    /// The start of the timeout. It is exact for the oldest delivery, which passes it on to the next when it
+    /// ends.
     timer_start: Mono,
 }
 
@@ -39,9 +40,11 @@ pub(super) struct Consumer {
     unsent: VecDeque<(Key, Mono)>,
     /// The events that were sent, by the number of their delivery.
     sent: BTreeMap<u64, Delivery>,
-    /// True if an event timed out before it could be sent. The consumer then gets no events until it reads again.
+    /// True if an event timed out before it could be sent. The consumer then gets no events until it reads
+    /// again.
     pub(super) is_stalled: bool,
-    /// The first event that timed out since the consumer's last response. The application is presumably stuck on it.
+    /// The first event that timed out since the consumer's last response. The application is presumably stuck
+    /// on it.
     stuck_on: Option<Key>,
     delivered: u64,
     times: VecDeque<Duration>,
@@ -97,7 +100,8 @@ impl Consumer {
         }
     }
 
-    /// Records that a sent event timed out. Returns true if it was waiting in the buffer behind another such event.
+    /// Records that a sent event timed out. Returns true if it was waiting in the buffer behind another such
+    /// event.
     pub(super) fn mark_timed_out(&mut self, key: Key) -> bool {
         *self.stuck_on.get_or_insert(key) != key
     }

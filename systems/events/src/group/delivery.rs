@@ -1,12 +1,15 @@
 //! Decides how a consumer receives a link whose target it can't have.
 //!
-//! Some clients silently drop a link that has no target. They never acknowledge it, so enough of these links fill the
-//! consumer's buffer and stall the group. A group that resolves links therefore never delivers one without a target:
+//! Some clients silently drop a link that has no target. They never acknowledge it, so enough of these links
+//! fill the consumer's buffer and stall the group. A group that resolves links therefore never delivers one
+//! without a target:
 //!
 //! - If the target is deleted, hidden or erased, the link is skipped.
-//! - If the target is a soft delete, a consumer that may read the stream but not its metadata gets only the `$tb`.
-//! - If the target isn't stored yet, or the consumer may not read its stream, the link takes the place of its target.
-//!   Skipping it would silently lose an event, and stopping would let any writer block the group with a single link.
+//! - If the target is a soft delete, a consumer that may read the stream but not its metadata gets only the
+//!   `$tb`.
+//! - If the target isn't stored yet, or the consumer may not read its stream, the link takes the place of its
+//!   target. Skipping it would silently lose an event, and stopping would let any writer block the group with
+//!   a single link.
 
 use bytes::Bytes;
 use raft::Wall;
@@ -29,10 +32,11 @@ pub(super) fn skips_for_everyone(view: &View, item: &Item) -> bool {
     }
 }
 
-/// True if the group skips the computed link to `cause` when the consumer may not read it, instead of stopping.
+/// True if the group skips the computed link to `cause` when the consumer may not read it, instead of
+/// stopping.
 ///
-/// A group only stops for an event that can still be read from its stream. Stopping for a tombstoned stream would be
-/// permanent, because its ACL can't be changed.
+/// A group only stops for an event that can still be read from its stream. Stopping for a tombstoned stream
+/// would be permanent, because its ACL can't be changed.
 pub(super) fn skips_if_forbidden(view: &View, cause: &Event, now: Wall) -> bool {
     deleted_stream(&cause.stream, &cause.sent).is_some() || !links::is_visible(view, cause, now)
 }

@@ -1,4 +1,5 @@
-//! The volatile part of a group: it reads events into the [window](super::window), and says when to write a checkpoint.
+//! The volatile part of a group: it reads events into the [window](super::window), and says when to write a
+//! checkpoint.
 
 use std::time::Duration;
 
@@ -58,7 +59,8 @@ pub struct Dispatcher {
     bugs: Bugs,
 }
 
-/// A log entry that is not known to be applied. It is sent again unchanged, so that any of its copies confirms it.
+/// A log entry that is not known to be applied. It is sent again unchanged, so that any of its copies
+/// confirms it.
 #[derive(Debug)]
 struct Write {
     command: Bytes,
@@ -160,14 +162,14 @@ impl Dispatcher {
         self.window.statistics(self.cursor.next(), self.next_replayed)
     }
 
-    /// True if [`take`](Dispatcher::take) has skipped links since the last step. The next step is then due immediately,
-    /// because it has to refill their slots and move the checkpoint.
+    /// True if [`take`](Dispatcher::take) has skipped links since the last step. The next step is then due
+    /// immediately, because it has to refill their slots and move the checkpoint.
     pub fn needs_step(&self) -> bool {
         self.has_skipped
     }
 
-    /// The stream of the event that the caller wasn't allowed to read, if the last [`take_as`](Dispatcher::take_as) failed
-    /// for that reason. Don't reveal the name to that caller.
+    /// The stream of the event that the caller wasn't allowed to read, if the last
+    /// [`take_as`](Dispatcher::take_as) failed for that reason. Don't reveal the name to that caller.
     pub fn forbidden_stream(&self) -> Option<&[u8]> {
         self.forbidden_stream.as_deref()
     }
@@ -229,8 +231,8 @@ impl Dispatcher {
 
     /// Like [`take`](Dispatcher::take), for a consumer that has this caller's permissions.
     ///
-    /// The inner result is an error if the caller may not read the next event. Skipping the event would lose it for the
-    /// whole group, so disconnect the consumer instead.
+    /// The inner result is an error if the caller may not read the next event. Skipping the event would lose
+    /// it for the whole group, so disconnect the consumer instead.
     ///
     /// # Errors
     /// The first event cannot be read.
@@ -248,7 +250,8 @@ impl Dispatcher {
         }
         self.window.resume(consumer, now.mono);
 
-        // Events are read together as long as their positions ascend. Retried and replayed events are out of order.
+        // Events are read together as long as their positions ascend. Retried and replayed events are out of
+        // order.
         let mut unsent: Vec<_> = self.window.unsent(consumer).take(256).collect();
         let ascending = unsent.chunk_by(|(one, _), (next, _)| one.position < next.position).next();
         unsent.truncate(ascending.map_or(0, <[_]>::len));
@@ -264,7 +267,8 @@ impl Dispatcher {
                     self.skip(consumer);
                     continue;
                 }
-                // As with a damaged event, deliver the events before it first. The next call reports the error.
+                // As with a damaged event, deliver the events before it first. The next call reports the
+                // error.
                 if !deliveries.is_empty() {
                     break;
                 }
@@ -290,7 +294,8 @@ impl Dispatcher {
         Ok(Ok(deliveries))
     }
 
-    /// Returns the stream on which a caller lacks the permission to receive an event of the source, if there is one.
+    /// Returns the stream on which a caller lacks the permission to receive an event of the source, if there
+    /// is one.
     fn forbidden_stream_of(&self, view: &View, caller: &Caller, event: &Event) -> Option<Bytes> {
         if !self.cursor.is_computed() {
             return (!view.may_see(caller, event)).then(|| event.stream.clone());
@@ -424,8 +429,8 @@ impl Dispatcher {
         let parked = visible_revisions(view, &group.definition.id.parked_stream());
         let finished = self.window.finished - self.saved_finished;
         let settings = &group.definition.settings;
-        // The checkpoint also moves past skipped events. On `$all`, a few of them are not worth a log entry: each
-        // unrelated append would cause one for every filtered group.
+        // The checkpoint also moves past skipped events. On `$all`, a few of them are not worth a log entry:
+        // each unrelated append would cause one for every filtered group.
         let has_only_skipped = finished == 0 && *self.cursor.source() == Source::All;
         let min_distance = if has_only_skipped { settings.min_checkpoint_count.max(1) } else { 1 };
         let has_moved = next.saturating_sub(group.next) >= min_distance.into();

@@ -1,7 +1,8 @@
 //! Counts the events that a scavenge erases before a group has finished them.
 //!
-//! A backup only has each group's checkpoint, so all of a group's events after the checkpoint count as unfinished. The
-//! counting needs no index, because a scavenge must not write one into the backup that it reads.
+//! A backup only has each group's checkpoint, so all of a group's events after the checkpoint count as
+//! unfinished. The counting needs no index, because a scavenge must not write one into the backup that it
+//! reads.
 
 use bytes::Bytes;
 use rustc_hash::FxHashMap;

@@ -1,13 +1,15 @@
-//! Consumer groups, which `KurrentDB` calls persistent subscriptions: several consumers share the events of one source.
+//! Consumer groups, which `KurrentDB` calls persistent subscriptions: several consumers share the events of
+//! one source.
 //!
-//! A group has a replicated part and a volatile part. The replicated [`Group`] has the settings and a *checkpoint*: all
-//! events before it are finished, which means acknowledged, skipped or parked. The leader runs a [`Dispatcher`], which
-//! hands out the events after the checkpoint, and moves the checkpoint by a log entry from time to time. A new leader
-//! begins at the checkpoint, so an event may be delivered again, but none is left out.
+//! A group has a replicated part and a volatile part. The replicated [`Group`] has the settings and a
+//! *checkpoint*: all events before it are finished, which means acknowledged, skipped or parked. The leader
+//! runs a [`Dispatcher`], which hands out the events after the checkpoint, and moves the checkpoint by a log
+//! entry from time to time. A new leader begins at the checkpoint, so an event may be delivered again, but
+//! none is left out.
 //!
-//! A checkpoint is correct whichever node writes it, so the entries of a deposed leader do no harm. Checkpoints replace
-//! each other and are no events. Parked events are links in a stream of the group, so they take no memory. An event
-//! counts as finished only once its link is committed.
+//! A checkpoint is correct whichever node writes it, so the entries of a deposed leader do no harm.
+//! Checkpoints replace each other and are no events. Parked events are links in a stream of the group, so
+//! they take no memory. An event counts as finished only once its link is committed.
 
 mod backlog;
 mod change;
@@ -46,8 +48,8 @@ pub const STREAM_PREFIX: &str = "$persistentsubscription-";
 #[serde(deny_unknown_fields)]
 pub struct Group {
     definition: Definition,
-    /// Whether its source was a stream of computed links at its creation. The checkpoint counts those links, whatever
-    /// becomes of the name.
+    /// Whether its source was a stream of computed links at its creation. The checkpoint counts those links,
+    /// whatever becomes of the name.
     is_computed: bool,
     /// The number of the change that created the group, or last updated it.
     version: u64,

@@ -137,7 +137,8 @@ pub struct FilterText {
 }
 
 impl FilterText {
-    /// Selects fields that begin with one of the prefixes or, if there are none, that match the regular expression.
+    /// Selects fields that begin with one of the prefixes or, if there are none, that match the regular
+    /// expression.
     pub fn new(field: Field, expression: String, prefixes: Vec<String>) -> FilterText {
         FilterText { is_of_types: field == Field::Type, expression, prefixes }
     }
@@ -209,7 +210,8 @@ impl Definition {
         Definition { id, filter: None, settings }
     }
 
-    /// Checks everything that does not depend on the state of the store. Only a definition that passes may enter the log.
+    /// Checks everything that does not depend on the state of the store. Only a definition that passes may
+    /// enter the log.
     ///
     /// # Errors
     /// The definition is invalid.

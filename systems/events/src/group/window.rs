@@ -1,8 +1,9 @@
 //! The unfinished events of a group, and the consumers that have them.
 //!
-//! An event waits, is assigned to a consumer, and is finished by a response. After a timeout or a nack it waits again,
-//! or is parked if it has no retries left. After a disconnect it always waits again. The window stores only the positions
-//! of a limited number of events, so its memory depends neither on their size nor on how far consumers are behind.
+//! An event waits, is assigned to a consumer, and is finished by a response. After a timeout or a nack it
+//! waits again, or is parked if it has no retries left. After a disconnect it always waits again. The window
+//! stores only the positions of a limited number of events, so its memory depends neither on their size nor
+//! on how far consumers are behind.
 
 use std::collections::btree_map::Entry as MapEntry;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -66,9 +67,11 @@ pub(super) struct Unfinished {
 #[derive(Debug)]
 struct Entry {
     event: Unfinished,
-    /// The number of deliveries that did not finish the event. Consumers see it as the retry count, as in `KurrentDB`.
+    /// The number of deliveries that did not finish the event. Consumers see it as the retry count, as in
+    /// `KurrentDB`.
     retries: u32,
-    /// The number of those deliveries that ended with a nack or a timeout. Only these count toward the retry limit.
+    /// The number of those deliveries that ended with a nack or a timeout. Only these count toward the retry
+    /// limit.
     failures: u32,
     /// For each connected consumer, the failures that were timeouts while it was stuck on another event.
     buffered_timeouts: BTreeMap<ConsumerId, u32>,
@@ -136,7 +139,8 @@ impl Window {
         }
     }
 
-    /// Adds a consumer that can have so many events at once. None if the group has all consumers that it admits.
+    /// Adds a consumer that can have so many events at once. None if the group has all consumers that it
+    /// admits.
     pub(super) fn connect(&mut self, capacity: usize) -> Option<ConsumerId> {
         let most = self.settings.max_consumers as usize;
         if most > 0 && self.consumers.len() >= most {
@@ -150,8 +154,9 @@ impl Window {
 
     /// Removes a consumer, whose events then wait again.
     ///
-    /// This is not a failure of those events: most of them were only in the client's buffer, and the application never
-    /// saw them. For the same reason, events that timed out in that buffer get their retries back.
+    /// This is not a failure of those events: most of them were only in the client's buffer, and the
+    /// application never saw them. For the same reason, events that timed out in that buffer get their
+    /// retries back.
     pub(super) fn disconnect(&mut self, id: ConsumerId, now: Mono) {
         let Some(consumer) = self.consumers.remove(&id) else { return };
         for entry in self.entries.values_mut() {
@@ -205,7 +210,8 @@ impl Window {
         self.entries.range(from..).next().map(|(key, _)| *key)
     }
 
-    /// Takes a consumer's answer about an event. A late answer still finishes or parks it, since the work is done.
+    /// Takes a consumer's answer about an event. A late answer still finishes or parks it, since the work is
+    /// done.
     pub(super) fn answer(&mut self, consumer: ConsumerId, id: EventId, action: &Action, now: Mono) {
         let with_id = self.sent.range((id, Key::Replayed(0))..=(id, Key::Source(u64::MAX)));
         let mut keys =
@@ -300,7 +306,8 @@ impl Window {
                 later.chain(&self.consumers).find_map(with_room)
             }
             Strategy::Pinned | Strategy::PinnedByCorrelation => {
-                // A pin moves only when its consumer has none of its events, so two consumers never work on it at once.
+                // A pin moves only when its consumer has none of its events, so two consumers never work on
+                // it at once.
                 let consumer = if let Some((id, _)) = self.pins.get(&pin) {
                     self.consumers.get_key_value(id)
                 } else {
@@ -338,7 +345,8 @@ impl Window {
         }
     }
 
-    /// The statistics of a dispatcher that will read next at these places, in the source and in the parked events.
+    /// The statistics of a dispatcher that will read next at these places, in the source and in the parked
+    /// events.
     pub(super) fn statistics(&self, next: u64, next_replayed: u64) -> Statistics {
         let open_replayed = self.entries.range(..Key::Source(0)).count() as u64;
         let open = self.entries.len() as u64 - open_replayed;

@@ -1,11 +1,12 @@
 //! Links to deletions, in `$ce-CATEGORY` and `$et-$deleted`.
 //!
-//! A link's revision is the number of links before it, and subscribers and groups store revisions as checkpoints. Releases
-//! at level 1 don't link deletions, so linking an old deletion would renumber every later link. Instead, a log entry of
-//! level 2 enables these links, and only deletions after that entry get one.
+//! A link's revision is the number of links before it, and subscribers and groups store revisions as
+//! checkpoints. Releases at level 1 don't link deletions, so linking an old deletion would renumber every
+//! later link. Instead, a log entry of level 2 enables these links, and only deletions after that entry get
+//! one.
 //!
-//! The entry is in the log and its position is in every later snapshot, so all nodes number links in the same way. A
-//! level 1 node can read neither, and halts before it can serve different revisions.
+//! The entry is in the log and its position is in every later snapshot, so all nodes number links in the same
+//! way. A level 1 node can read neither, and halts before it can serve different revisions.
 
 use bytes::{BufMut as _, Bytes};
 
@@ -31,8 +32,8 @@ pub fn are_enabled(view: &View) -> bool {
     view.deletion_links_from.is_some()
 }
 
-/// Returns the stream that an event in `stream` deletes, if the event is a tombstone or metadata that marks a soft delete.
-/// Deletions of system streams are ignored, because those streams have no links.
+/// Returns the stream that an event in `stream` deletes, if the event is a tombstone or metadata that marks a
+/// soft delete. Deletions of system streams are ignored, because those streams have no links.
 pub fn deleted_stream<'a>(stream: &'a [u8], event: &NewEvent) -> Option<&'a [u8]> {
     let deleted = match described(stream) {
         Some(described) => {

@@ -1,12 +1,13 @@
 //! Finds the events of a category or a type without reading the others.
 //!
-//! The index has a [segment](super::segment) for each event file, and one for the events in memory. A segment is a function
-//! of the events alone, so it is not replicated: each node computes it when it is first needed, and stores it if it can.
-//! A stored segment that is missing or damaged is computed again. So the index costs an append nothing, and data of
-//! earlier versions has it, too. Enabling [links to deletions](super::deletions) affects only later events, so it doesn't
-//! invalidate any segment.
+//! The index has a [segment](super::segment) for each event file, and one for the events in memory. A segment
+//! is a function of the events alone, so it is not replicated: each node computes it when it is first needed,
+//! and stores it if it can. A stored segment that is missing or damaged is computed again. So the index costs
+//! an append nothing, and data of earlier versions has it, too. Enabling [links to
+//! deletions](super::deletions) affects only later events, so it doesn't invalidate any segment.
 //!
-//! The events of a selection are numbered from 0. The running totals of the files tell which segment has a number.
+//! The events of a selection are numbered from 0. The running totals of the files tell which segment has a
+//! number.
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
@@ -86,8 +87,8 @@ fn parts(view: &View, skipped: usize) -> impl Iterator<Item = Part> {
 }
 
 impl<F: Files> Archive<F> {
-    /// Indexes one more event file, or else the events in memory, so that the next reader need not. Returns whether
-    /// there is more to do.
+    /// Indexes one more event file, or else the events in memory, so that the next reader need not. Returns
+    /// whether there is more to do.
     ///
     /// # Errors
     /// The file cannot be read. The next call goes on with the file after it.
@@ -116,8 +117,8 @@ impl<F: Files> Archive<F> {
         Ok(count)
     }
 
-    /// The positions of events of a selection, from number `from` towards number `to`, which may be lower. There is at
-    /// least one, and at most `most`. The selection must have all of these numbers.
+    /// The positions of events of a selection, from number `from` towards number `to`, which may be lower.
+    /// There is at least one, and at most `most`. The selection must have all of these numbers.
     pub(crate) fn selected(
         &self,
         view: &View,
@@ -150,8 +151,8 @@ impl<F: Files> Archive<F> {
         Ok(Vec::new())
     }
 
-    /// How many events of a selection are in no file at all, in the first file, in the first two, and so on. The list may
-    /// go beyond the files of this view.
+    /// How many events of a selection are in no file at all, in the first file, in the first two, and so on.
+    /// The list may go beyond the files of this view.
     fn totals(&self, view: &View, key: &Key) -> Result<Arc<[u64]>, Damaged> {
         let known = lock(&self.links.totals).known.get(key).cloned().unwrap_or_else(|| Arc::new([0]));
         if known.len() > view.files.len() {

@@ -1,8 +1,8 @@
 //! Links: events that stand for an event of another stream.
 //!
-//! A link has the type `$>` and the data `REVISION@STREAM`. Clients can append links, and groups park events as links.
-//! The streams `$ce-CATEGORY`, `$et-TYPE` and `$streams` also consist of links, but those are not stored. An index
-//! has the positions of their targets, and a reader makes each link from its target.
+//! A link has the type `$>` and the data `REVISION@STREAM`. Clients can append links, and groups park events
+//! as links. The streams `$ce-CATEGORY`, `$et-TYPE` and `$streams` also consist of links, but those are not
+//! stored. An index has the positions of their targets, and a reader makes each link from its target.
 
 pub mod deletions;
 pub(crate) mod index;
@@ -40,7 +40,8 @@ pub struct Item {
 pub(crate) enum Target {
     /// The event is no valid link, or the reader does not resolve links.
     Unresolved,
-    /// The event that caused a computed link is hidden, deleted or erased, or the reader may not see the target.
+    /// The event that caused a computed link is hidden, deleted or erased, or the reader may not see the
+    /// target.
     Gone,
     /// A stored link names an event that is hidden, deleted or erased.
     Removed,
@@ -88,8 +89,8 @@ pub(crate) struct Resolver {
     pub(crate) computed: Option<(Bytes, Selection)>,
     /// Whether the reader wants the targets of links.
     pub(crate) resolves: bool,
-    /// True if a link to a deletion always resolves to the event that records it. Groups need this: some clients silently
-    /// drop a link without a target, so the group would retry the link and then park it.
+    /// True if a link to a deletion always resolves to the event that records it. Groups need this: some
+    /// clients silently drop a link without a target, so the group would retry the link and then park it.
     resolves_deletions: bool,
 }
 
@@ -130,7 +131,8 @@ impl Resolver {
         } else if is_deletion && self.resolves_deletions {
             Target::Found(Box::new(event))
         } else if is_deletion && !selection.is_category() {
-            // A link in `$et-$deleted` names the deleted stream, even if a metadata event recorded the deletion.
+            // A link in `$et-$deleted` names the deleted stream, even if a metadata event recorded the
+            // deletion.
             Target::Gone
         } else if selection.is_category() && parse(&event).is_some() {
             look_up(view, archive, &event, now)?
@@ -162,8 +164,8 @@ pub(crate) fn parse(link: &Event) -> Option<(u64, &str)> {
     Some((revision.parse().ok()?, stream)).filter(|_| stream.len() <= LONGEST_NAME)
 }
 
-/// Creates the link with this revision in a computed stream. It is the same on all nodes, and has the position of the event
-/// that caused it.
+/// Creates the link with this revision in a computed stream. It is the same on all nodes, and has the
+/// position of the event that caused it.
 fn computed_link(stream: &Bytes, selection: &Selection, revision: u64, cause: &Event) -> Event {
     let id = u128::from(hash(stream)) << 64 | u128::from(cause.position);
     let (data, fields) = link_content(selection, cause);
@@ -173,8 +175,8 @@ fn computed_link(stream: &Bytes, selection: &Selection, revision: u64, cause: &E
     Event { position, revision, stamp, stream: stream.clone(), is_last: true, sent }
 }
 
-/// Returns the data of a computed link and its additional metadata fields, as `KurrentDB` writes them. `$o` names the
-/// stream that belongs to the category.
+/// Returns the data of a computed link and its additional metadata fields, as `KurrentDB` writes them. `$o`
+/// names the stream that belongs to the category.
 fn link_content(selection: &Selection, cause: &Event) -> (String, String) {
     let origin =
         |stream: &[u8]| format!(r#","$o":{}"#, serde_json::Value::from(String::from_utf8_lossy(stream)));
@@ -227,8 +229,8 @@ pub(crate) fn is_visible(view: &View, event: &Event, now: Wall) -> bool {
     rules.is_none_or(|rules| event.revision >= rules.first(last) && !rules.is_old(event.stamp, now))
 }
 
-/// Whether a source consists of computed links. Earlier versions let clients write streams of these names, so such a stream
-/// takes precedence until it is deleted.
+/// Whether a source consists of computed links. Earlier versions let clients write streams of these names, so
+/// such a stream takes precedence until it is deleted.
 pub fn is_computed(view: &View, source: &Source) -> bool {
     let Source::Stream(name) = source else { return false };
     Selection::of_stream(name).is_some() && !matches!(view.state(name), State::Present(_))

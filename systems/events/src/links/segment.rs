@@ -1,7 +1,7 @@
 //! The index of one event file, or of the events in memory that will become one.
 //!
-//! It is stored as two files, so that counting the events of a selection reads only the small one. All numbers are
-//! little-endian:
+//! It is stored as two files, so that counting the events of a selection reads only the small one. All
+//! numbers are little-endian:
 //!
 //! ```text
 //! both       magic "evt-idx1", SHA-256 of the event file (32), crc32c u32 of what follows
@@ -97,8 +97,8 @@ pub(super) struct Segment {
 }
 
 impl Segment {
-    /// Reads the stored index of an event file with this number and hash. None if it is missing or damaged, or belongs
-    /// to another file.
+    /// Reads the stored index of an event file with this number and hash. None if it is missing or damaged,
+    /// or belongs to another file.
     pub(super) fn load(files: &impl Files, number: u64, hash: &[u8; 32]) -> Option<Segment> {
         let counts = Counts::load(files, number, hash)?;
         let content = load(files, &name(number, "offsets"), hash)?;

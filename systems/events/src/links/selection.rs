@@ -30,7 +30,8 @@ pub(crate) struct Selection {
     kind: Kind,
     /// The category or the type.
     name: Bytes,
-    /// True for streams of links. As in `KurrentDB`, the `$idx-` indexes omit deletions, so their readers skip them.
+    /// True for streams of links. As in `KurrentDB`, the `$idx-` indexes omit deletions, so their readers
+    /// skip them.
     has_deletions: bool,
 }
 
@@ -57,8 +58,8 @@ impl Selection {
         Some(Selection { kind, name: Bytes::copy_from_slice(name), has_deletions: false })
     }
 
-    /// True if the event belongs to the selection. This assumes that links to deletions are enabled, which at worst wakes
-    /// a subscription that has nothing to read.
+    /// True if the event belongs to the selection. This assumes that links to deletions are enabled, which at
+    /// worst wakes a subscription that has nothing to read.
     pub(crate) fn contains(&self, event: &Event) -> bool {
         selections_of(event, self.has_deletions).any(|(kind, name)| kind == self.kind && name == self.name)
     }
@@ -87,8 +88,8 @@ impl Selection {
     }
 }
 
-/// The kind and the name of each selection that contains an event. Events in system streams are in none, except for the
-/// metadata event that records a soft delete.
+/// The kind and the name of each selection that contains an event. Events in system streams are in none,
+/// except for the metadata event that records a soft delete.
 pub(super) fn selections_of(event: &Event, links_deletion: bool) -> impl Iterator<Item = (Kind, &[u8])> {
     let selections = if links_deletion && let Some(stream) = deleted_stream(&event.stream, &event.sent) {
         let deletion = category(stream).map(|(_, name)| (Kind::Deletion, name));

@@ -70,7 +70,8 @@ fn op() -> impl Strategy<Value = Op> {
     ]
 }
 
-/// The expected state of `user-1`. Each number is the revision before which events exist, are deleted, and so on.
+/// The expected state of `user-1`. Each number is the revision before which events exist, are deleted, and so
+/// on.
 #[derive(Default)]
 struct Model {
     appended: usize,

@@ -1,4 +1,5 @@
-//! The bytes of all disk formats. A change needs a new version of the format, and the old one must stay readable.
+//! The bytes of all disk formats. A change needs a new version of the format, and the old one must stay
+//! readable.
 
 use bytes::Bytes;
 use events::{Append, Command, EventId, Expected, Limits, NewEvent, Store, Write};

@@ -35,7 +35,8 @@ fn targets(items: Vec<Item>) -> Vec<(u64, u64)> {
     items.into_iter().map(|item| (item.event().revision, item.into_parts().0.unwrap().position)).collect()
 }
 
-/// Compares reads of one selection with the events that it should have, from several places and in both directions.
+/// Compares reads of one selection with the events that it should have, from several places and in both
+/// directions.
 fn compare(node: &Node, name: &str, wanted: impl Fn(&Event) -> bool) {
     let all = node.read(Request::new(Source::All, Begin::Start));
     let selected =

@@ -84,7 +84,8 @@ fn event(id: u64, size: usize) -> NewEvent {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(60))]
 
-    /// This also holds if the store is restored from a snapshot after any append, and if events do not fit on one page.
+    /// This also holds if the store is restored from a snapshot after any append, and if events do not fit on
+    /// one page.
     #[test]
     fn reads_show_what_was_appended(
         appends in prop::collection::vec((0..3_usize, 0..3_usize, 1..4_u64, 0..40_000_usize, any::<bool>()), 1..25),
@@ -129,7 +130,8 @@ proptest! {
     }
 }
 
-/// Any revision of a long stream is found. A subscription gets each event once, however many there were when it began.
+/// Any revision of a long stream is found. A subscription gets each event once, however many there were when
+/// it began.
 #[test]
 fn long_streams_are_followed_without_a_gap() {
     let mut store = Store::new();

@@ -102,7 +102,8 @@ impl Access {
         self.tokens.by_digest.get(digest).is_some_and(|token| token.renewed < self.tokens.tick)
     }
 
-    /// Applies a change if the caller is an admin. A rejected change affects only the [version](Access::version).
+    /// Applies a change if the caller is an admin. A rejected change affects only the
+    /// [version](Access::version).
     pub fn apply(&mut self, caller: &Caller, change: &Change) -> Result<(), AuthError> {
         self.version += 1;
         self.require_admin(caller)?;
@@ -301,7 +302,8 @@ fn check_limits(name: &str, count: usize, max_count: usize) -> Result<(), AuthEr
     Ok(())
 }
 
-/// Validates the keys of a permission, and copies them. A slice would keep the whole received message in memory.
+/// Validates the keys of a permission, and copies them. A slice would keep the whole received message in
+/// memory.
 fn owned_keys(keys: &Keys) -> Result<Keys, AuthError> {
     if keys.first().is_empty() || keys.bounds().is_none() {
         return Err(AuthError::InvalidChange);

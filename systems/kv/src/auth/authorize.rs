@@ -1,8 +1,8 @@
 //! Decides whether a caller may make a request.
 //!
-//! A request is allowed only if the caller may access every key that it *could* touch. For example, reading `[a, z)`
-//! needs permission for the whole range even if it contains no keys, and a transaction needs permission for both
-//! branches. Otherwise, the decision would reveal data that the caller may not read.
+//! A request is allowed only if the caller may access every key that it *could* touch. For example, reading
+//! `[a, z)` needs permission for the whole range even if it contains no keys, and a transaction needs
+//! permission for both branches. Otherwise, the decision would reveal data that the caller may not read.
 
 use std::sync::Arc;
 
@@ -16,8 +16,8 @@ use crate::command::{Command, DeleteRange, Keys, LeaseId, Put, Query, Step, Txn}
 use crate::lease::{LeaseCommand, Leases};
 
 impl Access {
-    /// Checks that the caller is a known user, and returns their name. Returns `None` for a caller who needs no name: the
-    /// server itself, or anyone while authentication is off.
+    /// Checks that the caller is a known user, and returns their name. Returns `None` for a caller who needs
+    /// no name: the server itself, or anyone while authentication is off.
     pub fn require_user(&self, caller: &Caller) -> Result<Option<&Arc<str>>, AuthError> {
         Ok(self.identify(caller)?.map(|user| &user.name))
     }
@@ -164,7 +164,8 @@ impl<'a> Rights<'a> {
 
     /// True if the user can access all of these keys. Several roles may each cover a part of a range.
     fn covers(self, operation: Operation, keys: &Keys) -> bool {
-        // etcd's decision for a reversed range is arbitrary, so denying it is the only way to never allow more than etcd.
+        // etcd's decision for a reversed range is arbitrary, so denying it is the only way to never allow
+        // more than etcd.
         if matches!(keys, Keys::Between(start, end) if end < start) {
             return false;
         }
@@ -183,8 +184,8 @@ impl<'a> Rights<'a> {
         }
     }
 
-    /// True if the user can access all keys of a lease. A lease may have many keys, so this skips from one permitted range
-    /// to the next.
+    /// True if the user can access all keys of a lease. A lease may have many keys, so this skips from one
+    /// permitted range to the next.
     fn covers_lease(self, operation: Operation, id: LeaseId, leases: &Leases) -> bool {
         let mut first_unchecked = &[][..];
         while let Some(key) = leases.first_key_from(id, first_unchecked) {

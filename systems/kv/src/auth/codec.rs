@@ -5,7 +5,8 @@
 //! 2, caller, kind, fields   a change to users, roles or tokens
 //! ```
 //!
-//! The first byte is the format version. An anonymous command is written in version 1, which all releases can read.
+//! The first byte is the format version. An anonymous command is written in version 1, which all releases can
+//! read.
 
 use bytes::{Buf as _, BufMut as _, Bytes};
 

@@ -94,8 +94,9 @@ impl StateMachine for AuthStore {
         if self.check(entry).is_err() {
             return u32::MAX;
         }
-        // A new member counts as level 0 until it starts. Every write has a caller once authentication is on, so adding a
-        // member would block all writes. An old release can't join by then anyway, because it can't read the state.
+        // A new member counts as level 0 until it starts. Every write has a caller once authentication is on,
+        // so adding a member would block all writes. An old release can't join by then anyway, because it
+        // can't read the state.
         if codec::has_caller(entry) && !self.has_reached_auth_level() { AUTH_LEVEL } else { 0 }
     }
 

@@ -1,15 +1,15 @@
 //! etcd's users, roles and key-range permissions, as part of the replicated state.
 //!
 //! A permission check must give the same result on every replica, and must respect every revocation that was
-//! acknowledged before the request started. So the node that receives a write doesn't decide whether it is allowed. It
-//! records the [`Caller`] in the log entry, and each replica checks the caller when it applies that entry. A read is
-//! checked against the same state that it reads from.
+//! acknowledged before the request started. So the node that receives a write doesn't decide whether it is
+//! allowed. It records the [`Caller`] in the log entry, and each replica checks the caller when it applies
+//! that entry. A read is checked against the same state that it reads from.
 //!
-//! [`AuthStore`] is the state machine. It consists of a [`Store`](crate::Store) and the [`Access`] rules. Until the first
-//! [`Change`] is applied, its log entries and snapshots are exactly those of a plain store.
+//! [`AuthStore`] is the state machine. It consists of a [`Store`](crate::Store) and the [`Access`] rules.
+//! Until the first [`Change`] is applied, its log entries and snapshots are exactly those of a plain store.
 //!
-//! This module never sees a password or a token, only their hashes. The server verifies passwords and generates tokens,
-//! because that is slow and needs randomness.
+//! This module never sees a password or a token, only their hashes. The server verifies passwords and
+//! generates tokens, because that is slow and needs randomness.
 
 mod access;
 mod authorize;

@@ -48,7 +48,8 @@ impl Permission {
     }
 }
 
-/// A change to the [`Access`](super::Access) rules. Where a variant names a user and a role, the user comes first.
+/// A change to the [`Access`](super::Access) rules. Where a variant names a user and a role, the user comes
+/// first.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub enum Change {
@@ -78,11 +79,13 @@ pub enum Change {
     Login(String, String, TokenDigest),
     /// Records that these tokens were used, which postpones their expiry.
     RenewTokens(Vec<TokenDigest>),
-    /// Ends the [tick](super::Access::token_tick) with this number, and removes the tokens that have been idle too long.
+    /// Ends the [tick](super::Access::token_tick) with this number, and removes the tokens that have been
+    /// idle too long.
     EndTick(u64),
 }
 
-/// The reason why a request was rejected. It had no effect. Clients match the texts that start with `etcdserver`.
+/// The reason why a request was rejected. It had no effect. Clients match the texts that start with
+/// `etcdserver`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum AuthError {

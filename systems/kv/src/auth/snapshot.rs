@@ -1,7 +1,7 @@
 //! The binary format of the access rules and of their replies in snapshots.
 //!
-//! The rules come before the store, in pieces that contain whole records. Releases without authentication don't know this
-//! kind of piece, so they reject the snapshot instead of serving its keys to everyone.
+//! The rules come before the store, in pieces that contain whole records. Releases without authentication
+//! don't know this kind of piece, so they reject the snapshot instead of serving its keys to everyone.
 
 use bytes::{Buf as _, BufMut as _, Bytes};
 
@@ -99,7 +99,8 @@ pub(super) fn load(access: &mut Access, piece: &[u8]) -> Result<(), Malformed> {
     Ok(())
 }
 
-// A reply of the store has a revision, and then 0 for an error or 1 for success. The other replies continue that list.
+// A reply of the store has a revision, and then 0 for an error or 1 for success. The other replies continue
+// that list.
 const REVISION_BYTES: usize = size_of::<i64>();
 const CHANGED: u8 = 2;
 const REJECTED: u8 = 3;

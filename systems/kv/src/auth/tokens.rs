@@ -1,11 +1,12 @@
 //! The tokens of logged-in clients.
 //!
-//! Tokens are replicated, so a client can log in on one member and use its token on all of them. Only a hash of each
-//! token is stored, which is useless to someone who reads a data directory or a backup.
+//! Tokens are replicated, so a client can log in on one member and use its token on all of them. Only a hash
+//! of each token is stored, which is useless to someone who reads a data directory or a backup.
 //!
-//! A token expires when it has been idle for its time to live (TTL). The state has no clock, so it counts *ticks*, which
-//! the leader ends [`TICKS_PER_TTL`] times per TTL. Reads don't go through the log, so the member that sees a token in use
-//! proposes to renew it, at most once per tick. With a TTL of 300 s, a token expires 300 to 330 s after its last use.
+//! A token expires when it has been idle for its time to live (TTL). The state has no clock, so it counts
+//! *ticks*, which the leader ends [`TICKS_PER_TTL`] times per TTL. Reads don't go through the log, so the
+//! member that sees a token in use proposes to renew it, at most once per tick. With a TTL of 300 s, a token
+//! expires 300 to 330 s after its last use.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -66,8 +67,8 @@ impl Tokens {
         }
     }
 
-    /// Removes the older half of the tokens of the user who has the most, so that a client that logs in in a loop can't
-    /// log out other users. Removing many at a time keeps this scan rare.
+    /// Removes the older half of the tokens of the user who has the most, so that a client that logs in in a
+    /// loop can't log out other users. Removing many at a time keeps this scan rare.
     fn evict(&mut self) {
         let mut by_user: BTreeMap<&str, Vec<(u64, Bytes)>> = BTreeMap::new();
         for (digest, token) in self.by_digest.iter() {

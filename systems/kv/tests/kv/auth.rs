@@ -37,7 +37,8 @@ fn is_valid(state: &AuthStore, token: u32) -> bool {
     state.access().require_user(&Caller::Token(u128::from(token).to_be_bytes())).is_ok()
 }
 
-/// Changes that turn authentication on. `app` is logged in with [`TOKEN`], and has two roles without permissions.
+/// Changes that turn authentication on. `app` is logged in with [`TOKEN`], and has two roles without
+/// permissions.
 fn setup() -> Vec<Change> {
     vec![
         Change::AddUser("root".into(), Some("hash".into())),

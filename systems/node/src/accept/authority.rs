@@ -1,8 +1,8 @@
 //! Replaces host names that the HTTP library would reject.
 //!
-//! Each HTTP/2 request names its host in `:authority`. etcd's clients send whatever they were given there: etcdctl 3.4 a
-//! whole URL, and the Go client 3.5.0 `#initially=[…]`. etcd ignores it. Our HTTP library resets the stream before our code
-//! sees the request, and that cannot be switched off.
+//! Each HTTP/2 request names its host in `:authority`. etcd's clients send whatever they were given there:
+//! etcdctl 3.4 a whole URL, and the Go client 3.5.0 `#initially=[…]`. etcd ignores it. Our HTTP library
+//! resets the stream before our code sees the request, and that cannot be switched off.
 //!
 //! The server never uses the host name, so this module overwrites an invalid name in the incoming bytes with
 //! the same number of letters. HPACK table sizes count decoded lengths (RFC 7541, section 4.1), so both

@@ -62,7 +62,8 @@ impl Accepted {
         (&mut self.stream, silence.end.as_mut())
     }
 
-    /// The common name in the client's certificate, if the client has presented a certificate from a trusted CA.
+    /// The common name in the client's certificate, if the client has presented a certificate from a trusted
+    /// CA.
     pub fn common_name(&self) -> Option<String> {
         self.stream.session.as_ref()?.common_name()
     }

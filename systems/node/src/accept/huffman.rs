@@ -2,7 +2,8 @@
 //!
 //! The code is canonical: the codes of one length are consecutive numbers, in the order of their symbols.
 
-/// The symbols of the codes with up to 13 bits, in the order of the codes. They include all that a host name may have.
+/// The symbols of the codes with up to 13 bits, in the order of the codes. They include all that a host name
+/// may have.
 const SYMBOLS: &[u8] =
     b"012aceiost %-./3456789=A_bdfghlmnpru:BCDEFGHIJKLMNOPQRSTUVWYjkqvwxyz&*,;XZ!\"()?'+|#>\0$@[]~";
 /// How many codes have 1, 2, 3 … bits.
@@ -12,7 +13,8 @@ const COUNTS: [usize; 30] =
 /// Decodes a string. Each symbol with a longer code becomes a zero byte.
 pub(super) fn decode(bytes: &[u8]) -> Vec<u8> {
     let mut text = Vec::new();
-    // The bits that were read of a symbol, their distance from the first code of that length, and the shorter codes.
+    // The bits that were read of a symbol, their distance from the first code of that length, and the shorter
+    // codes.
     let (mut length, mut distance, mut shorter) = (0, 0, 0);
     for bit in bytes.iter().flat_map(|byte| (0..8).rev().map(move |place| byte >> place & 1)) {
         distance = 2 * distance + usize::from(bit);

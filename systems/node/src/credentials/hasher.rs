@@ -1,7 +1,7 @@
 //! Hashes and verifies passwords off the event loop, one at a time.
 //!
-//! `KurrentDB`'s clients send their password with every call, so successful checks are cached. A cache entry is a salted
-//! digest of the password, the stored hash and the client's address:
+//! `KurrentDB`'s clients send their password with every call, so successful checks are cached. A cache entry
+//! is a salted digest of the password, the stored hash and the client's address:
 //!
 //! - Because it includes the stored hash, changing a password invalidates the entry.
 //! - Because it includes the address, a client elsewhere can't use the cache to test guesses quickly.

@@ -1,8 +1,8 @@
 //! Stores and verifies the passwords of users.
 //!
-//! Passwords are stored as bcrypt hashes, which is also the format that etcd's clients may send. A hash is slow on
-//! purpose, so a server never computes one on its event loop. It uses a [`PasswordHasher`], which also limits how much
-//! CPU time wrong passwords can consume.
+//! Passwords are stored as bcrypt hashes, which is also the format that etcd's clients may send. A hash is
+//! slow on purpose, so a server never computes one on its event loop. It uses a [`PasswordHasher`], which
+//! also limits how much CPU time wrong passwords can consume.
 //!
 //! Each server decides what a user may do. See [`Password`](crate::Password) for the secret between nodes.
 

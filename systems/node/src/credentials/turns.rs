@@ -1,7 +1,7 @@
 //! Lets clients take turns at hashing, so that one client's attempts can't lock the others out.
 //!
-//! A request first waits behind the other requests from its own address, and then behind at most one request from each
-//! other address. Both queues are bounded.
+//! A request first waits behind the other requests from its own address, and then behind at most one request
+//! from each other address. Both queues are bounded.
 
 use std::collections::HashMap;
 use std::net::IpAddr;

@@ -1,4 +1,5 @@
-//! The main loop of the `cluster` command: polls the nodes, executes one action at a time, and updates the view.
+//! The main loop of the `cluster` command: polls the nodes, executes one action at a time, and updates the
+//! view.
 
 use std::future::pending;
 use std::io;
@@ -17,8 +18,8 @@ use super::supervisor::{Changed, PendingChange, Supervisor};
 use super::view::View;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
-/// The timeout of the startup and of `wait`. It is longer than the 30 s that the cache waits before it takes over a shard by
-/// force.
+/// The timeout of the startup and of `wait`. It is longer than the 30 s that the cache waits before it takes
+/// over a shard by force.
 const WAIT_TIMEOUT: Duration = Duration::from_mins(1);
 
 /// The signals that stop the cluster. SIGHUP arrives when the terminal is closed.

@@ -1,7 +1,7 @@
 //! The members of a local cluster, their ports, and the directory that holds their data.
 //!
-//! The directory has a subdirectory and a log file for each node. `cluster.json` lists the members, so that the
-//! next run can start them at the addresses that their Raft logs contain.
+//! The directory has a subdirectory and a log file for each node. `cluster.json` lists the members, so that
+//! the next run can start them at the addresses that their Raft logs contain.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File, TryLockError};
@@ -48,7 +48,8 @@ pub(super) struct Layout {
     directory: PathBuf,
     first_port: u16,
     ports: BTreeMap<u32, Vec<Port>>,
-    /// The next node to add. It keeps its ports if adding fails, because the cluster may have added it anyway.
+    /// The next node to add. It keeps its ports if adding fails, because the cluster may have added it
+    /// anyway.
     candidate: Option<Node>,
     lock: File,
     temporary: Option<TempDir>,

@@ -1,11 +1,11 @@
 //! The `cluster` command of all three servers: runs a cluster on this machine, and lets the user break it.
 //!
-//! The command starts the current program once for each node, and polls the nodes through their client ports, as
-//! any other client would. In a terminal it draws a live table. Otherwise it logs each change, for scripts. In both
-//! cases it reads actions such as `kill n2` from standard input.
+//! The command starts the current program once for each node, and polls the nodes through their client ports,
+//! as any other client would. In a terminal it draws a live table. Otherwise it logs each change, for
+//! scripts. In both cases it reads actions such as `kill n2` from standard input.
 //!
-//! A server only supplies its flags and client commands, through [`Server`]. The nodes listen on loopback, and they
-//! don't outlive the command, even if it is killed with SIGKILL.
+//! A server only supplies its flags and client commands, through [`Server`]. The nodes listen on loopback,
+//! and they don't outlive the command, even if it is killed with SIGKILL.
 //!
 //! Network faults and checking are out of scope. That is what `harness run` is for.
 
@@ -38,8 +38,8 @@ use crate::table::escape;
 /// More nodes would only compete for this machine's CPUs.
 const MAX_NODES: u8 = 9;
 
-/// Flags that would change a node's identity or addresses, or lock this command out. An entry that ends in a dash is
-/// a prefix.
+/// Flags that would change a node's identity or addresses, or lock this command out. An entry that ends in a
+/// dash is a prefix.
 const RESERVED_FLAGS: &str = "name data-dir port bind config-file etcd-env requirepass aclfile user include listen- advertise- \
     initial- cluster-announce- peer- tls- cert-file certificate-file sentinel sentinel-";
 

@@ -16,10 +16,11 @@ const MAX_ATTEMPTS: usize = 1000;
 #[derive(Debug)]
 pub(super) struct Port {
     pub(super) number: u16,
-    /// Bound but not listening. The kernel then doesn't use the port for outgoing connections, and a node can still
-    /// bind it, because both sockets set `SO_REUSEADDR`.
+    /// Bound but not listening. The kernel then doesn't use the port for outgoing connections, and a node can
+    /// still bind it, because both sockets set `SO_REUSEADDR`.
     _socket: Socket,
-    /// For the same reason, `_socket` doesn't keep another `cluster` command away. An abstract Unix socket does.
+    /// For the same reason, `_socket` doesn't keep another `cluster` command away. An abstract Unix socket
+    /// does.
     _lock: UnixDatagram,
 }
 

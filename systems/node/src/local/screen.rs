@@ -39,7 +39,8 @@ impl Size {
         }
     }
 
-    /// The number of rows that these lines take. The terminal wraps long lines, so that a copied command stays one line.
+    /// The number of rows that these lines take. The terminal wraps long lines, so that a copied command
+    /// stays one line.
     pub(super) fn rows_for(self, lines: &[String]) -> usize {
         lines.iter().map(|line| line.width().div_ceil(self.columns).max(1)).sum()
     }
@@ -77,7 +78,8 @@ impl Screen {
         if lines == self.drawn {
             return Ok(());
         }
-        // Redrawing a line would clear the user's selection in it, so the unchanged lines at the top are skipped.
+        // Redrawing a line would clear the user's selection in it, so the unchanged lines at the top are
+        // skipped.
         let unchanged = lines.iter().zip(&self.drawn).take_while(|(new, old)| new == old).count();
         let first = unchanged.min(lines.len().saturating_sub(1));
         let row = size.rows_for(&lines[..first]) + 1;

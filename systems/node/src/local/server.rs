@@ -50,8 +50,8 @@ pub trait Server {
         &["ROLE", "TERM", "COMMIT"]
     }
 
-    /// Asks a node for its state, with a timeout. Returns `None` if the node doesn't respond. `running` has the client
-    /// addresses of all nodes that are neither down nor paused.
+    /// Asks a node for its state, with a timeout. Returns `None` if the node doesn't respond. `running` has
+    /// the client addresses of all nodes that are neither down nor paused.
     fn observe(
         &self,
         node: &Node,
@@ -92,7 +92,8 @@ pub trait Server {
         Box::pin(async move { Ok(connect(&via, login).await?.add_member(peer_url).await?) })
     }
 
-    /// Removes `node` from the cluster, through the node `via`. The removed node exits when it is no longer needed.
+    /// Removes `node` from the cluster, through the node `via`. The removed node exits when it is no longer
+    /// needed.
     fn remove(&self, via: &Node, node: &Node) -> Change {
         let via = via.clone();
         let peer_url = node.peer_url();
@@ -146,8 +147,8 @@ pub struct Clients {
     pub addresses: String,
     /// The [extra addresses](Node::extra_address) of all nodes, separated by commas.
     pub extra_addresses: String,
-    /// An address for clients that take only one. If possible, its node is running and is not the primary, so the
-    /// address still works after `kill`.
+    /// An address for clients that take only one. If possible, its node is running and is not the primary, so
+    /// the address still works after `kill`.
     pub running: SocketAddr,
     /// The command that starts this program from any directory, quoted for a shell.
     pub program: String,
@@ -159,9 +160,11 @@ pub struct Clients {
 pub struct Observation {
     /// The node's values for [`Server::columns`].
     pub cells: Vec<String>,
-    /// A phrase such as "is a follower", which is logged after the node's name when it changes, unless it is empty.
+    /// A phrase such as "is a follower", which is logged after the node's name when it changes, unless it is
+    /// empty.
     pub summary: String,
-    /// A sentence about the whole cluster, which is logged when the cluster becomes ready and the sentence has changed.
+    /// A sentence about the whole cluster, which is logged when the cluster becomes ready and the sentence
+    /// has changed.
     pub note: String,
     /// The node's Raft term.
     pub term: u64,

@@ -1,7 +1,8 @@
 //! Direct requests ("questions") between servers, for information that is not in the log.
 //!
-//! A question is a unary gRPC call of `/cluster.peer.v1.Questions/TOPIC`. Request and response are opaque bytes, each
-//! in a `google.protobuf.BytesValue`. The call shares the connection of the link, so it takes the same route.
+//! A question is a unary gRPC call of `/cluster.peer.v1.Questions/TOPIC`. Request and response are opaque
+//! bytes, each in a `google.protobuf.BytesValue`. The call shares the connection of the link, so it takes the
+//! same route.
 
 use std::convert::Infallible;
 use std::sync::Arc;

@@ -5,8 +5,8 @@ use base64::engine::general_purpose::STANDARD;
 use tonic::Request;
 use tonic::metadata::AsciiMetadataValue;
 
-/// A user name and a password, sent with each call as HTTP Basic credentials. Unlike a token, they can be checked by a
-/// node that has no quorum. `Debug` doesn't show them.
+/// A user name and a password, sent with each call as HTTP Basic credentials. Unlike a token, they can be
+/// checked by a node that has no quorum. `Debug` doesn't show them.
 #[derive(Clone)]
 pub struct BasicLogin(AsciiMetadataValue);
 

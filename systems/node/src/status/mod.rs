@@ -1,7 +1,7 @@
 //! The `status` command of `raft-node` and `event-store`: one row for each member of a cluster.
 //!
-//! The first node that responds provides the member list, and then every member reports on itself. No step needs a
-//! quorum, so the command also works when the cluster is down, which is when operators need it most.
+//! The first node that responds provides the member list, and then every member reports on itself. No step
+//! needs a quorum, so the command also works when the cluster is down, which is when operators need it most.
 
 mod login;
 pub(crate) mod remote;
@@ -58,7 +58,8 @@ impl ClusterStatus {
 
         let first_id = first.header.map(|header| header.member_id);
         let query = async |member: pb::Member| {
-            // The user may have reached the first node through a tunnel, and its advertised address may not work here.
+            // The user may have reached the first node through a tunnel, and its advertised address may not
+            // work here.
             let status = if first_id == Some(member.id) {
                 Ok(first.clone())
             } else {

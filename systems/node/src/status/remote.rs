@@ -152,7 +152,8 @@ impl Remote {
 }
 
 fn is_denial(status: &Status) -> bool {
-    // etcd's API reports missing credentials and a wrong password as invalid arguments, so only the text identifies them.
+    // etcd's API reports missing credentials and a wrong password as invalid arguments, so only the text
+    // identifies them.
     const LOGIN_ERRORS: [&str; 2] = ["etcdserver: user name is empty", "etcdserver: authentication failed"];
     matches!(status.code(), Code::Unauthenticated | Code::PermissionDenied)
         || LOGIN_ERRORS.iter().any(|error| status.message().starts_with(error))

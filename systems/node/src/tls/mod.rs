@@ -1,6 +1,7 @@
 //! TLS with client certificates, for every port of every server.
 //!
-//! A server translates its flags into [`Settings`], and loads them as a [`Tls`]. TLS is then a property of the byte
+//! A server translates its flags into [`Settings`], and loads them as a [`Tls`]. TLS is then a property of
+//! the byte
 //! [`Stream`]: a listener hands out a connection only after its handshake ([`Accept::with_tls`](crate::Accept::with_tls)),
 //! so application protocols never see a rejected client.
 //!

@@ -29,7 +29,8 @@ pub struct Settings {
     pub revoked: Option<File>,
     /// Who may connect.
     pub callers: Callers,
-    /// If there are any, a caller's certificate must have one of these common names. `*.` stands for one label.
+    /// If there are any, a caller's certificate must have one of these common names. `*.` stands for one
+    /// label.
     pub common_names: Vec<String>,
     /// If there are any, a caller's certificate must be valid for one of these hosts.
     pub host_names: Vec<String>,

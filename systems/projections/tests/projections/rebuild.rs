@@ -28,7 +28,8 @@ impl Node {
         self.append("orders", events);
     }
 
-    /// Stores a state that is wrong but looks valid, because it has seen the last order twice, and restarts from it.
+    /// Stores a state that is wrong but looks valid, because it has seen the last order twice, and restarts
+    /// from it.
     fn plant_wrong_state(&mut self) {
         let mut fold = self.fold().clone();
         let mut extra = self.store.view().event(fold.position()).unwrap();

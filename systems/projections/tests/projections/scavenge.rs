@@ -1,4 +1,5 @@
-//! After a scavenge, a projection is rebuilt without the erased events, and its output continues exactly once.
+//! After a scavenge, a projection is rebuilt without the erased events, and its output continues exactly
+//! once.
 
 use std::collections::BTreeMap;
 

@@ -63,7 +63,8 @@ impl Authenticator {
         std::mem::take(&mut *used).into_iter().collect()
     }
 
-    /// Replaces a token with its user. A call that waits, such as a watch, then survives the expiry of its token.
+    /// Replaces a token with its user. A call that waits, such as a watch, then survives the expiry of its
+    /// token.
     pub(crate) fn resolve(&self, caller: &Caller) -> Caller {
         match self.access().require_user(caller) {
             Ok(Some(name)) => Caller::User(name.clone()),

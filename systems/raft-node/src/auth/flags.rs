@@ -1,4 +1,5 @@
-//! The flags for authentication. Users and roles aren't flags: they are replicated, and managed with `etcdctl`.
+//! The flags for authentication. Users and roles aren't flags: they are replicated, and managed with
+//! `etcdctl`.
 
 use std::path::PathBuf;
 use std::time::Duration;

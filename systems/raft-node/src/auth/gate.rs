@@ -1,10 +1,10 @@
 //! The layer that applies each method's [`Rule`], and tells the services who the caller is.
 //!
-//! It wraps both the gRPC library's router and the [direct path](crate::direct), and the JSON gateway calls through it. So
-//! no request reaches a service without passing it.
+//! It wraps both the gRPC library's router and the [direct path](crate::direct), and the JSON gateway calls
+//! through it. So no request reaches a service without passing it.
 //!
-//! A client can send a request's headers, and hold back its body until after a revocation. The gate therefore checks an
-//! admin's call again at the end of its body, which is when the service starts.
+//! A client can send a request's headers, and hold back its body until after a revocation. The gate therefore
+//! checks an admin's call again at the end of its body, which is when the service starts.
 
 use std::convert::Infallible;
 use std::net::IpAddr;
@@ -95,7 +95,8 @@ impl<S: Service<Request, Response = Response, Error = Infallible>> Gate<S> {
         request.extensions_mut().insert(caller.clone());
         let Ok(response) = services.oneshot(request).await;
 
-        // A linearizable `MemberList` has made this node catch up, so the caller may have turned out to be revoked.
+        // A linearizable `MemberList` has made this node catch up, so the caller may have turned out to be
+        // revoked.
         if rule == Rule::Monitor {
             rule.check(&api.auth().access(), &caller).map_err(auth_error)?;
         }

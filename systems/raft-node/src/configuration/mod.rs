@@ -1,8 +1,8 @@
-//! Reads a configuration that was written for etcd: its flags, its `ETCD_*` variables and its YAML file, in this order of
-//! precedence.
+//! Reads a configuration that was written for etcd: its flags, its `ETCD_*` variables and its YAML file, in
+//! this order of precedence.
 //!
-//! A setting is honoured if this server has the flag of its name. Any other gets a warning, unless the node would then be
-//! less durable or less protected than the setting promises.
+//! A setting is honoured if this server has the flag of its name. Any other gets a warning, unless the node
+//! would then be less durable or less protected than the setting promises.
 
 mod file;
 mod unsupported;
@@ -121,8 +121,8 @@ fn setting_of_variable((name, value): (OsString, OsString)) -> Option<Setting> {
     Some(Setting { name, value: value.to_string_lossy().into_owned(), origin, source: Source::Variable })
 }
 
-/// Rejects a file that moves the node away from its data. Release 0.1.4 and earlier ones ignored keys with capital
-/// letters, such as `Data-Dir` or `Name`, and kept the data in the default directory instead.
+/// Rejects a file that moves the node away from its data. Release 0.1.4 and earlier ones ignored keys with
+/// capital letters, such as `Data-Dir` or `Name`, and kept the data in the default directory instead.
 fn protect_existing_data(settings: &[Setting], matches: &ArgMatches) -> Result<(), String> {
     let was_ignored = |setting: &Setting| setting.source == Source::File && setting.origin != setting.name;
     let old = data_dir(matches, settings.iter().filter(|setting| !was_ignored(setting)));
@@ -161,7 +161,8 @@ fn data_dir<'a>(matches: &ArgMatches, settings: impl Iterator<Item = &'a Setting
     PathBuf::from(directory)
 }
 
-/// Lengthens the default election timeout if the heartbeat interval needs it, as etcd's default of 100 ms does.
+/// Lengthens the default election timeout if the heartbeat interval needs it, as etcd's default of 100 ms
+/// does.
 pub(crate) fn fit_election_timeout(args: &mut Args, matches: &ArgMatches) {
     let is_default = matches.value_source("election_timeout") == Some(ValueSource::DefaultValue);
     let minimum = MIN_HEARTBEATS * args.heartbeat_interval;
@@ -197,8 +198,8 @@ fn take_unsupported(arguments: &mut Vec<OsString>) -> Vec<Setting> {
     settings
 }
 
-/// Where etcd listens at several addresses and this server at one, chooses the first that other hosts can reach. Returns
-/// the warnings.
+/// Where etcd listens at several addresses and this server at one, chooses the first that other hosts can
+/// reach. Returns the warnings.
 pub(crate) fn choose_addresses(args: &mut Args) -> Vec<String> {
     let peers = ("listen-peer-urls", Some(&mut args.listen_peer_urls));
     let metrics = ("listen-metrics-urls", args.listen_metrics_urls.as_mut());

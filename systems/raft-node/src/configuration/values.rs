@@ -41,7 +41,8 @@ fn log_level(value: &str) -> Option<String> {
     }
 }
 
-/// Parses the booleans of YAML 1.1, which etcd's file uses, and those of Go, which its flags and variables use.
+/// Parses the booleans of YAML 1.1, which etcd's file uses, and those of Go, which its flags and variables
+/// use.
 fn boolean(value: &str) -> Option<bool> {
     match value.to_ascii_lowercase().as_str() {
         "true" | "t" | "yes" | "y" | "on" | "1" => Some(true),

@@ -11,8 +11,8 @@ use yaml_rust2::scanner::{ScanError, TScalarStyle};
 
 /// etcd's settings are nested three levels deep at most.
 const MAX_DEPTH: usize = 32;
-/// The maximum size of a document after its aliases are expanded: the bytes of its strings, plus `VALUE_COST` for
-/// each value.
+/// The maximum size of a document after its aliases are expanded: the bytes of its strings, plus `VALUE_COST`
+/// for each value.
 const MAX_SIZE: usize = 4 << 20;
 const VALUE_COST: usize = 32;
 

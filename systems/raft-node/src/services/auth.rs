@@ -31,8 +31,8 @@ impl Api {
 
     /// Changes the users or roles.
     pub(crate) async fn change_access(&self, caller: &Caller, change: &Change) -> ChangeResult {
-        // Try the change on a copy first. Older releases can't read these log entries, so a command that has no effect,
-        // such as `auth disable` in a cluster without users, must not write one.
+        // Try the change on a copy first. Older releases can't read these log entries, so a command that has
+        // no effect, such as `auth disable` in a cluster without users, must not write one.
         let mut copy = self.latest_access().await?;
         let revision = copy.revision();
         copy.apply(caller, change).map_err(auth_error)?;
@@ -123,8 +123,8 @@ impl Auth for Api {
         let address = Unsent::of(request.extensions()).client.address;
         let AuthenticateRequest { name, password } = request.into_inner();
 
-        // A client with a password always logs in first, and continues without a token only after this error. It must
-        // get that error from a node without a quorum too.
+        // A client with a password always logs in first, and continues without a token only after this error.
+        // It must get that error from a node without a quorum too.
         let caught_up = self.catch_up().await;
         if !self.auth().is_enabled() {
             credentials::warn_ignored_password();

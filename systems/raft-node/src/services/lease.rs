@@ -140,8 +140,9 @@ impl lease_server::Lease for Services {
     ) -> Result<Response<Self::LeaseKeepAliveStream>, Status> {
         let ((metadata, extensions, requests), services) = (request.into_parts(), self.clone());
         let caller = auth::caller(&extensions);
-        // Like a watch, the stream outlives its token. Otherwise, a new password would release the locks of clients that are
-        // still using them. Each renewal is still checked against the user's current permissions.
+        // Like a watch, the stream outlives its token. Otherwise, a new password would release the locks of
+        // clients that are still using them. Each renewal is still checked against the user's current
+        // permissions.
         let user = self.api.auth().resolve(&caller);
         let renewals = requests.map_ok(move |request| {
             // The gate sees only the start of the stream, but each renewal counts as a use of the token.

@@ -1,4 +1,5 @@
-//! etcd's `Maintenance` service: status, alarms, defragmentation, hashes, snapshots and the transfer of leadership.
+//! etcd's `Maintenance` service: status, alarms, defragmentation, hashes, snapshots and the transfer of
+//! leadership.
 
 use std::pin::Pin;
 

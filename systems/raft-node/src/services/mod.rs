@@ -52,8 +52,8 @@ impl Services {
         self.watches.open(self.api.handle().clone())
     }
 
-    /// Repeats an attempt for up to `timeout` while there is no leader, or the node is overloaded. The attempt must be safe
-    /// to repeat.
+    /// Repeats an attempt for up to `timeout` while there is no leader, or the node is overloaded. The
+    /// attempt must be safe to repeat.
     async fn retry<T, F>(&self, timeout: Duration, attempt: impl Fn() -> F) -> Result<T, Status>
     where
         F: Future<Output = Result<T, Status>>,

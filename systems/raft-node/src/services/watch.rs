@@ -1,7 +1,7 @@
 //! etcd's `Watch` service, which exposes [watches](kv::watch) over a gRPC stream.
 //!
-//! A watch needs read permission for its keys. etcd checks that only when the watch is created. Here it is checked again
-//! before events are sent, so a revocation also ends the watches that are already open.
+//! A watch needs read permission for its keys. etcd checks that only when the watch is created. Here it is
+//! checked again before events are sent, so a revocation also ends the watches that are already open.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -163,7 +163,8 @@ impl Session {
         false
     }
 
-    /// The response that cancels a watch for lack of permission. Clients match the reason, so it has etcd's format.
+    /// The response that cancels a watch for lack of permission. Clients match the reason, so it has etcd's
+    /// format.
     fn denial(&self, id: WatchId, error: &Status) -> pb::WatchResponse {
         let cancel_reason = format!("rpc error: code = {:?} desc = {}", error.code(), error.message());
         pb::WatchResponse { canceled: true, cancel_reason, ..self.response(id, self.api.revision()) }

@@ -1,7 +1,7 @@
 //! Runs nodes as processes in temporary directories.
 //!
-//! On a busy machine a leader can be deposed at any time, and calls then fail. A test either repeats its calls, or uses
-//! [`Cluster::steady`].
+//! On a busy machine a leader can be deposed at any time, and calls then fail. A test either repeats its
+//! calls, or uses [`Cluster::steady`].
 
 use std::ffi::OsString;
 use std::fs::File;
@@ -56,7 +56,8 @@ impl Node {
             ("--listen-peer-urls", peer_url.clone()),
             ("--listen-metrics-urls", url(&metrics)),
             ("--data-dir", data.display().to_string()),
-            // Tests run in parallel on small machines, where a shorter timeout would cause one election after the other.
+            // Tests run in parallel on small machines, where a shorter timeout would cause one election after
+            // the other.
             ("--election-timeout", "1000".to_owned()),
         ];
         let flags = flags.into_iter().flat_map(|(flag, value)| [flag.to_owned(), value]).collect();

@@ -92,7 +92,8 @@ async fn available(endpoints: &str) -> (Value, String) {
     let query = || async {
         let output = Some(status(endpoints, &["--json"])).filter(|output| output.status.success())?;
         let status: Value = serde_json::from_slice(&output.stdout).unwrap();
-        // A member's name and URL are entries of the log. A node that has just started may not have applied them yet.
+        // A member's name and URL are entries of the log. A node that has just started may not have applied
+        // them yet.
         let members = status["members"].as_array().unwrap();
         let leader = members.iter().find(|member| member["name"] == status["leader"])?;
         let url = leader["client_urls"][0].as_str()?.to_owned();

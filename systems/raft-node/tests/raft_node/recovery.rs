@@ -44,7 +44,8 @@ async fn node_behind_compacted_log_catches_up_by_snapshot() {
             put_at_last(&cluster.nodes[0], "away", "2").await;
         }
     }
-    // The leader may still have those entries in its send queue, and the node could catch up from them instead.
+    // The leader may still have those entries in its send queue, and the node could catch up from them
+    // instead.
     for node in &mut cluster.nodes[..2] {
         node.kill().await;
         node.start();

@@ -32,8 +32,8 @@
 //! | `hurry N MS` | advances the clock of N alone: it runs fast |
 //! | `log N` | shows N's log |
 //!
-//! The options of `cluster`: `append=BYTES`, `window=MESSAGES`, `tail=ENTRIES`, `lease=DRIFT`, `disks=slow` and
-//! `bugs=a,b`; [`Shape`] explains them.
+//! The options of `cluster`: `append=BYTES`, `window=MESSAGES`, `tail=ENTRIES`, `lease=DRIFT`, `disks=slow`
+//! and `bugs=a,b`; [`Shape`] explains them.
 //!
 //! [`play`] runs a script in a [`Cluster`]. [`export`] turns the recorded inputs of a longer run into a
 //! minimal script.

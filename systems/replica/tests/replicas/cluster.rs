@@ -323,7 +323,8 @@ impl Cluster {
         timers.map(|(timer, at)| (*at, *timer)).min()
     }
 
-    /// Settles, and lets the next timer expire; if there is none before `end`, advances to `end` and returns false.
+    /// Settles, and lets the next timer expire; if there is none before `end`, advances to `end` and returns
+    /// false.
     pub(crate) fn run_timer(&mut self, end: Mono) -> bool {
         self.settle();
         let due = NODES.into_iter().filter_map(|id| Some((self.next_timer(id)?.0, id))).min();

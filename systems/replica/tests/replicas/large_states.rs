@@ -1,4 +1,5 @@
-//! States of many megabytes, on links with latency and limited bandwidth. Time is simulated, so the counts are exact.
+//! States of many megabytes, on links with latency and limited bandwidth. Time is simulated, so the counts
+//! are exact.
 
 use std::time::Duration;
 
@@ -39,8 +40,8 @@ struct Transfer {
     max_in_flight: usize,
 }
 
-/// Runs until N3 has caught up. `link` gets each piece and the time in milliseconds, and returns the times at which copies of
-/// the piece arrive. All other messages arrive immediately.
+/// Runs until N3 has caught up. `link` gets each piece and the time in milliseconds, and returns the times at
+/// which copies of the piece arrive. All other messages arrive immediately.
 fn transfer(cluster: &mut Cluster, mut link: impl FnMut(u64, &mut Message) -> Vec<u64>) -> Transfer {
     let mut transfer = Transfer::default();
     let mut in_flight = Vec::new();

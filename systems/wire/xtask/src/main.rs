@@ -53,7 +53,8 @@ fn generate(proto: &Path) -> Result<BTreeMap<String, String>> {
         .remove("event_store.client.persistent_subscriptions.rs");
     files.insert("event_store.client.groups.rs".to_owned(), groups.context("groups.proto has that package")?);
 
-    // etcd's clients call this service in the package `etcdserverpb`, which already has a released `Auth` service.
+    // etcd's clients call this service in the package `etcdserverpb`, which already has a released `Auth`
+    // service.
     let server_only = configure().build_client(false);
     let mut auth_files = compile(server_only, proto, &["auth.proto"])?;
     let auth = auth_files.remove("authpb.rs").context("auth.proto has that package")?;

@@ -1,6 +1,7 @@
 //! Rewrites the unary calls in tonic's output, so that they use the shared implementation in `wire::unary`.
 //!
-//! tonic has no option for this, so the rewrite works on the formatted code. It fails if that code has changed shape.
+//! tonic has no option for this, so the rewrite works on the formatted code. It fails if that code has
+//! changed shape.
 
 use anyhow::{Context, Result, ensure};
 

@@ -94,8 +94,8 @@ fn defects_on_different_keys_are_both_reported() {
     }
 }
 
-/// Returns the kinds of anomaly, with all missed writes as one. `None` if that is unclear, because reads of a register
-/// that only disagree on the order of writes count as missed writes.
+/// Returns the kinds of anomaly, with all missed writes as one. `None` if that is unclear, because reads of a
+/// register that only disagree on the order of writes count as missed writes.
 fn symptoms(diagnosis: &Diagnosis) -> Option<Vec<String>> {
     let synopsis = diagnosis.synopsis();
     if diagnosis.anomaly().is_none() {

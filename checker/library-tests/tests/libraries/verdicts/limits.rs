@@ -47,8 +47,8 @@ impl Script {
     }
 }
 
-/// Forty concurrent writes, two of each value, and then a contradiction that only a search can find. To get there, the
-/// search must try all subsets of the writes.
+/// Forty concurrent writes, two of each value, and then a contradiction that only a search can find. To get
+/// there, the search must try all subsets of the writes.
 fn hard(script: &mut Script) {
     for process in 0..40 {
         script.ask(process, "hard", Op::Write(process / 2));

@@ -37,8 +37,8 @@ impl Proof {
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Written {
     Initially,
-    /// The writes of that value began from the line `first` to the line `last`, and had all taken effect by the line `by`.
-    /// `first` is `None` if the register also began with that value.
+    /// The writes of that value began from the line `first` to the line `last`, and had all taken effect by
+    /// the line `by`. `first` is `None` if the register also began with that value.
     Between {
         first: Option<u64>,
         last: u64,
@@ -58,8 +58,8 @@ impl Written {
         }
     }
 
-    /// True if this value was only ever written after the `older` one, and before the line `before`. If it was also
-    /// written earlier, a register that shows it may just have lost even more writes.
+    /// True if this value was only ever written after the `older` one, and before the line `before`. If it
+    /// was also written earlier, a register that shows it may just have lost even more writes.
     fn is_between(self, older: Written, before: u64) -> bool {
         let Written::Between { first: Some(first), by, .. } = self else { return false };
         match older {
@@ -178,7 +178,8 @@ impl KeyHistory<'_> {
         let Written::Between { by: proven, .. } = shown else { return None };
         let later = last.first_read_after(read.ended);
 
-        // The read is stale if the last value was read both before and after it, when both writes had taken effect.
+        // The read is stale if the last value was read both before and after it, when both writes had taken
+        // effect.
         if let Some(earlier) = last.first_read_after(proven).filter(|earlier| earlier.ended < read.invoked) {
             let has_one_write =
                 matches!(last.value, Written::Between { first, last, .. } if first == Some(last));
@@ -193,7 +194,8 @@ impl KeyHistory<'_> {
         }
 
         // Otherwise this read alone is legal, and only a later read contradicts it.
-        // Several writes may have the value. The one that was proven last is certain to overlap the last write.
+        // Several writes may have the value. The one that was proven last is certain to overlap the last
+        // write.
         let rival = proven_writes.binary_search_by_key(&proven, |(_, proof)| proof.line).ok()?;
         Some(self.disputed(&self.writes[proven_writes[rival].0], read, later?))
     }
@@ -296,7 +298,8 @@ impl KeyHistory<'_> {
         for (position, read) in reads.all.iter().enumerate() {
             let due = &proven[..proven.partition_point(|(_, proof)| proof.line < read.invoked)];
             let mut missing = due.iter().filter(|(add, _)| !shows(position, *add));
-            // A read may miss thousands of elements. The oldest is the most likely to be lost, the newest to be late.
+            // A read may miss thousands of elements. The oldest is the most likely to be lost, the newest to
+            // be late.
             for &(add, proof) in [missing.next(), missing.next_back()].into_iter().flatten() {
                 let is_added_again = repeated_until[add] > read.invoked;
                 let sight = |other: usize| match (shows(other, add), is_added_again) {
@@ -318,8 +321,8 @@ impl KeyHistory<'_> {
         of_proof.find(|add| add.value == first.value).unwrap_or(first)
     }
 
-    /// A read of a counter misses a write if its sum is below that of the acknowledged adds. The sum doesn't say which
-    /// add is missing, so the latest one stands for all.
+    /// A read of a counter misses a write if its sum is below that of the acknowledged adds. The sum doesn't
+    /// say which add is missing, so the latest one stands for all.
     fn counter_misses(&self, contents: Contents<'_>) -> Vec<Miss> {
         // A negative add could explain a low sum.
         let amounts: Option<Vec<u64>> = self.writes.iter().map(|write| write.value.as_u64()).collect();

@@ -1,20 +1,22 @@
 //! Finds every read that misses a write, and determines whether that write was lost.
 //!
-//! A read *misses* a write that had taken effect before the read began: it was acknowledged, or another read had shown
-//! it. The miss alone doesn't say whether the write was lost or the read was stale. The rest of the history decides:
+//! A read *misses* a write that had taken effect before the read began: it was acknowledged, or another read
+//! had shown it. The miss alone doesn't say whether the write was lost or the read was stale. The rest of the
+//! history decides:
 //!
 //! - The write is *lost* if the [final reads](final_reads_start) miss it at every node that they ask.
-//! - It *survived* if a later read or compare-and-set shows it. An earlier read proves nothing, because the write may
-//!   have been lost since. In a split brain, the losing side keeps showing writes
-//!   that are about to be discarded. So if the node that missed the write was accepting writes during a fault, a later
-//!   read counts only if it went to that same node.
+//! - It *survived* if a later read or compare-and-set shows it. An earlier read proves nothing, because the
+//!   write may have been lost since. In a split brain, the losing side keeps showing writes that are about to
+//!   be discarded. So if the node that missed the write was accepting writes during a fault, a later read
+//!   counts only if it went to that same node.
 //! - Otherwise its fate is unknown.
 //!
-//! Two concurrent writes to a register may take effect in either order. If one read returns the first and a later read
-//! returns the second, then either the earlier read was stale or the first write was lost. The history can't tell.
+//! Two concurrent writes to a register may take effect in either order. If one read returns the first and a
+//! later read returns the second, then either the earlier read was stale or the first write was lost. The
+//! history can't tell.
 //!
-//! This module groups the ops by key and decides the fate. `data_types` knows what a read of a register, collection or
-//! counter shows. Ops are recognized by their JSON fields, so imported histories work too.
+//! This module groups the ops by key and decides the fate. `data_types` knows what a read of a register,
+//! collection or counter shows. Ops are recognized by their JSON fields, so imported histories work too.
 
 mod data_types;
 
@@ -54,8 +56,8 @@ pub(super) enum Fate {
     Overwritten,
     /// A final read shows it, but that read didn't come after the miss.
     ShownEarlier,
-    /// Reads disagree on the order of this write and a concurrent one. The write may have been lost, but the read that
-    /// showed it may also have been stale.
+    /// Reads disagree on the order of this write and a concurrent one. The write may have been lost, but the
+    /// read that showed it may also have been stale.
     Disputed {
         spans_fault: bool,
     },
@@ -70,7 +72,8 @@ struct Read {
     invoked: u64,
     ended: u64,
     node: Option<NodeId>,
-    /// True for a successful compare-and-set. It can show that a write survived, but its errors are not missed writes.
+    /// True for a successful compare-and-set. It can show that a write survived, but its errors are not
+    /// missed writes.
     is_cas: bool,
 }
 
@@ -120,7 +123,8 @@ pub(super) fn find<O: Operation>(history: &History<O, O::Ret>, initial: &Value) 
     misses
 }
 
-/// The ops that read or change each key. Keys with a write that we don't understand, such as a removal, are left out.
+/// The ops that read or change each key. Keys with a write that we don't understand, such as a removal, are
+/// left out.
 fn ops_by_place<O: Operation>(history: &History<O, O::Ret>) -> FxHashMap<Place, Vec<usize>> {
     let mut by_place: FxHashMap<Place, Vec<usize>> = FxHashMap::default();
     let mut opaque_keys = FxHashSet::default();
@@ -227,7 +231,8 @@ impl KeyHistory<'_> {
         Reads { all, finals }
     }
 
-    /// Describes the miss of `write` by the read at `position`. `sight` says what any other read shows of that write.
+    /// Describes the miss of `write` by the read at `position`. `sight` says what any other read shows of
+    /// that write.
     fn miss(
         &self,
         reads: &Reads,
@@ -284,7 +289,8 @@ impl KeyHistory<'_> {
         candidates.find(|&other| reads.all[other].invoked > read.ended && sight(other) == Sight::Shows)
     }
 
-    /// Describes a `write` that the read `showing` returned, although the `later` read returned a concurrent write.
+    /// Describes a `write` that the read `showing` returned, although the `later` read returned a concurrent
+    /// write.
     fn disputed(&self, write: &Write, showing: Read, later: Read) -> Miss {
         let spans_fault = self.spans_fault(write, later) || self.may_be_split_brain(showing, write);
         Miss {

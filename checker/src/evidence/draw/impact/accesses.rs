@@ -88,7 +88,8 @@ impl LastRead {
     }
 }
 
-/// The last successful read of each place that was read as a whole. The final reads begin after the line `final_start`.
+/// The last successful read of each place that was read as a whole. The final reads begin after the line
+/// `final_start`.
 pub(super) fn last_reads<O: Operation>(
     history: &History<O, O::Ret>,
     final_start: Option<u64>,

@@ -1,12 +1,15 @@
-//! Finds the final reads of a history. Only they can prove that a write is lost, because any earlier read may be stale.
+//! Finds the final reads of a history. Only they can prove that a write is lost, because any earlier read may
+//! be stale.
 //!
-//! A final read begins after the last write has ended and after the cluster has recovered. Our runs record the recovery
-//! as a line `await-health`. A run that didn't recover, or that was interrupted, has no final reads.
+//! A final read begins after the last write has ended and after the cluster has recovered. Our runs record
+//! the recovery as a line `await-health`. A run that didn't recover, or that was interrupted, has no final
+//! reads.
 //!
-//! An imported history has no such line, and one that merely stops after a read must not count as proof. It has final
-//! reads only if it ends by reading every key that was written, and one of these holds:
+//! An imported history has no such line, and one that merely stops after a read must not count as proof. It
+//! has final reads only if it ends by reading every key that was written, and one of these holds:
 //!
-//! - The nemesis has ended every fault that it started. If the history names several nodes, at least two of them were read.
+//! - The nemesis has ended every fault that it started. If the history names several nodes, at least two of
+//!   them were read.
 //! - The history names several nodes, and every key was read at each of them.
 
 use history::{History, Operation};
@@ -20,8 +23,8 @@ use crate::evidence::proof::{CALLS, INTERRUPTED, INVARIANTS, ROLES};
 /// The nemesis line with which a run records whether the healed cluster has recovered.
 const AWAIT_HEALTH: &str = "await-health";
 
-/// If a history doesn't name its nodes, each final read may come from another one. So the last ones all count, up to this
-/// many for each key.
+/// If a history doesn't name its nodes, each final read may come from another one. So the last ones all
+/// count, up to this many for each key.
 pub(crate) const MAX_UNNAMED_FINAL_READS: usize = 64;
 
 /// The line after which every read is a final read. `None` if the history has no such phase.

@@ -8,9 +8,10 @@
 //! - A counter that is too low has lost adds. We can't tell which, so we count the fewest that explain the
 //!   sum.
 //!
-//! A read may be stale, so *missing* is not yet *lost*. A write is lost if the [final reads](super::final_reads) miss it
-//! at every node that they ask. Some models allow even a final read to be stale, or a key to have another initial
-//! value. So transactions, registers and counters lose writes only in an invalid run.
+//! A read may be stale, so *missing* is not yet *lost*. A write is lost if the [final
+//! reads](super::final_reads) miss it at every node that they ask. Some models allow even a final read to be
+//! stale, or a key to have another initial value. So transactions, registers and counters lose writes only in
+//! an invalid run.
 
 use std::collections::BTreeMap;
 
@@ -36,7 +37,8 @@ pub(crate) struct Loss {
     pub(crate) moments: Vec<Moment>,
     /// How many keys have lost writes.
     pub(crate) keys: usize,
-    /// True if the history has no final reads, so that a write which the last reads show may still be lost later.
+    /// True if the history has no final reads, so that a write which the last reads show may still be lost
+    /// later.
     pub(crate) lacks_final_reads: bool,
 }
 
@@ -83,7 +85,8 @@ impl Loss {
         Loss::count(history, is_invalid, &Value::Null).0
     }
 
-    /// Counts the writes of keys that began as `initial`. Also returns one lost write for each key that has any.
+    /// Counts the writes of keys that began as `initial`. Also returns one lost write for each key that has
+    /// any.
     fn count<O: Operation>(
         history: &History<O, O::Ret>,
         is_invalid: bool,

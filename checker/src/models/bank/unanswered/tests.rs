@@ -1,4 +1,5 @@
-//! Compares both searches with brute force, and checks that histories with many unanswered transfers are decided.
+//! Compares both searches with brute force, and checks that histories with many unanswered transfers are
+//! decided.
 
 use std::fmt::Write as _;
 

@@ -1,15 +1,16 @@
 //! Finds an order for a counter, even if many adds timed out.
 //!
-//! Adds commute, so only the reads need an order, and each read needs a set of adds that leads from the previous sum
-//! to its own. The general search tries all subsets of the timed-out adds instead, and there are too many.
+//! Adds commute, so only the reads need an order, and each read needs a set of adds that leads from the
+//! previous sum to its own. The general search tries all subsets of the timed-out adds instead, and there are
+//! too many.
 //!
-//! This search is greedy. For each read it takes the cheapest [`Step`]: few timed-out adds, and otherwise the adds
-//! that end soonest, which leaves the most choices for later reads. When it gets stuck, it goes back a few reads and
-//! repeats them as a beam search, which keeps several steps for each read. If that fails, it goes back further with a
-//! wider beam.
+//! This search is greedy. For each read it takes the cheapest [`Step`]: few timed-out adds, and otherwise the
+//! adds that end soonest, which leaves the most choices for later reads. When it gets stuck, it goes back a
+//! few reads and repeats them as a beam search, which keeps several steps for each read. If that fails, it
+//! goes back further with a wider beam.
 //!
-//! The search is incomplete, so it never reports a contradiction. If it gives up, the general search decides. Like
-//! every order, its result is verified.
+//! The search is incomplete, so it never reports a contradiction. If it gives up, the general search decides.
+//! Like every order, its result is verified.
 
 mod ops;
 mod steps;
@@ -114,7 +115,8 @@ impl Search<'_> {
         self.path.last().map_or(0, Step::timeouts_used)
     }
 
-    /// Repeats the end of the path as a beam search. If that explains more reads, it replaces the end of the path.
+    /// Repeats the end of the path as a beam search. If that explains more reads, it replaces the end of the
+    /// path.
     fn extend(&mut self, effort: Effort) -> Result<bool, Stop> {
         let explained = self.path.len() - 1;
         let start = explained.saturating_sub(effort.back);

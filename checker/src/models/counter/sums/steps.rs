@@ -1,8 +1,8 @@
 //! The steps of the search. A step applies some adds, and then one read.
 //!
-//! An op may be applied if it began before the end of every op that is still waiting. So a step first chooses how
-//! many adds to apply in the order in which they ended, and then a subset of the adds that are in flight at that
-//! point or have timed out.
+//! An op may be applied if it began before the end of every op that is still waiting. So a step first chooses
+//! how many adds to apply in the order in which they ended, and then a subset of the adds that are in flight
+//! at that point or have timed out.
 
 use std::rc::Rc;
 
@@ -175,7 +175,8 @@ impl Step {
         points
     }
 
-    /// At most `count` steps in which a read takes effect at this point, after at most `limit` timed-out adds.
+    /// At most `count` steps in which a read takes effect at this point, after at most `limit` timed-out
+    /// adds.
     fn steps_at(&self, ops: &Ops, point: &Point, limit: u32, count: usize) -> Vec<Step> {
         let line = ops.adds.end(point.first_waiting).min(self.deadline(ops));
         let begun = ops.adds.begun_before(point.first_waiting, line);
@@ -198,7 +199,8 @@ impl Step {
         found.iter().map(|subset| self.after(ops, point, &in_flight, subset)).collect()
     }
 
-    /// Applies a subset and the read. The groups of the subset are the adds `in_flight`, and then the classes.
+    /// Applies a subset and the read. The groups of the subset are the adds `in_flight`, and then the
+    /// classes.
     fn after(&self, ops: &Ops, point: &Point, in_flight: &[usize], subset: &Subset) -> Step {
         let adds = subset.iter().filter_map(|&(group, _)| in_flight.get(group).copied());
         let mut applied = Applied {

@@ -123,7 +123,8 @@ impl Search<'_> {
         }
     }
 
-    /// True if an earlier add in flight has the same number and was not chosen. Choosing that add is always better.
+    /// True if an earlier add in flight has the same number and was not chosen. Choosing that add is always
+    /// better.
     fn has_unused_twin(&self, index: usize) -> bool {
         let mut in_flight =
             self.groups[..index].iter().enumerate().take_while(|(_, group)| !group.has_timed_out);

@@ -1,7 +1,7 @@
 //! Collects the files that a system file needs, and copies them into a bug report.
 //!
-//! A file is needed if the system file names it, or if a script that is needed names or imports it. Only small text files
-//! are copied, and never one that holds keys, an environment or data.
+//! A file is needed if the system file names it, or if a script that is needed names or imports it. Only
+//! small text files are copied, and never one that holds keys, an environment or data.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fs;
@@ -43,7 +43,8 @@ pub(super) struct SystemFiles {
 }
 
 impl SystemFiles {
-    /// `compose_paths` has the paths that the system's Compose project uses, each with true if it holds secrets or data.
+    /// `compose_paths` has the paths that the system's Compose project uses, each with true if it holds
+    /// secrets or data.
     pub(super) fn collect(system: &Path, compose_paths: &[(PathBuf, bool)]) -> Result<SystemFiles, Refusal> {
         let wrong = |why: &dyn std::fmt::Display| Refusal::wrong(format_args!("{}: {why}", system.display()));
         let system = normalized(&path::absolute(system).map_err(|error| wrong(&error))?);
@@ -197,7 +198,8 @@ fn has_ending(path: &Path, endings: &str) -> bool {
         .is_some_and(|ending| endings.split(' ').any(|listed| ending.eq_ignore_ascii_case(listed)))
 }
 
-/// True for configuration or code. JSON can hold anything, so it counts only with a name such as `conf.d/db.json`.
+/// True for configuration or code. JSON can hold anything, so it counts only with a name such as
+/// `conf.d/db.json`.
 fn is_source(file: &Path) -> bool {
     let names = file.iter().rev().take(2).map(|name| name.to_string_lossy()).collect::<String>();
     let has_name = ["conf", "settings", "definitions", "package"].iter().any(|part| names.contains(part));
@@ -220,7 +222,8 @@ fn inserts_rows(script: &str) -> bool {
     })
 }
 
-/// Recognizes an environment file by its lines, because an included Compose file or a script can give it any name.
+/// Recognizes an environment file by its lines, because an included Compose file or a script can give it any
+/// name.
 fn is_environment(path: &Path, text: &str) -> bool {
     let is_variable = |line: &str| {
         let assignment = line.trim_start_matches("export ").split_once('=');
@@ -244,7 +247,8 @@ fn normalized(path: &Path) -> PathBuf {
     normal
 }
 
-/// Returns the existing files that a file names. `home` is the directory of the system file, in which commands run.
+/// Returns the existing files that a file names. `home` is the directory of the system file, in which
+/// commands run.
 fn named_files(path: &Path, text: &str, home: &Path) -> Vec<PathBuf> {
     let directory = path.parent().unwrap_or(home);
     let mut candidates = BTreeSet::new();

@@ -6,15 +6,16 @@ use std::io::BufRead;
 use checker::draw::html::LogLine;
 
 const MAX_LINES: usize = 40;
-/// How far back from the end of a crashed node's output its cause is looked for. Redis prints hundreds of lines after it.
+/// How far back from the end of a crashed node's output its cause is looked for. Redis prints hundreds of
+/// lines after it.
 const MAX_CRASH_LINES: usize = 2000;
 const LINES_BEFORE_CAUSE: usize = 5;
 /// A line that has one of these, in lower case, may name the cause of a crash.
 const CAUSES: [&str; 8] =
     ["signal", "sigsegv", "sigabrt", "panic", "fatal", "assert", "traceback", "exception in thread"];
 
-/// Returns the last lines up to the second `end`. For a node that has `crashed`, returns the lines of its last process,
-/// starting shortly before the first that names a cause.
+/// Returns the last lines up to the second `end`. For a node that has `crashed`, returns the lines of its
+/// last process, starting shortly before the first that names a cause.
 pub(super) fn excerpt(log: impl BufRead, end: f64, crashed: Option<&str>) -> Vec<String> {
     let limit = if crashed.is_some() { MAX_CRASH_LINES } else { MAX_LINES };
     let mut lines = VecDeque::new();

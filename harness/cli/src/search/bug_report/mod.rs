@@ -1,7 +1,9 @@
-//! Writes the bug report of a reduced run: a directory to send to the maintainers of the system, or to commit.
+//! Writes the bug report of a reduced run: a directory to send to the maintainers of the system, or to
+//! commit.
 //!
-//! The directory is self-contained. It has the case, a [copy](files) of the system's files, the history and the logs of
-//! one failed run, and a [README](readme). No file has a [secret](secrets) or a path of this machine.
+//! The directory is self-contained. It has the case, a [copy](files) of the system's files, the history and
+//! the logs of one failed run, and a [README](readme). No file has a [secret](secrets) or a path of this
+//! machine.
 
 mod files;
 mod logs;
@@ -119,7 +121,8 @@ impl BugReport<'_> {
         case
     }
 
-    /// Returns the directories of this machine that may occur in the output of a run, each with its replacement.
+    /// Returns the directories of this machine that may occur in the output of a run, each with its
+    /// replacement.
     fn local_directories(
         &self,
         report: &Path,

@@ -1,6 +1,7 @@
 //! The README of a bug report, for a maintainer who has never seen the harness.
 //!
-//! Text from the system and from the user stands in code blocks, or is escaped, so that none of it becomes markup.
+//! Text from the system and from the user stands in code blocks, or is escaped, so that none of it becomes
+//! markup.
 
 mod setup;
 
@@ -109,7 +110,8 @@ impl Readme<'_> {
             1 => format!("with the fault {}", kinds[0]),
             _ => format!("with the faults {}", and_list(kinds)),
         };
-        // The headline of an exit quotes a shortened message, in which a part of a secret would not be recognized.
+        // The headline of an exit quotes a shortened message, in which a part of a secret would not be
+        // recognized.
         let is_exit = matches!(finding.kind, Kind::Crash | Kind::Restart);
         let problem = if is_exit { &finding.signature } else { &synopsis.headline };
         let title = format!("{}: {problem}, {faults}", self.program(&started));

@@ -30,8 +30,8 @@ struct Line {
     error: Value,
 }
 
-/// Returns a line for each operation that was invoked at one of the `indexes`. Without any, returns the last operations
-/// that were invoked up to the second `end`.
+/// Returns a line for each operation that was invoked at one of the `indexes`. Without any, returns the last
+/// operations that were invoked up to the second `end`.
 pub(super) fn list(history: impl BufRead, indexes: &[u64], end: f64, clients: u64) -> Vec<String> {
     let mut selected = VecDeque::new();
     let mut completions = BTreeMap::new();

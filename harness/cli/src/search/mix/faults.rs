@@ -1,7 +1,7 @@
 //! Chooses the faults of a run.
 //!
-//! Each run has a few kinds of fault instead of all, since some bugs need the same fault five times in a row, and other
-//! faults hide them (Groce et al., "Swarm Testing", 2012).
+//! Each run has a few kinds of fault instead of all, since some bugs need the same fault five times in a row,
+//! and other faults hide them (Groce et al., "Swarm Testing", 2012).
 
 use std::cmp::Reverse;
 use std::fmt;
@@ -22,15 +22,15 @@ pub(super) const MAX_KINDS: usize = 4;
 const USER_FAULT_WEIGHT: u32 = 2;
 /// The length of a chain in the opening runs.
 const SHORT_CHAIN: u32 = 8;
-/// The `--interval` of one-way cuts. A chain would continue as soon as the clients are served, although a role behind
-/// a queue may not have reconnected yet. The next cut would then catch no message in flight.
+/// The `--interval` of one-way cuts. A chain would continue as soon as the clients are served, although a
+/// role behind a queue may not have reconnected yet. The next cut would then catch no message in flight.
 const LINK_INTERVAL: &str = "1,1";
 /// The flags that don't work with `--interval`, in addition to `--chain`.
 const CHAIN_FLAGS: [&str; 3] = ["long-fault", "steer-elections", "failover-timeout"];
 /// The flags with which the user asks for faults in every run, in addition to `--nemesis` and `--chain`.
 pub(super) const FAULT_FLAGS: [&str; 4] = ["interval", "long-fault", "steer-elections", "upgrade-to"];
-/// The kinds of fault that a chain coordinates. A deposed leader loses power while it catches up, or returns with
-/// stale state. A node crashes while it rewrites its files.
+/// The kinds of fault that a chain coordinates. A deposed leader loses power while it catches up, or returns
+/// with stale state. A node crashes while it rewrites its files.
 pub(super) const PAIRS: [[&str; 2]; 4] =
     [["partition", "power"], ["partition", "pause"], [MAINTENANCE, "power"], [MAINTENANCE, "kill"]];
 pub(super) const MAINTENANCE: &str = "maintenance";
@@ -104,7 +104,8 @@ impl Mix {
         }
     }
 
-    /// True if this can be the long fault of [`Pattern::Long`]. If the leader is hidden, it must hit the leader's role.
+    /// True if this can be the long fault of [`Pattern::Long`]. If the leader is hidden, it must hit the
+    /// leader's role.
     pub(super) fn suits_long_run(&self, entry: &FaultEntry) -> bool {
         let can_hit_leader = entry.kind().is_some_and(|kind| self.is_on_default_role(entry, kind));
         can_last_long(entry) && (can_hit_leader || !self.is_leader_hidden())
@@ -224,7 +225,8 @@ impl Mix {
         chosen
     }
 
-    /// Chooses the length of a chain that has this many `entries` in `--nemesis`, and fits it to the system's speed.
+    /// Chooses the length of a chain that has this many `entries` in `--nemesis`, and fits it to the system's
+    /// speed.
     fn choose_chain(&self, draft: &mut Draft<'_>, pattern: Pattern, entries: usize, flags: &mut RunFlags) {
         let mut long_fault = None;
         if pattern == Pattern::Long {

@@ -177,8 +177,8 @@ impl Mix {
         self.pace = Some(Pace { calibration, budget });
     }
 
-    /// Counts the workload and the one-way cut that a run tested. It lists the others too, so that the summary can
-    /// name those that no run got to.
+    /// Counts the workload and the one-way cut that a run tested. It lists the others too, so that the
+    /// summary can name those that no run got to.
     pub(super) fn add_coverage(&self, case: &Case, outcome: &mut Outcome) {
         sweeps::count_faults(outcome);
         let is_conclusive =
@@ -228,7 +228,8 @@ impl Mix {
         if !is_cluster || self.system.loses_data() || !(self.may_vary_nodes() || is_listed) {
             return Vec::new();
         }
-        // A cluster may rely on replicas to repair a disk, and a target or a user-defined fault may expect other nodes.
+        // A cluster may rely on replicas to repair a disk, and a target or a user-defined fault may expect
+        // other nodes.
         let is_fair = |entry: &&FaultEntry| {
             entry.target.is_none() && faults::spec(entry).is_some_and(|spec| !spec.may_need_repair)
         };
@@ -329,8 +330,8 @@ impl Mix {
         self.faults.iter().any(|entry| self.is_on_default_role(entry, kind))
     }
 
-    /// True if an entry of `--nemesis`, such as `kill` or `kill:db.leader`, can take nodes of the default role away
-    /// with this fault.
+    /// True if an entry of `--nemesis`, such as `kill` or `kill:db.leader`, can take nodes of the default
+    /// role away with this fault.
     fn is_on_default_role(&self, entry: &FaultEntry, kind: Kind) -> bool {
         let roles = self.settings.layout.roles();
         let role = entry.role().and_then(|name| roles.get(name)).unwrap_or(roles.default_role());
@@ -344,8 +345,8 @@ impl Mix {
         layout.can_show_failover() && (has_timeout || self.system.protocol().elects_leaders())
     }
 
-    /// True if there are several nodes that may have a leader, but no way to find it. The nodes of an application are
-    /// usually all alike.
+    /// True if there are several nodes that may have a leader, but no way to find it. The nodes of an
+    /// application are usually all alike.
     pub(super) fn is_leader_hidden(&self) -> bool {
         let layout = &self.settings.layout;
         layout.roles().default_role().nodes().len() > 1

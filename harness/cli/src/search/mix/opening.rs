@@ -98,7 +98,8 @@ impl Mix {
         }
         let power = self.aimed_faults.iter().find(|entry| entry.kind() == Some(Kind::Power));
         if power.is_some() && !self.is_fixed("crash-model") {
-            // Without maintenance or special settings, a system hardly creates or renames a file in a short run.
+            // Without maintenance or special settings, a system hardly creates or renames a file in a short
+            // run.
             let maintenance = self.faults.iter().find(|entry| entry.is(MAINTENANCE));
             let mut goal = self.goal(Pattern::Mixed, power.into_iter().chain(maintenance));
             goal.push(Choice::new(POSIX, true));

@@ -1,5 +1,5 @@
-//! Decides how many faults a run gets and how long they last, given the [measured speed](crate::search::calibration) of the
-//! system.
+//! Decides how many faults a run gets and how long they last, given the [measured
+//! speed](crate::search::calibration) of the system.
 
 use std::time::Duration;
 
@@ -17,7 +17,8 @@ const RUNS_PER_SEARCH: u32 = 5;
 const LEAD_TIME: Duration = Duration::from_secs(3);
 const MIN_CHAIN: u32 = 2;
 const MAX_CHAIN: u32 = 64;
-/// The durations of long faults in seconds, with their weights. They vary, because the system's timeouts are unknown.
+/// The durations of long faults in seconds, with their weights. They vary, because the system's timeouts are
+/// unknown.
 const LONG_FAULTS: [(u32, u32); 4] = [(6, 4), (20, 3), (40, 1), (60, 1)];
 
 /// The timing of the runs of a search.
@@ -37,19 +38,22 @@ impl Pace {
         flags.recovery_time = if_slow(self.calibration.recovery, FAST_RECOVERY);
     }
 
-    /// Adjusts the `usual` length of a chain. A slow startup makes it longer, and slow faults make it shorter.
+    /// Adjusts the `usual` length of a chain. A slow startup makes it longer, and slow faults make it
+    /// shorter.
     pub(super) fn chain_length(&self, usual: u32) -> u32 {
         let worth_the_overhead = self.faults_in(self.overhead() * FAULT_TIME_PER_OVERHEAD);
         let usual = usual.min(self.faults_in(FAST_FAILOVER * usual * 3).max(MIN_CHAIN + usual / 8));
         usual.max(worth_the_overhead).min(MAX_CHAIN)
     }
 
-    /// Returns the number of faults that fit into a run, next to a long fault of this many seconds. It is at least 1.
+    /// Returns the number of faults that fit into a run, next to a long fault of this many seconds. It is at
+    /// least 1.
     pub(super) fn max_faults(&self, long_fault: u32) -> u32 {
         self.faults_in(self.fault_time().saturating_sub(Duration::from_secs(long_fault.into()))).max(1)
     }
 
-    /// Returns the time limit that keeps a run within its share of the search, unless a single fault needs longer.
+    /// Returns the time limit that keeps a run within its share of the search, unless a single fault needs
+    /// longer.
     pub(super) fn time_limit(&self, flags: &RunFlags) -> Duration {
         // A failover can take longer than it did during calibration.
         let mut needed = LEAD_TIME + self.time_per_fault() * 2;
@@ -62,8 +66,8 @@ impl Pace {
         Duration::from_secs(self.fault_time().as_secs().max(needed.as_secs() + 1))
     }
 
-    /// Returns the weighted durations of long faults in seconds, the shortest first. If the leader is hidden, only
-    /// these faults can cause a slow failover, so they may exceed a run's share of the search.
+    /// Returns the weighted durations of long faults in seconds, the shortest first. If the leader is hidden,
+    /// only these faults can cause a slow failover, so they may exceed a run's share of the search.
     pub(super) fn long_faults(&self, is_leader_hidden: bool) -> Vec<(u32, u32)> {
         let limit = if is_leader_hidden { self.budget / 2 } else { self.fault_time() * 2 / 3 };
         let limit = u32::try_from(limit.as_secs()).unwrap_or(u32::MAX).max(LONG_FAULTS[0].0);
@@ -79,7 +83,8 @@ impl Pace {
         self.calibration.startup + self.calibration.recovery.unwrap_or_default()
     }
 
-    /// Estimates the time from one fault to the next. A fault usually waits for either a failover or a recovery.
+    /// Estimates the time from one fault to the next. A fault usually waits for either a failover or a
+    /// recovery.
     fn time_per_fault(&self) -> Duration {
         let failover = self.calibration.failover_time().unwrap_or_default().max(FAST_FAILOVER);
         failover.max(self.calibration.recovery.unwrap_or_default())

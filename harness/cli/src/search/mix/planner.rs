@@ -1,11 +1,13 @@
 //! Plans the runs of a search so that they cover many combinations of choices.
 //!
-//! A run makes a choice in each of several *dimensions*, such as the workload or the number of nodes. The first runs
-//! work through a list of *goals*, each of which fixes a few choices. All other choices are weighted samples that
-//! prefer a value that is untried, or that forms untried pairs with the run's earlier choices. For example, once
-//! `set` has run with kills, the next run with kills is more likely to get another workload.
+//! A run makes a choice in each of several *dimensions*, such as the workload or the number of nodes. The
+//! first runs work through a list of *goals*, each of which fixes a few choices. All other choices are
+//! weighted samples that prefer a value that is untried, or that forms untried pairs with the run's earlier
+//! choices. For example, once `set` has run with kills, the next run with kills is more likely to get another
+//! workload.
 //!
-//! The caller offers only the values that fit the earlier choices, so the planner needs no knowledge of systems.
+//! The caller offers only the values that fit the earlier choices, so the planner needs no knowledge of
+//! systems.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::fmt::Display;
@@ -14,7 +16,8 @@ use itertools::iproduct;
 use rand::seq::IndexedRandom as _;
 use rand_chacha::ChaCha8Rng;
 
-/// The factor on the weight of a value that no run has had. It is finite, because the system may reject the value.
+/// The factor on the weight of a value that no run has had. It is finite, because the system may reject the
+/// value.
 const UNTRIED_VALUE_FACTOR: usize = 12;
 /// Untried pairs add up to this many times the weight of a value.
 const UNTRIED_PAIRS_BONUS: usize = 3;
@@ -37,7 +40,8 @@ pub(super) struct Planner {
     tried: BTreeSet<(Choice, Choice)>,
 }
 
-/// The choices of a run that is being planned. They count as tried only once they are [recorded](Planner::record).
+/// The choices of a run that is being planned. They count as tried only once they are
+/// [recorded](Planner::record).
 pub(super) struct Draft<'a> {
     planner: &'a Planner,
     goal: &'a [Choice],
@@ -52,8 +56,8 @@ impl Choice {
 }
 
 impl Planner {
-    /// Creates a planner that takes a goal from each list in turn, so that even a short search gets to every list.
-    /// It skips the goals of the `earlier_runs`.
+    /// Creates a planner that takes a goal from each list in turn, so that even a short search gets to every
+    /// list. It skips the goals of the `earlier_runs`.
     pub(super) fn new(lists: &[Vec<Goal>], earlier_runs: usize) -> Planner {
         let rounds = lists.iter().map(Vec::len).max().unwrap_or_default();
         let goals = iproduct!(0..rounds, lists).filter_map(|(round, list)| list.get(round).cloned());

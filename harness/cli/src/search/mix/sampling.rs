@@ -1,8 +1,8 @@
 //! Generates the case for each seed, by offering its choices to the [planner](super::planner).
 //!
-//! Besides the faults, a case varies the load, the latency and the system's own settings. On loopback hardly any
-//! message is in flight, and only a high rate reaches a snapshot, while a low rate keeps a lost write from being
-//! overwritten.
+//! Besides the faults, a case varies the load, the latency and the system's own settings. On loopback hardly
+//! any message is in flight, and only a high rate reaches a snapshot, while a low rate keeps a lost write
+//! from being overwritten.
 
 use std::sync::PoisonError;
 use std::time::Duration;
@@ -108,8 +108,8 @@ impl Mix {
         }
     }
 
-    /// Lowers the time limit of a run to its share of the search. A chain can take longer than planned, because its
-    /// steps wait for the system.
+    /// Lowers the time limit of a run to its share of the search. A chain can take longer than planned,
+    /// because its steps wait for the system.
     fn shorten(&self, flags: &mut RunFlags, time_limit: Duration) {
         let Some(pace) = self.pace else { return };
         let has_fixed_length =
@@ -141,7 +141,8 @@ impl Mix {
         // A schedule has a length of its own.
         if pattern == Pattern::NoFaults && !self.is_fixed("schedule") {
             flags.common.time_limit = Some(self.fault_free_seconds(draft, &flags));
-            // A bug that needs no fault ends the other runs of its workload early, and could hide a second bug.
+            // A bug that needs no fault ends the other runs of its workload early, and could hide a second
+            // bug.
             flags.fail_fast &= self.is_fixed("time-limit");
         }
         Ok(flags.without(&self.fixed.chosen))
@@ -150,7 +151,8 @@ impl Mix {
     fn fault_free_seconds(&self, draft: &Draft<'_>, flags: &RunFlags) -> f64 {
         // Anomalies of transactions are rare, so their main workload gets a full run from the start.
         let tests_isolation = self.system.protocol().isolates() && flags.common.workload.is_none();
-        // A background worker may still be starting when a short run ends, so its jobs would appear to be lost.
+        // A background worker may still be starting when a short run ends, so its jobs would appear to be
+        // lost.
         if !draft.has_goal() || tests_isolation || self.is_application() {
             return FAULT_FREE_SECONDS;
         }
@@ -184,7 +186,8 @@ impl Mix {
         }
         let usual = self.plan.nodes;
         let mut options = vec![(usual, 6)];
-        // With two more nodes, two faults still leave a majority. A smaller system may not be a cluster at all.
+        // With two more nodes, two faults still leave a majority. A smaller system may not be a cluster at
+        // all.
         if usual >= 3 {
             options.push((usual + 2, 2));
         }
@@ -216,11 +219,11 @@ impl Mix {
 
     fn choose_load(&self, draft: &mut Draft<'_>, pattern: Pattern, flags: &mut RunFlags) {
         let defaults = self.settings.layout.defaults();
-        // Many clients and slow links keep more operations in flight at a fault. Without faults, they only lower the
-        // number of operations that succeed.
+        // Many clients and slow links keep more operations in flight at a fault. Without faults, they only
+        // lower the number of operations that succeed.
         let with_faults = u32::from(pattern != Pattern::NoFaults);
-        // A deadline for background work applies to the user's load. With more operations or slower links, a correct
-        // worker builds up a backlog and misses it.
+        // A deadline for background work applies to the user's load. With more operations or slower links, a
+        // correct worker builds up a backlog and misses it.
         let has_deadlines = self.settings.layout.has_deadlines();
         let rates = if has_deadlines {
             vec![(self.plan.rate, 1)]
@@ -246,7 +249,8 @@ impl Mix {
             flags.common.rate = Some(LOW_RATE);
         }
 
-        // With many clients, several are cut off together with a leader. Programs and transactions cost too much for that.
+        // With many clients, several are cut off together with a leader. Programs and transactions cost too
+        // much for that.
         let is_costly = self.system.protocol().starts_programs() || self.system.usual_clients().is_some();
         if !is_costly && !defaults.contains_key("concurrency") {
             flags.common.concurrency =

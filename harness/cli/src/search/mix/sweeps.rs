@@ -1,7 +1,8 @@
 //! Decides which runs are *sweeps*, which inject faults at every request between roles.
 //!
-//! Sweeps have fixed positions among the seeds, so they neither wait for the opening nor displace its goals. Each one
-//! starts from the counts of the finished ones. Once they stop making progress, other runs take most of their seeds.
+//! Sweeps have fixed positions among the seeds, so they neither wait for the opening nor displace its goals.
+//! Each one starts from the counts of the finished ones. Once they stop making progress, other runs take most
+//! of their seeds.
 
 use engine::{Outcome, RequestTable};
 use nemesis::{FaultEntry, Faults, RequestCounts, RequestFault};
@@ -14,14 +15,15 @@ use crate::case::Case;
 const REQUESTS: &str = "requests";
 /// A sweep takes about three times as long as another run, so every fourth run is half of the time.
 const FREQUENT_PERIOD: u64 = 4;
-/// Occasional sweeps begin in the middle of this period, when the search already has enough runs for a verdict.
+/// Occasional sweeps begin in the middle of this period, when the search already has enough runs for a
+/// verdict.
 const OCCASIONAL_PERIOD: u64 = 16;
 /// The roles of a database exchange few distinct requests, so their sweeps are short.
 const DATABASE_SECONDS: f64 = 30.0;
 /// The first tries of a fault differ, for example in the length of a delay, so each of them is progress.
 const WANTED_TRIES: u64 = 3;
-/// The list counts as covered after this many consecutive sweeps without progress. It may never be complete, because
-/// some requests don't come again.
+/// The list counts as covered after this many consecutive sweeps without progress. It may never be complete,
+/// because some requests don't come again.
 const MAX_STALE_SWEEPS: u32 = 2;
 
 /// The results of the finished sweeps of a search.
@@ -59,7 +61,8 @@ impl SweepProgress {
 }
 
 impl Mix {
-    /// Moves the user's sweeps out of the other faults. Without `--nemesis`, adds `requests` if it is supported.
+    /// Moves the user's sweeps out of the other faults. Without `--nemesis`, adds `requests` if it is
+    /// supported.
     pub(super) fn select_sweeps(&mut self) {
         (self.sweeps, self.faults) =
             self.faults.iter().cloned().partition(|entry| self.is_sweep_entry(entry));
@@ -121,8 +124,8 @@ impl Mix {
 
     /// Sets the faults, the load and the length of the sweep with this index.
     pub(super) fn make_sweep(&self, index: u64, case: &mut Case) {
-        // A restart can hide the damage of a network fault, so only every second sweep has kills. That sweep also
-        // loses responses, to reach the requests of error handlers.
+        // A restart can hide the damage of a network fault, so only every second sweep has kills. That sweep
+        // also loses responses, to reach the requests of error handlers.
         let faults: &[RequestFault] = if index % 2 == 1 {
             &[RequestFault::Kill, RequestFault::LoseResponse]
         } else {

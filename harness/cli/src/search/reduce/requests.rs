@@ -1,8 +1,9 @@
 //! Finds the one or two faults at requests that reproduce a finding.
 //!
-//! A run can have a hundred such faults, and replaying it takes minutes. But a step names its request, so it also works
-//! in a short run of its own. This module tries the likeliest steps alone, then groups of steps, and starts over within
-//! the first group that fails. If a run had only timed faults, it first tries the similar faults at requests.
+//! A run can have a hundred such faults, and replaying it takes minutes. But a step names its request, so it
+//! also works in a short run of its own. This module tries the likeliest steps alone, then groups of steps,
+//! and starts over within the first group that fails. If a run had only timed faults, it first tries the
+//! similar faults at requests.
 
 use std::ops::ControlFlow;
 use std::time::{Duration, Instant};
@@ -50,7 +51,8 @@ impl Narrowing<'_> {
         if self.original.steps.iter().any(|step| step.request_fault().is_some()) {
             return self.narrow(&self.original.steps, run);
         }
-        // The user or `--known` has chosen the faults of a schedule, and other faults could lead to a different bug.
+        // The user or `--known` has chosen the faults of a schedule, and other faults could lead to a
+        // different bug.
         let has_time = Instant::now() + 3 * SWEEP_TIME < self.deadline;
         if case.schedule.is_some() || run.details.invariants.is_empty() || !has_time {
             return Ok(None);
@@ -100,7 +102,8 @@ impl Narrowing<'_> {
             let candidate = self.candidate(group, run);
             match group.len() {
                 0 => return Ok(Some(NamedCase { candidate, is_reliable: false })),
-                // A kill at any request can hit a concurrent operation by luck, so another step may be better.
+                // A kill at any request can hit a concurrent operation by luck, so another step may be
+                // better.
                 1 => {
                     if let Some(candidate) = self.confirm(group, run)? {
                         return Ok(Some(NamedCase { candidate, is_reliable: true }));
@@ -127,7 +130,8 @@ impl Narrowing<'_> {
         Ok(Some(NamedCase { candidate, is_reliable: false }))
     }
 
-    /// Returns a reliable case with these steps, if there is one. It prefers brief faults, which make a recheck faster.
+    /// Returns a reliable case with these steps, if there is one. It prefers brief faults, which make a
+    /// recheck faster.
     fn confirm(&self, steps: &[AnyStep], run: &RealRun) -> Result<Option<Candidate>, Refusal> {
         let mut brief = steps.to_vec();
         for step in brief.iter_mut().filter(|step| lasting(step) > MAX_GAP) {
@@ -180,7 +184,8 @@ fn cited_faults<'r>(run: &'r RealRun, finding: Option<&Finding>) -> Vec<&'r Reco
     story.fault_ids.iter().filter_map(|id| run.faults.get(*id)).collect()
 }
 
-/// Returns the faults at requests that the timed faults of a run may have acted like, each with its sender and peer.
+/// Returns the faults at requests that the timed faults of a run may have acted like, each with its sender
+/// and peer.
 fn similar_faults(run: &RealRun, finding: Option<&Finding>) -> Vec<(RequestFault, String, String)> {
     let mut suspects = cited_faults(run, finding);
     if suspects.is_empty() {
@@ -205,8 +210,8 @@ fn similar_faults(run: &RealRun, finding: Option<&Finding>) -> Vec<(RequestFault
     similar
 }
 
-/// Returns the distinct steps that fired in a run, likeliest cause first. The faults that the story cites are followed by
-/// their neighbors in time, because two faults that act together are usually close.
+/// Returns the distinct steps that fired in a run, likeliest cause first. The faults that the story cites are
+/// followed by their neighbors in time, because two faults that act together are usually close.
 fn ranked(steps: &[AnyStep], run: &RealRun, finding: Option<&Finding>, roles: &Roles) -> Vec<AnyStep> {
     let cited = cited_faults(run, finding);
     let noticed = finding.and_then(|finding| finding.at_millis).map_or(u64::MAX, |at| Span::millis(at).0);
@@ -229,7 +234,8 @@ fn ranked(steps: &[AnyStep], run: &RealRun, finding: Option<&Finding>, roles: &R
     distinct
 }
 
-/// Returns the groups to try, in order: no step, the first steps alone and together, each half, and all but a quarter.
+/// Returns the groups to try, in order: no step, the first steps alone and together, each half, and all but a
+/// quarter.
 fn subsets<T: Clone>(items: &[T]) -> Vec<Vec<T>> {
     let count = items.len();
     let mut groups: Vec<Vec<usize>> = vec![Vec::new()];
@@ -259,7 +265,8 @@ pub(super) fn describe_faults(finding: &mut Finding, run: &RealRun) {
     let mut synopsis = finding.synopsis();
     let text = synopsis.sentences.concat().to_lowercase();
     let mut parts = clauses.clone();
-    // The finding may have shortened a long request name. With only one request, the words around it are enough.
+    // The finding may have shortened a long request name. With only one request, the words around it are
+    // enough.
     if let [clause] = clauses[..]
         && let Some(request) = request_of(&run.faults[0])
     {

@@ -1,7 +1,7 @@
 //! The rules of `recheck`, applied to the results of recorded runs.
 //!
-//! Each directory in `tests/recorded-runs` has the `results.json` of a real run, without the keys that a recheck
-//! doesn't need. The README there says how the runs were made.
+//! Each directory in `tests/recorded-runs` has the `results.json` of a real run, without the keys that a
+//! recheck doesn't need. The README there says how the runs were made.
 
 use std::path::PathBuf;
 

@@ -1,8 +1,8 @@
 //! Tries the fault of a finding at the other requests of its role, during a recheck.
 //!
-//! A change can move a bug to another request, for example by renaming a table. So no run counts until the fault has
-//! been tried at every request that the role was seen to send. If the finding's own request no longer occurs, the
-//! request with the most similar name takes its place in the variations.
+//! A change can move a bug to another request, for example by renaming a table. So no run counts until the
+//! fault has been tried at every request that the role was seen to send. If the finding's own request no
+//! longer occurs, the request with the most similar name takes its place in the variations.
 
 use std::collections::BTreeMap;
 
@@ -94,7 +94,8 @@ impl Survey {
         step.request_fault()?;
         let peer = step.moment.as_ref()?.peer.as_ref();
         let rows = self.table.rows();
-        // If no role sends the peer a named request, the application may be broken, or TLS may hide the request.
+        // If no role sends the peer a named request, the application may be broken, or TLS may hide the
+        // request.
         let is_peer_in_use = rows
             .iter()
             .any(|row| peer.is_none_or(|peer| *peer == row.to) && row.name != RequestCounts::UNNAMED);

@@ -13,7 +13,8 @@ use workload::registry::Entry;
 
 use super::{harness, refused, words};
 
-/// A valid history of each model. An op is its process, its name, its key, its argument, and the fields of its answer.
+/// A valid history of each model. An op is its process, its name, its key, its argument, and the fields of
+/// its answer.
 const SAMPLES: [(&str, &str); 23] = [
     (
         "register",

@@ -2,8 +2,8 @@
 
 use super::brokers::{assert_checks, check};
 
-/// EDN for whole ops, one after the other. Each is `PROCESS F ARGUMENT -> ANSWER`, and perhaps `| FIELDS` for both
-/// lines. `time` makes the time of a line from its number.
+/// EDN for whole ops, one after the other. Each is `PROCESS F ARGUMENT -> ANSWER`, and perhaps `| FIELDS` for
+/// both lines. `time` makes the time of a line from its number.
 fn timed(ops: &[&str], time: impl Fn(u32) -> String) -> Vec<u8> {
     let lines = ops.iter().zip(0..).flat_map(|(op, number)| {
         let (op, fields) = op.split_once(" | ").unwrap_or((op, ""));

@@ -102,7 +102,8 @@ pub(crate) fn assert_keys(object: &Value, keys: &str) {
     assert_eq!(missing(object, keys), [""; 0], "{object:#}");
 }
 
-/// Checks the output of `run --seeds`, `search` and `reduce` for a system that loses data when it is killed in virtual time.
+/// Checks the output of `run --seeds`, `search` and `reduce` for a system that loses data when it is killed
+/// in virtual time.
 pub(crate) fn assert_keys_of_a_finding(runs: &Value, search: &Value, reduce: &Value) {
     assert_keys(runs, RUNS);
     assert_keys(&runs["runs"][0], FAILED_RUN);

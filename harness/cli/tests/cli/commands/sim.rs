@@ -1,4 +1,5 @@
-//! `harness sim` and `harness suite`: results are repeatable, failures are reduced, and printed commands repeat them.
+//! `harness sim` and `harness suite`: results are repeatable, failures are reduced, and printed commands
+//! repeat them.
 
 use std::path::Path;
 use std::process::{Child, Command, Output, Stdio};
@@ -173,8 +174,8 @@ fn suite_finds_event_store_bug_and_replay_repeats_it() {
     assert!(reduced["verdict"] == "invalid" && reduced["bugs"][0] == "seal-drops-last", "{reduced}");
 }
 
-/// Waits until the process handles Ctrl-C. The kernel shows a handler a moment before it works, so this waits for the
-/// handler of SIGTERM, which is installed after it.
+/// Waits until the process handles Ctrl-C. The kernel shows a handler a moment before it works, so this waits
+/// for the handler of SIGTERM, which is installed after it.
 pub(super) fn listening(child: &mut Child) {
     let status = format!("/proc/{}/status", child.id());
     let catches = || {

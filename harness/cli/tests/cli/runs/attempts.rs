@@ -49,7 +49,8 @@ pub(super) fn decided(folder: &TempDir, flags: &str) -> Run {
     decide(&mut command(folder.path(), flags))
 }
 
-/// The same for any command, also one that prints text. A crash or a finding is no reason for another attempt.
+/// The same for any command, also one that prints text. A crash or a finding is no reason for another
+/// attempt.
 pub(super) fn decide(command: &mut Command) -> Run {
     repeat_until(command, |run| !run.is_unknown() || run.has_trouble())
 }
@@ -63,7 +64,8 @@ pub(super) fn detects(folder: &TempDir, flags: &str) -> Run {
     run
 }
 
-/// Returns the first attempt that shows enough, or the last one. Each finds the folder as the test has prepared it.
+/// Returns the first attempt that shows enough, or the last one. Each finds the folder as the test has
+/// prepared it.
 #[expect(clippy::print_stdout, reason = "the output of the gate shows which runs needed luck")]
 pub(super) fn repeat_until(command: &mut Command, shows_enough: impl Fn(&Run) -> bool) -> Run {
     let folder = command.get_current_dir().expect("a run has its own folder").to_owned();

@@ -1,7 +1,7 @@
 //! Runs on Compose files.
 //!
-//! The tests that start containers only run if `HARNESS_CONTAINERS` is set. They import their image from this machine's
-//! programs, so they need no registry.
+//! The tests that start containers only run if `HARNESS_CONTAINERS` is set. They import their image from this
+//! machine's programs, so they need no registry.
 
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
@@ -78,8 +78,8 @@ fn etcd_service(image: &str, name: &str, members: &str) -> String {
     )
 }
 
-/// A step that waits for the cluster instead of the clock, because the engine can be very slow on a busy machine. The
-/// run ends soon after its last step.
+/// A step that waits for the cluster instead of the clock, because the engine can be very slow on a busy
+/// machine. The run ends soon after its last step.
 fn step_until_failover(fault: &str) -> String {
     let target = if fault == "partition" { "shape = 'isolate-leader'" } else { "nodes = 'leader'" };
     format!(
@@ -196,7 +196,8 @@ fn error_of(output: &Output) -> String {
 fn without_engine(directory: &TempDir, arguments: &str) -> Output {
     let compose = directory.path().join("docker-compose");
     if !compose.exists() {
-        // Another test could inherit a file that this process has open for writing, and then it can't be executed.
+        // Another test could inherit a file that this process has open for writing, and then it can't be
+        // executed.
         shell(&format!("printf '#!/bin/sh\\nexec /bin/cat \"$2\"\\n' >'{}'", compose.display()));
         fs::set_permissions(&compose, fs::Permissions::from_mode(0o755)).unwrap();
     }

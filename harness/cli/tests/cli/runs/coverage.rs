@@ -1,4 +1,5 @@
-//! Systems that would pass by doing nothing. The rules have tests with recorded outcomes in the crate `runner`.
+//! Systems that would pass by doing nothing. The rules have tests with recorded outcomes in the crate
+//! `runner`.
 
 use tempfile::TempDir;
 

@@ -1,8 +1,8 @@
 //! Real runs that must be invalid: a stale read, lost writes, diverged replicas, and a transaction anomaly.
 //!
-//! A detection ends at the first violation. Its fault begins once clients have made progress, and repeats until a limit
-//! that only a broken harness reaches, so a slow machine only needs longer. Other bugs are found by seeds of the
-//! simulator, in recorded histories, and by the [searches](super::searches).
+//! A detection ends at the first violation. Its fault begins once clients have made progress, and repeats
+//! until a limit that only a broken harness reaches, so a slow machine only needs longer. Other bugs are
+//! found by seeds of the simulator, in recorded histories, and by the [searches](super::searches).
 
 use serde_json::Value;
 use tempfile::TempDir;
@@ -46,7 +46,8 @@ fn detected(step: &str, flags: &str) -> Run {
 fn stale_read_of_a_deposed_leader_is_detected() {
     let run = detected(ISOLATE_LEADER, "--concurrency 96 --rate 400 --bug skip-read-quorum");
 
-    // This bug loses nothing. On a busy machine, the missed write may be overwritten before any read can show that.
+    // This bug loses nothing. On a busy machine, the missed write may be overwritten before any read can show
+    // that.
     let anomaly = run.report["diagnosis"]["anomaly"].as_str();
     assert!(matches!(anomaly, Some("stale read" | "missed write")), "{run}");
     assert_eq!(run.report["writes"]["lost"], Value::Null, "{run}");

@@ -1,4 +1,5 @@
-//! A run that fails, is interrupted or is killed leaves no faults, processes, sockets or shared memory behind.
+//! A run that fails, is interrupted or is killed leaves no faults, processes, sockets or shared memory
+//! behind.
 //!
 //! To avoid a race with the end of the run, a test sends its signal while the harness waits for `hold.sh`.
 

@@ -70,7 +70,8 @@ pub(super) fn has_postgres() -> bool {
     has
 }
 
-/// True if the user has enabled the tests that need Docker. CI passes without them, so they don't count as skipped.
+/// True if the user has enabled the tests that need Docker. CI passes without them, so they don't count as
+/// skipped.
 pub(crate) fn has_containers() -> bool {
     let is_enabled = env::var_os("HARNESS_CONTAINERS").is_some();
     if !is_enabled {

@@ -1,5 +1,5 @@
-//! Node programs for Maelstrom. The rules are tested in virtual time, where a busy machine cannot change a run, and the
-//! pipes in real time. Faults and timeouts are tested in `maelstrom-core`.
+//! Node programs for Maelstrom. The rules are tested in virtual time, where a busy machine cannot change a
+//! run, and the pipes in real time. Faults and timeouts are tested in `maelstrom-core`.
 
 use std::fs;
 use std::io::{BufRead as _, BufReader};

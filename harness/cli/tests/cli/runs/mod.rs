@@ -78,7 +78,8 @@ fn is_long_night() -> bool {
     env::var_os("HARNESS_NIGHT").is_some_and(|value| value == "long")
 }
 
-/// `harness run --json` with flags that are separated by spaces. It works in `folder`, and writes its files there.
+/// `harness run --json` with flags that are separated by spaces. It works in `folder`, and writes its files
+/// there.
 fn command(folder: &Path, flags: &str) -> Command {
     let mut harness = Command::new(env!("CARGO_BIN_EXE_harness"));
     harness.args(["run", "--json", "--out", "."]).args(flags.split_whitespace());

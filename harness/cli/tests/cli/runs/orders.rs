@@ -337,7 +337,8 @@ fn disabling_client_retries_is_not_a_fix() {
     assert!(recheck.report["findings"][0]["reason"].as_str().unwrap().contains("`idempotent`"), "{recheck}");
 }
 
-/// Surrounds the schedule of a mistake with seven other faults. The report must put the `responsible` one first.
+/// Surrounds the schedule of a mistake with seven other faults. The report must put the `responsible` one
+/// first.
 #[track_caller]
 fn assert_story_names(mistake: Mistake, responsible: &str) {
     let project = Project::correct();

@@ -6,7 +6,8 @@ use std::{fmt, fs, panic};
 
 use serde_json::{Value, json};
 
-/// Nightly CI retries a test only if its panic message starts with this. Use it for a run that showed nothing wrong.
+/// Nightly CI retries a test only if its panic message starts with this. Use it for a run that showed nothing
+/// wrong.
 pub(super) const BAD_LUCK: &str = "bad luck: ";
 
 /// A run that has ended.
@@ -34,7 +35,8 @@ impl Run {
         command.output().unwrap().into()
     }
 
-    /// Reads the results of a command that printed text. It has stored the same object that `--json` would print.
+    /// Reads the results of a command that printed text. It has stored the same object that `--json` would
+    /// print.
     pub(super) fn load_report(&mut self, runs: &Path) {
         if self.report.is_null()
             && let Ok(stored) = fs::read(runs.join("latest/results.json"))
@@ -71,7 +73,8 @@ impl Run {
         self.is_unknown() && is_only_reason && self.report["findings"] == json!([])
     }
 
-    /// Asserts that nothing went wrong that load could not explain: no violation, no crash, and recovery in the end.
+    /// Asserts that nothing went wrong that load could not explain: no violation, no crash, and recovery in
+    /// the end.
     #[track_caller]
     pub(super) fn assert_harmless(&self) {
         assert!(self.report["verdict"].is_string(), "crash: of the harness: {self}");

@@ -28,8 +28,8 @@ nodes = 1
 
 const WRAPPED: &str = "--system system.toml --schedule schedule.toml --rate 100 --time-limit 8";
 
-/// The power of all nodes fails while one of them syncs, so that there is something to lose. Clients back off after
-/// the sync has stalled them, so the failure must last until they try again.
+/// The power of all nodes fails while one of them syncs, so that there is something to lose. Clients back off
+/// after the sync has stalled them, so the failure must last until they try again.
 const POWER_AT_A_SYNC: &str =
     "after = 100\non = { sync = '*' }\nlasting = '2s'\nfault = 'power'\nnodes = 'all'";
 
@@ -91,8 +91,8 @@ fn missing_sync_is_detected() {
     }
 }
 
-/// At this moment, the rename of the last acknowledged write is certain to be unsynced. The loss shows only if a read
-/// comes before the next write, so there is one client, and the power fails often.
+/// At this moment, the rename of the last acknowledged write is certain to be unsynced. The loss shows only
+/// if a read comes before the next write, so there is one client, and the power fails often.
 #[test]
 fn power_failure_at_a_sync_reveals_a_lost_rename() {
     if !has_fuse() {

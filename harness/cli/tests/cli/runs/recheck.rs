@@ -38,7 +38,8 @@ fn project() -> Option<TempDir> {
     // The reducer's time is too short for any run, so the saved case doesn't depend on the machine's speed.
     Run::of(&mut harness(project.path(), "reduce histories/runs/latest --for 1ms --threads 1"))
         .assert_verdict("invalid");
-    // The run directory around the report has a `system.toml` too, but only the project's file can start a node.
+    // The run directory around the report has a `system.toml` too, but only the project's file can start a
+    // node.
     Run::of(&mut harness(project.path(), "recheck latest")).assert_verdict("invalid");
     fs::create_dir(project.path().join("known")).unwrap();
     let report = project.path().join("histories/runs/latest/reduced");
@@ -77,7 +78,8 @@ fn assert_only_the_real_fix_passes(project: &TempDir) {
     assert_eq!(replay.report["virtual_time"]["is_recorded_run"], false, "{replay}");
     assert!(replay.report["recheck"].as_str().unwrap().ends_with("recheck known/lost"), "{replay}");
 
-    // A server that rejects all writes, or doesn't start, loses none. The report's copy of the file would pass.
+    // A server that rejects all writes, or doesn't start, loses none. The report's copy of the file would
+    // pass.
     for setting in ["min-replicas-to-write 1", "no-such-setting yes"] {
         fs::write(project.path().join("server.conf"), format!("{CONFIG}{setting}\n")).unwrap();
         assert_recheck(project, FIX, 2, "unknown");

@@ -1,4 +1,5 @@
-//! Servers that recover slowly, partly, or only with help. The crate `runner` tests the rules with recorded outcomes.
+//! Servers that recover slowly, partly, or only with help. The crate `runner` tests the rules with recorded
+//! outcomes.
 
 use std::fs;
 

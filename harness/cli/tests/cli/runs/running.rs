@@ -17,7 +17,8 @@ use super::{Run, assert_survives, command, decide, folder, has_namespaces, has_p
 const PASSWORD: &str = "s3cr/et:p@ss";
 const IN_URL: &str = "s3cr%2Fet%3Ap%40ss";
 const SHORT: &str = "--time-limit 1.5 --rate 200";
-/// Logins with TLS and SCRAM are slow without optimization, and count towards the timeout of a client's first op.
+/// Logins with TLS and SCRAM are slow without optimization, and count towards the timeout of a client's first
+/// op.
 const FEW_LOGINS: &str = "--concurrency 2";
 
 /// Creates a CA named `ca`, a `localhost` certificate signed by it, and the self-signed certificate `other`.
@@ -254,7 +255,8 @@ fn mariadb_is_left_as_it_was_found() {
     .unwrap();
     server.assert_sql_workloads("mysql://HOST/scratch?ssl-ca=ca.pem");
 
-    // The user's own statements get no tables from the harness, and do not repeat the values of an earlier run.
+    // The user's own statements get no tables from the harness, and do not repeat the values of an earlier
+    // run.
     let file = "protocol = 'mysql'\naddresses = 'mysql://HOST/scratch?ca=ca.pem'\n\
         op.add = { sql = 'INSERT INTO lists VALUES ({n})', arguments.n = 'unique' }\n\
         invariant = [{ name = 'ids differ', sql = 'SELECT id FROM lists GROUP BY id HAVING count(*) > 1' }]";

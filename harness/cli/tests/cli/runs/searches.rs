@@ -1,8 +1,8 @@
 //! Searches that need luck, or a third-party database to misbehave. Only `.ci/nightly` runs them, one at a
 //! time, and it retries a search that has missed its bug.
 //!
-//! A search that always ends *invalid* proves nothing either. So where a bug is switched on, the same plan must be
-//! valid without it.
+//! A search that always ends *invalid* proves nothing either. So where a bug is switched on, the same plan
+//! must be valid without it.
 
 use super::manual::{Example, assert_examples};
 use super::outcome::BAD_LUCK;
@@ -10,8 +10,8 @@ use super::raft_node::{ISOLATE_LEADER, KILL_ALL};
 use super::search::harness;
 use super::{Run, check_again, folder, folder_with_step, has_namespaces, is_installed, survives};
 
-/// Many clients are cut off with the leader, and each continues until its first op that needs a quorum. The rate is
-/// low, so that a lost write is read before it is overwritten.
+/// Many clients are cut off with the leader, and each continues until its first op that needs a quorum. The
+/// rate is low, so that a lost write is read before it is overwritten.
 const MANY_CLIENTS: &str = "--concurrency 96 --rate 400 --time-limit 4";
 /// For workloads in which unanswered ops make the check slow.
 const SOME_CLIENTS: &str = "--concurrency 24 --rate 400 --time-limit 4";
@@ -53,8 +53,9 @@ fn lost_add_is_detected_in_a_set() {
     assert_detected("set", "ack-before-quorum", ISOLATE_LEADER, MANY_CLIENTS);
 }
 
-/// An unanswered op could explain the violation, so there is at most one for each kill: one client, and no election in
-/// which requests time out. Snapshots are frequent, so that the node restarts from a new one each time.
+/// An unanswered op could explain the violation, so there is at most one for each kill: one client, and no
+/// election in which requests time out. Snapshots are frequent, so that the node restarts from a new one each
+/// time.
 #[test]
 #[ignore = "night: needs luck"]
 fn repeated_execution_is_detected_in_a_counter() {
@@ -109,8 +110,8 @@ fn too_old_losses_are_detected_in_an_async_set() {
     assert_detected("async-set", "ignore-window", ISOLATE_LEADER, flags);
 }
 
-/// A cached value is outdated only after another node has taken over and replaced it, so the partition is long. It
-/// begins when the clients keep many values.
+/// A cached value is outdated only after another node has taken over and replaced it, so the partition is
+/// long. It begins when the clients keep many values.
 #[test]
 #[ignore = "night: needs luck"]
 fn outdated_values_are_detected_in_cached_reads() {

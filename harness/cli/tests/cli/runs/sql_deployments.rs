@@ -1,4 +1,5 @@
-//! SQL databases as they are deployed: with other tables, settings and users, with replicas, and behind a pooler.
+//! SQL databases as they are deployed: with other tables, settings and users, with replicas, and behind a
+//! pooler.
 
 use std::fs;
 use std::process::Command;

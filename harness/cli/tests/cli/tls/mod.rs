@@ -1,5 +1,5 @@
-//! TLS at every port of the three servers. The tests are in Python, so that the other side of each handshake is
-//! OpenSSL or a stock client, and not the library that the servers use.
+//! TLS at every port of the three servers. The tests are in Python, so that the other side of each handshake
+//! is OpenSSL or a stock client, and not the library that the servers use.
 
 use std::os::unix::fs::symlink;
 use std::process::Command;

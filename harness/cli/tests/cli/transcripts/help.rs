@@ -76,7 +76,8 @@ fn help_uses_standard_terms() {
     assert!(messages.is_empty(), "{}", messages.join("\n"));
 }
 
-/// Most commands in the manual show no output and are never run. This at least catches a flag that doesn't exist.
+/// Most commands in the manual show no output and are never run. This at least catches a flag that doesn't
+/// exist.
 #[test]
 fn flags_in_the_manual_exist() {
     let help: BTreeMap<String, String> = all_help("harness", &[]).into_iter().collect();

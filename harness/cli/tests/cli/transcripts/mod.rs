@@ -1,8 +1,9 @@
 //! Transcripts: commands with their whole output, as a user sees it.
 //!
-//! Each test compares its transcript with the `.txt` file of the same name in `expected/`. In those files, `[..]` matches
-//! any text within a line. After a deliberate change, run the tests with `SNAPSHOTS=overwrite` and review the difference.
-//! No transcript starts a cluster: summaries of real runs are rendered from the results in `stored/`.
+//! Each test compares its transcript with the `.txt` file of the same name in `expected/`. In those files,
+//! `[..]` matches any text within a line. After a deliberate change, run the tests with `SNAPSHOTS=overwrite`
+//! and review the difference. No transcript starts a cluster: summaries of real runs are rendered from the
+//! results in `stored/`.
 
 mod arguments;
 mod bad_input;
@@ -51,8 +52,8 @@ impl Transcript {
         fs::write(path, content).unwrap();
     }
 
-    /// Runs `harness` with these arguments, which are split as a shell would. Records standard error, standard output,
-    /// and the exit code unless it is 0.
+    /// Runs `harness` with these arguments, which are split as a shell would. Records standard error,
+    /// standard output, and the exit code unless it is 0.
     pub(crate) fn run(&mut self, arguments: &str) {
         let mut harness = Command::new(env!("CARGO_BIN_EXE_harness"));
         harness.args(shlex::split(arguments).unwrap()).current_dir(self.directory()).stdin(Stdio::null());

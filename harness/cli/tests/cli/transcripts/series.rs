@@ -1,6 +1,8 @@
-//! The summaries of commands that make many runs. Simulated runs repeat exactly, and searches are merged from stored parts.
+//! The summaries of commands that make many runs. Simulated runs repeat exactly, and searches are merged from
+//! stored parts.
 //!
-//! A command prints progress lines if it takes a few seconds. In the expected files, a line `...` matches those.
+//! A command prints progress lines if it takes a few seconds. In the expected files, a line `...` matches
+//! those.
 
 use super::Transcript;
 

@@ -41,7 +41,8 @@ fn show_rejects_what_is_not_a_run() {
     transcript.assert_matches("show-errors");
 }
 
-/// Returns a history in which each operation takes 10 ms. A step is `PROCESS NODE F VALUE`, or a line of the nemesis.
+/// Returns a history in which each operation takes 10 ms. A step is `PROCESS NODE F VALUE`, or a line of the
+/// nemesis.
 fn history(steps: &[&str]) -> String {
     let mut lines = Vec::new();
     for step in steps {

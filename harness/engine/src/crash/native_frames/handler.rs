@@ -1,7 +1,8 @@
-//! Finds the frames of a program's own signal handler. They are the same for every crash, so they must not name one.
+//! Finds the frames of a program's own signal handler. They are the same for every crash, so they must not
+//! name one.
 //!
-//! The kernel calls a handler through a *trampoline* in libc, so the frames up to the trampoline belong to the handler.
-//! If the stack doesn't show a trampoline, the names of the functions have to decide.
+//! The kernel calls a handler through a *trampoline* in libc, so the frames up to the trampoline belong to
+//! the handler. If the stack doesn't show a trampoline, the names of the functions have to decide.
 
 use super::{RawFrame, qualified_function};
 
@@ -12,7 +13,8 @@ const MAX_GUESSED_FRAMES: usize = 8;
 
 pub(super) const TRAMPOLINES: [&str; 4] =
     ["__restore_rt", "__kernel_rt_sigreturn", "_sigtramp", "<signal handler called>"];
-/// Without debug symbols, the trampoline is named after the nearest exported function, which depends on the libc.
+/// Without debug symbols, the trampoline is named after the nearest exported function, which depends on the
+/// libc.
 const TRAMPOLINE_ALIASES: &str = "sigaction __sigaction __libc_sigaction __GI___sigaction killpg funlockfile \
     _L_unlock_13 sigwaitinfo __restore __kernel_sigreturn __default_sa_restorer __default_rt_sa_restorer";
 

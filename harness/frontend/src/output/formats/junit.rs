@@ -1,5 +1,5 @@
-//! Writes verdicts as `JUnit` XML, which most CI systems can display. An invalid verdict becomes a `<failure>`, and
-//! an unknown verdict becomes an `<error>`.
+//! Writes verdicts as `JUnit` XML, which most CI systems can display. An invalid verdict becomes a
+//! `<failure>`, and an unknown verdict becomes an `<error>`.
 
 use std::fmt::Write as _;
 
@@ -18,7 +18,8 @@ pub(super) const FORMAT: Format = Format {
 
 const HEADER: &str = "<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n<testsuite name=";
 
-/// Checks the start of a file, and returns true if it is a `JUnit` report written by this or an earlier release.
+/// Checks the start of a file, and returns true if it is a `JUnit` report written by this or an earlier
+/// release.
 fn is_ours(beginning: &str) -> bool {
     let is_old_format = beginning.starts_with("<?xml ") && beginning.contains("<testsuite name=\"bugs-");
     is_old_format || beginning.starts_with(HEADER) && beginning.contains("\">\n  <testcase classname=")

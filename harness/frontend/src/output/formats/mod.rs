@@ -36,12 +36,13 @@ enum Writing {
     /// Append to the file.
     Append,
     /// Replace the file, but only if the harness wrote it, so that the user's own files aren't overwritten by
-    /// mistake. The function receives the start of the existing file, and returns true if the harness wrote it.
+    /// mistake. The function receives the start of the existing file, and returns true if the harness wrote
+    /// it.
     Replace(fn(&str) -> bool),
 }
 
-/// One verdict in a CI report. It can describe a run, a file, a group of runs with the same finding, or a whole
-/// series of runs.
+/// One verdict in a CI report. It can describe a run, a file, a group of runs with the same finding, or a
+/// whole series of runs.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub struct TestCase {

@@ -1,7 +1,7 @@
 //! Fits a section of a summary into its rows, and colors it.
 //!
-//! What is left out is always decided for 100 columns, so a log and every terminal get the same words. The real width only
-//! decides where lines are wrapped.
+//! What is left out is always decided for 100 columns, so a log and every terminal get the same words. The
+//! real width only decides where lines are wrapped.
 
 use std::fmt::Write as _;
 
@@ -99,7 +99,8 @@ impl Section {
         if wanted.iter().filter(|rows| **rows > 0).count() > free {
             free -= 1;
         }
-        // Raise the limits of texts and figures step by step, so that one long block can't displace the others.
+        // Raise the limits of texts and figures step by step, so that one long block can't displace the
+        // others.
         let mut rows = vec![0; wanted.len()];
         let steps =
             [(1, 1), (2, 2), (2, MIN_FIGURE_ROWS), (3, MIN_FIGURE_ROWS), (3, MAX_ROWS), (MAX_ROWS, MAX_ROWS)];

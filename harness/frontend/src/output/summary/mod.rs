@@ -9,8 +9,8 @@
 //!
 //! A command adds its information in order of importance, and [`layout`] fits it into a few rows.
 //!
-//! Strings may come from the system under test, so control characters are escaped when a string is added. As a
-//! result, only this module can start a new line or set a color.
+//! Strings may come from the system under test, so control characters are escaped when a string is added. As
+//! a result, only this module can start a new line or set a color.
 
 mod layout;
 #[cfg(test)]
@@ -39,7 +39,8 @@ pub struct TerminalSummary {
 }
 
 impl TerminalSummary {
-    /// Creates an empty summary with the given overall verdict. Start a [section](Self::section) before adding text.
+    /// Creates an empty summary with the given overall verdict. Start a [section](Self::section) before
+    /// adding text.
     pub fn new(verdict: Verdict) -> TerminalSummary {
         TerminalSummary { verdict, sections: Vec::new() }
     }
@@ -54,7 +55,8 @@ impl TerminalSummary {
         });
     }
 
-    /// Replaces the verdict label of the last section with another word, such as `fixed`. The color doesn't change.
+    /// Replaces the verdict label of the last section with another word, such as `fixed`. The color doesn't
+    /// change.
     pub(crate) fn set_badge(&mut self, badge: &str) {
         self.sections.last_mut().expect("a summary starts with a section").badge = Some(badge.to_owned());
     }
@@ -87,7 +89,8 @@ impl TerminalSummary {
         self.add(Block::Text { label: Some(one_line(label)), text: one_line(text) });
     }
 
-    /// Adds preformatted lines. If the section runs out of rows, these lines are truncated to leave room for its prose.
+    /// Adds preformatted lines. If the section runs out of rows, these lines are truncated to leave room for
+    /// its prose.
     pub fn figure(&mut self, lines: &str) {
         let rows: Vec<String> = lines.lines().map(|line| one_line(line.replace('\t', "    "))).collect();
         if !rows.is_empty() {
@@ -117,8 +120,8 @@ impl TerminalSummary {
         self.command(label, &quote(&relative.unwrap_or(path).to_string_lossy()));
     }
 
-    /// Adds the path of a file in a run directory or search directory. If the `latest` or `latest-search` symlink
-    /// points to that directory, the path uses the symlink.
+    /// Adds the path of a file in a run directory or search directory. If the `latest` or `latest-search`
+    /// symlink points to that directory, the path uses the symlink.
     pub fn file_of_run(&mut self, label: &str, directory: &Path, file: &str) {
         let link = link_to(directory);
         self.path(label, &link.as_deref().unwrap_or(directory).join(file));
@@ -126,8 +129,8 @@ impl TerminalSummary {
 
     /// Prints the summary on standard output. If `is_complete` is true, nothing is shortened.
     ///
-    /// Output to a terminal is colored, unless `NO_COLOR` is set. Output to a file or pipe ends with a `verdict: …`
-    /// line for scripts.
+    /// Output to a terminal is colored, unless `NO_COLOR` is set. Output to a file or pipe ends with a
+    /// `verdict: …` line for scripts.
     pub fn print(&self, is_complete: bool) -> Result<(), Refusal> {
         let stdout = io::stdout();
         let columns = terminal_size::terminal_size_of(&stdout).map(|(width, _)| usize::from(width.0));

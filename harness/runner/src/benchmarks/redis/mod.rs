@@ -61,7 +61,8 @@ pub fn bench<'a>(
     compare(systems, bench, tell)
 }
 
-/// Compares an unsharded cluster, at its primary and through a relay, with a sharded cluster. Redis isn't measured.
+/// Compares an unsharded cluster, at its primary and through a relay, with a sharded cluster. Redis isn't
+/// measured.
 pub fn unsharded<'a>(
     bench: &'a Bench,
     tell: impl Fn(&str) + Send + Sync + 'a,

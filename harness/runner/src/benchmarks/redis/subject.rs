@@ -103,8 +103,8 @@ impl Subject {
         *self.cluster.addresses().values().next().expect("a cluster has a node")
     }
 
-    /// Returns the address that clients connect to first. When modes are compared, this waits until all shards are in
-    /// place, because a cluster with a missing replica would have less work to do.
+    /// Returns the address that clients connect to first. When modes are compared, this waits until all
+    /// shards are in place, because a cluster with a missing replica would have less work to do.
     async fn await_entry(&mut self) -> Result<SocketAddr, Error> {
         let first = self.address();
         if matches!(self.system, System::Cache | System::Redis) {

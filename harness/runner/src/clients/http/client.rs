@@ -284,7 +284,8 @@ impl Client {
         Ok(request)
     }
 
-    /// Whether a placeholder is only in headers for all ops, which are also for the requests that lead to its value.
+    /// Whether a placeholder is only in headers for all ops, which are also for the requests that lead to its
+    /// value.
     fn may_lack(&self, kind: &HttpRequest, name: &str, origin: &Origin) -> bool {
         let is_early = matches!(origin, Origin::Cookie(_) | Origin::DecodedCookie(_)) || self.login.is_none();
         is_early && !kind.required.contains(name)
@@ -338,8 +339,8 @@ fn of_op(failure: Failure, requests: &[HttpRequest], position: usize) -> Failure
     cause.because(format_args!("step {}: {}", position + 1, failure.why))
 }
 
-/// Whether a failure with this status comes from a service that works. Errors of the server, of the login and of rate limits
-/// do not, and neither do redirects.
+/// Whether a failure with this status comes from a service that works. Errors of the server, of the login and
+/// of rate limits do not, and neither do redirects.
 fn is_about_data(status: StatusCode) -> bool {
     let is_about_access = [401, 403, 405, 407, 408, 421, 429].contains(&status.as_u16());
     status.is_success() || (status.is_client_error() && !is_about_access)

@@ -14,8 +14,8 @@ mod stored {
 
     use super::super::request::Request;
 
-    /// A cookie may have any bytes, but the store takes strings. So each byte above 127 is stored as the character
-    /// at this offset, in a private use area.
+    /// A cookie may have any bytes, but the store takes strings. So each byte above 127 is stored as the
+    /// character at this offset, in a private use area.
     const HIGH_BYTES: u32 = 0xe000;
 
     #[derive(Default)]
@@ -35,8 +35,9 @@ mod stored {
             to_bytes(&cookies.map(|(name, value)| format!("{name}={value}")).join("; "))
         }
 
-        /// Stores a header `Set-Cookie` of the response to that request. As in a browser, a malformed cookie is ignored,
-        /// and so is a cookie for another domain. For the latter, this returns a hint for the user.
+        /// Stores a header `Set-Cookie` of the response to that request. As in a browser, a malformed cookie
+        /// is ignored, and so is a cookie for another domain. For the latter, this returns a hint for the
+        /// user.
         pub(crate) fn set(&mut self, header: &[u8]) -> Option<String> {
             let url = self.url.as_ref()?;
             let cookie = RawCookie::parse(to_text(header)).ok()?;

@@ -1,8 +1,8 @@
 //! Recognizes a redirect to the login page, which means that a login has expired.
 //!
-//! Unless the system file names the page, a client learns it from its own login. The login page is any path that the login
-//! posts to, or that it visits before its last post. For example, a login that fetches `/session/new`, posts to `/session`
-//! and then fetches `/settings` has the first two as its pages.
+//! Unless the system file names the page, a client learns it from its own login. The login page is any path
+//! that the login posts to, or that it visits before its last post. For example, a login that fetches
+//! `/session/new`, posts to `/session` and then fetches `/settings` has the first two as its pages.
 
 use std::collections::BTreeSet;
 

@@ -52,8 +52,8 @@ pub(super) fn take(part: &Take, response: &Response) -> Option<Value> {
 
 /// Returns the reason why the body of a successful response can't be trusted, if there is one.
 ///
-/// A body without a length ends when the connection closes. So if the server is killed, only the syntax of the body shows
-/// that it is incomplete.
+/// A body without a length ends when the connection closes. So if the server is killed, only the syntax of
+/// the body shows that it is incomplete.
 pub(super) fn body_error(request: &HttpRequest, response: &Response) -> Option<&'static str> {
     let status = response.status();
     let has_no_body = request.method == Method::HEAD
@@ -142,8 +142,8 @@ pub(super) fn describe_unexpected(
 
 /// Returns the part of a description that follows the status. It is empty if the response has no body.
 ///
-/// If a login succeeds at the service but not for the harness, as after a typo in `take`, its response has a live token.
-/// That token may look like anything, so only the structure of such a response is shown.
+/// If a login succeeds at the service but not for the harness, as after a typo in `take`, its response has a
+/// live token. That token may look like anything, so only the structure of such a response is shown.
 fn describe_content(response: &Response, has_credentials: bool, secrets: &Secrets) -> String {
     let hides_values = has_credentials && !is_error(response);
     // Secrets are replaced first, because one that is cut off would not be recognized.
@@ -188,7 +188,8 @@ fn page_title(page: &str) -> Option<String> {
     Some(page[start..end].split_whitespace().join(" ")).filter(|title| !title.is_empty())
 }
 
-/// True for a title such as `Sign In - Gitea`, and false for one that may have a token, such as `Success code=4/P7q`.
+/// True for a title such as `Sign In - Gitea`, and false for one that may have a token, such as
+/// `Success code=4/P7q`.
 fn has_only_words(title: &str) -> bool {
     let is_word = |word: &str| {
         let mut letters = word.trim_matches(|letter: char| !letter.is_alphanumeric()).chars();

@@ -1,8 +1,9 @@
 //! The workload `queue`, on a persistent subscription.
 //!
-//! An enqueue writes an order and its payment, to two new streams in one step. Consumers share the category of orders, and
-//! check that each order has its payment. They park some events and let some time out, and they replay the parked ones.
-//! Only the leader serves consumers, so the dequeues of the other nodes' clients fail.
+//! An enqueue writes an order and its payment, to two new streams in one step. Consumers share the category
+//! of orders, and check that each order has its payment. They park some events and let some time out, and
+//! they replay the parked ones. Only the leader serves consumers, so the dequeues of the other nodes' clients
+//! fail.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -37,8 +38,9 @@ const BUFFER: i32 = 4;
 const EMPTY_AFTER: Duration = Duration::from_millis(100);
 /// In each cycle of this many events, a consumer parks two, and replays the parked ones once.
 const CYCLE: u64 = 32;
-/// The first delivery of a message times out if its number is a multiple of this. These messages are not parked, since a replay would make the
-/// next delivery a first one: a message must not stay hidden for so long that it counts as lost.
+/// The first delivery of a message times out if its number is a multiple of this. These messages are not
+/// parked, since a replay would make the next delivery a first one: a message must not stay hidden for so
+/// long that it counts as lost.
 const TIMED_OUT: u64 = 64;
 
 /// What a client has for this workload.

@@ -240,7 +240,8 @@ impl Client {
             }
         };
         let mut response = timeout_at(deadline, answer).await;
-        // An older release may need a different command. This isn't a retry, because the node has executed nothing.
+        // An older release may need a different command. This isn't a retry, because the node has executed
+        // nothing.
         if self.dialect == Dialect::Cache
             && let Ok(Ok(Answer::Error(error))) = &response
             && let Some(fallback) = pending.fallback(error)

@@ -158,7 +158,8 @@ impl Probe {
         if !watched.get("flags")?.contains("failover_in_progress") {
             return Some((watched.get("ip")?.to_owned(), watched.get("port")?.parse().ok()?));
         }
-        // The Sentinel that runs a failover already has the new epoch, but lists the old primary until it is done.
+        // The Sentinel that runs a failover already has the new epoch, but lists the old primary until it is
+        // done.
         let words = ["SENTINEL", "GET-MASTER-ADDR-BY-NAME", watched.get("name")?];
         let Reply::List(address) = ask(self.sentinel.address, words).await?.ok()? else { return None };
         Some((text(address.first()?)?, text(address.get(1)?)?.parse().ok()?))
@@ -180,8 +181,8 @@ impl Probe {
         Fields::of_list(all.first()?)
     }
 
-    /// Checks that a primary serves clients, a replica is connected to its primary, and the Sentinel is ready. The
-    /// server may reject any command except `GET`.
+    /// Checks that a primary serves clients, a replica is connected to its primary, and the Sentinel is
+    /// ready. The server may reject any command except `GET`.
     async fn check(&self) -> Result<(), NotReadyError> {
         // Clients need new connections, so an idle one would prove too little.
         let fresh =

@@ -110,7 +110,8 @@ async fn refused_connection_means_fail_and_wrong_data_is_invalid() {
     assert!(error.to_string().ends_with("other than a number that a client wrote: `\"abc\"`"), "{error}");
 }
 
-/// Adds 7 to a set and then reads the set, on a server that has one string and rejects other commands with `error`.
+/// Adds 7 to a set and then reads the set, on a server that has one string and rejects other commands with
+/// `error`.
 async fn add_and_read_without_sets(dialect: Dialect, error: &'static str) -> Outcome<set::Ret> {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let endpoints = Endpoints::at(listener.local_addr().unwrap());

@@ -1,7 +1,7 @@
 //! The channel binding `tls-server-end-point` (RFC 5929, section 4.1): a hash of the server's certificate.
 //!
-//! SCRAM mixes it into the proof of the password. A login that passes through another server then fails, even if that
-//! server has a certificate which the client trusts.
+//! SCRAM mixes it into the proof of the password. A login that passes through another server then fails, even
+//! if that server has a certificate which the client trusts.
 
 use sha2::{Digest as _, Sha256, Sha384, Sha512};
 

@@ -6,7 +6,8 @@ use futures_util::future::BoxFuture;
 
 /// A connection that runs statements.
 pub(super) trait Session: Send + Sync {
-    /// Sends one request: a statement, or several with semicolons between them. After a [`Failure::Lost`] the session cannot be used any more.
+    /// Sends one request: a statement, or several with semicolons between them. After a [`Failure::Lost`] the
+    /// session cannot be used any more.
     fn run<'a>(&'a mut self, sql: &'a str) -> BoxFuture<'a, Result<Answer, Failure>>;
 }
 

@@ -112,7 +112,8 @@ impl Sql {
         for (node, term) in self.terms(nodes).await {
             match term {
                 Ok(Some(_)) if has_transactions => {
-                    // Single statements would still succeed, and the run would be valid without any transaction.
+                    // Single statements would still succeed, and the run would be valid without any
+                    // transaction.
                     if let Some(refusal) = self.refusal_of_transaction(nodes[&node], plan).await {
                         let (level, workload) = (plan.isolation, plan.workload);
                         return Some(format!(

@@ -83,7 +83,8 @@ fn is_permanent(code: &str) -> bool {
     code.starts_with("42") || code.starts_with("0A")
 }
 
-/// MySQL has no triggers on new tables, and replicas create them as well. Only the binary log reaches further.
+/// MySQL has no triggers on new tables, and replicas create them as well. Only the binary log reaches
+/// further.
 async fn of_mysql(session: &mut dyn Session, listed: usize) -> Result<Survey, Failure> {
     let mut survey = Survey::default();
     if listed == 1 && is_replica(session).await? && !is_on(session, "SELECT @@read_only").await? {

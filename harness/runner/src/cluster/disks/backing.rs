@@ -1,4 +1,5 @@
-//! The two ways to give a node a disk that can lose power: a mounted file system, and the tracer of virtual time.
+//! The two ways to give a node a disk that can lose power: a mounted file system, and the tracer of virtual
+//! time.
 
 use std::io;
 use std::path::Path;
@@ -94,7 +95,8 @@ impl Backing {
         }
     }
 
-    /// Loses unsynced data in the power failure with this number, and saves what is left in the directory `record`.
+    /// Loses unsynced data in the power failure with this number, and saves what is left in the directory
+    /// `record`.
     pub(super) fn cut_power(&self, number: u32, rng: &mut impl Rng, record: &Path) -> io::Result<Damage> {
         match self {
             Backing::Mounted(disk) => {

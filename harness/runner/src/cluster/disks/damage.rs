@@ -66,7 +66,8 @@ impl Damage {
     }
 }
 
-/// Describes a loss, as the object of "lost". Many servers handle a log that ends early, but not one that ends in zeros.
+/// Describes a loss, as the object of "lost". Many servers handle a log that ends early, but not one that
+/// ends in zeros.
 fn describe(lost: &LostData) -> String {
     match lost.zeroed {
         0 => lost.to_string(),

@@ -63,7 +63,8 @@ pub(crate) struct NodeDisk {
     pub(super) power_failures: u32,
     /// The files that lost bytes in the latest power failure, largest loss first. Cleared once reported.
     pub(super) damaged_files: Vec<String>,
-    /// The files that were written at startup and never synced, but that its first power failure did not damage.
+    /// The files that were written at startup and never synced, but that its first power failure did not
+    /// damage.
     pub(super) spared_files: Vec<String>,
     /// The state of the node's recovery from its latest power failure.
     pub(super) recovery: Option<Recovery>,
@@ -169,12 +170,14 @@ impl MountedDisks {
         (!files.is_empty()).then(|| format!("files that lost bytes: {listed}{more}"))
     }
 
-    /// Counts the syncs of the nodes that lost power, up to that moment. Returns `None` if no node lost power.
+    /// Counts the syncs of the nodes that lost power, up to that moment. Returns `None` if no node lost
+    /// power.
     pub(crate) fn syncs_before_power_failure(&self) -> Option<u64> {
         self.nodes.values().filter_map(|own| own.syncs_before_power_failure).sum1()
     }
 
-    /// Names the nodes that lost power but never synced. Their real data may be elsewhere, where nothing is lost.
+    /// Names the nodes that lost power but never synced. Their real data may be elsewhere, where nothing is
+    /// lost.
     pub(crate) fn note_on_syncs(&self) -> Option<String> {
         let unsynced =
             self.nodes.iter().filter(|(_, own)| own.power_failures > 0 && own.disk.counts().syncs == 0);

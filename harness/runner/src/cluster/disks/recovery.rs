@@ -108,8 +108,9 @@ impl Cluster {
         Ok(read)
     }
 
-    /// The nodes that have stopped writing since a full disk or a failed sync. Many servers stay read-only by design,
-    /// until an operator restarts them. A node that has resumed writing is not listed: a restart could hide another bug.
+    /// The nodes that have stopped writing since a full disk or a failed sync. Many servers stay read-only by
+    /// design, until an operator restarts them. A node that has resumed writing is not listed: a restart
+    /// could hide another bug.
     pub(crate) fn nodes_stalled_by_disk_errors(&self) -> Nodes {
         let affected = self.mounted.nodes.iter().filter(|(_, own)| own.has_stopped_writing());
         affected.map(|(node, _)| *node).collect()
@@ -139,8 +140,8 @@ impl Cluster {
         damaged
     }
 
-    /// Does what an operator would do: stops the nodes if they are running, restores their flipped bits and starts them.
-    /// Any other damage stays. It doesn't wait for the nodes to respond.
+    /// Does what an operator would do: stops the nodes if they are running, restores their flipped bits and
+    /// starts them. Any other damage stays. It doesn't wait for the nodes to respond.
     pub(crate) fn repair(&mut self, nodes: &Nodes) -> io::Result<()> {
         if nodes.is_empty() {
             return Ok(());

@@ -1,8 +1,8 @@
 //! Files that nodes write before the clients start.
 //!
-//! By default a power failure never loses them, because installers and start scripts often skip syncs on purpose, as
-//! `initdb --no-sync` does. But a server that forgets to sync its ID file has a real bug. So the report names the files
-//! that were never synced, and `--lose-startup-writes` lets power failures lose them.
+//! By default a power failure never loses them, because installers and start scripts often skip syncs on
+//! purpose, as `initdb --no-sync` does. But a server that forgets to sync its ID file has a real bug. So the
+//! report names the files that were never synced, and `--lose-startup-writes` lets power failures lose them.
 
 use itertools::Itertools as _;
 
@@ -28,7 +28,8 @@ impl MountedDisks {
         let files =
             self.nodes.iter().flat_map(|(node, own)| own.spared_files.iter().map(move |path| (path, node)));
         let nodes_by_file = files.into_group_map();
-        // Files near the top of the data directory are the most likely to be the server's identity or metadata.
+        // Files near the top of the data directory are the most likely to be the server's identity or
+        // metadata.
         let files = nodes_by_file.into_iter().sorted_by_key(|(path, _)| (path.matches('/').count(), *path));
         let files =
             files.map(|(path, nodes)| format!("`{}` on {}", path.escape_debug(), nodes.iter().join(" ")));

@@ -1,5 +1,5 @@
-//! The disk of a node in virtual time. Its crash model is in the [machine](crate::virtual_time), which sees the node's
-//! system calls.
+//! The disk of a node in virtual time. Its crash model is in the [machine](crate::virtual_time), which sees
+//! the node's system calls.
 
 use std::io;
 use std::net::Ipv4Addr;
@@ -23,7 +23,8 @@ pub(crate) enum DiskRequest {
     Settle,
     /// Returns the files that were written at startup and never synced.
     SparedFiles,
-    /// Returns the [`Damage`](super::damage::Damage), and saves the remaining files in the directory `record`.
+    /// Returns the [`Damage`](super::damage::Damage), and saves the remaining files in the directory
+    /// `record`.
     CutPower {
         number: u32,
         seed: u64,

@@ -76,7 +76,8 @@ pub(crate) enum Identity {
 /// A client's support for external clusters, which may hold other users' data.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ForRunning {
-    /// Creates a client that touches only tables or keys with this prefix, and whose `clean_up` removes them all.
+    /// Creates a client that touches only tables or keys with this prefix, and whose `clean_up` removes them
+    /// all.
     pub(crate) create: fn(Login, &str) -> Box<dyn Protocol>,
     /// Checks one node for hazards, without changing anything.
     pub(crate) survey: for<'a> fn(&'a Login, Surveyed) -> BoxFuture<'a, Result<Survey, String>>,
@@ -104,7 +105,8 @@ impl ClientEntry {
     }
 }
 
-/// The free memory, in bytes, that a store with a memory limit needs. A full store rejects writes or evicts keys.
+/// The free memory, in bytes, that a store with a memory limit needs. A full store rejects writes or evicts
+/// keys.
 pub(crate) const MIN_FREE_BYTES: u32 = 64 << 20;
 
 /// A node to check for hazards.

@@ -72,8 +72,8 @@ impl Pagination {
     }
 }
 
-/// The pagination of the latest HTTP response to some ops. The history has no headers, so the client passes it on here.
-/// Clones share their state.
+/// The pagination of the latest HTTP response to some ops. The history has no headers, so the client passes
+/// it on here. Clones share their state.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct LatestPages(Arc<Mutex<BTreeMap<String, Pagination>>>);
 

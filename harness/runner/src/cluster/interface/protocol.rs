@@ -1,11 +1,12 @@
 //! The interface between the runner and a client protocol, such as etcd's API or SQL.
 //!
 //! Each system declares which [`Protocol`] it speaks, so systems that speak the same protocol share one
-//! implementation. A protocol provides a [`Client`], which executes operations, and a [`Probe`], which queries the
-//! state of a node.
+//! implementation. A protocol provides a [`Client`], which executes operations, and a [`Probe`], which
+//! queries the state of a node.
 //!
-//! A client sends each operation exactly once. It records `fail` only if the operation definitely didn't happen, and
-//! `info` if it can't tell. A hidden retry or a wrong `fail` could make a correct system look broken.
+//! A client sends each operation exactly once. It records `fail` only if the operation definitely didn't
+//! happen, and `info` if it can't tell. A hidden retry or a wrong `fail` could make a correct system look
+//! broken.
 //!
 //! [`PendingOp`] hides the operation types of each workload, so a client is compiled once instead of once per
 //! workload.
@@ -48,8 +49,9 @@ pub trait Protocol: Send + Sync {
         None
     }
 
-    /// Returns the supported workloads, starting with the default. Only the workloads in the [`Name`](workload::Name)
-    /// enum can be listed here. To support any other workload, override [`serves`](Protocol::serves).
+    /// Returns the supported workloads, starting with the default. Only the workloads in the
+    /// [`Name`](workload::Name) enum can be listed here. To support any other workload, override
+    /// [`serves`](Protocol::serves).
     fn workloads(&self) -> &'static [workload::Name] {
         &workload::Name::STORED
     }
@@ -69,7 +71,8 @@ pub trait Protocol: Send + Sync {
         ready(false).boxed()
     }
 
-    /// Describes the requests that a client sends for each operation of the workload. Bug reports include this text.
+    /// Describes the requests that a client sends for each operation of the workload. Bug reports include
+    /// this text.
     fn requests(&self, _workload: &Entry) -> Option<&'static str> {
         None
     }
@@ -84,8 +87,8 @@ pub trait Protocol: Send + Sync {
         false
     }
 
-    /// True if each client is a separate program that takes time to start. If so, the runner waits for the first
-    /// response before it injects faults or starts counting down the time limit.
+    /// True if each client is a separate program that takes time to start. If so, the runner waits for the
+    /// first response before it injects faults or starts counting down the time limit.
     fn starts_programs(&self) -> bool {
         false
     }
@@ -103,8 +106,8 @@ pub trait Protocol: Send + Sync {
         ready(Ok(())).boxed()
     }
 
-    /// Checks whether these nodes support the run's [`Plan`]. If they don't, returns the reason, and the run ends
-    /// with a usage error. Called after [`prepare`](Protocol::prepare).
+    /// Checks whether these nodes support the run's [`Plan`]. If they don't, returns the reason, and the run
+    /// ends with a usage error. Called after [`prepare`](Protocol::prepare).
     fn obstacle<'a>(
         &'a self,
         _nodes: &'a BTreeMap<NodeId, SocketAddr>,
@@ -113,8 +116,8 @@ pub trait Protocol: Send + Sync {
         ready(None).boxed()
     }
 
-    /// Removes anything that [`prepare`](Protocol::prepare) created outside the run directory. Called before the
-    /// nodes stop. The error describes what could not be removed.
+    /// Removes anything that [`prepare`](Protocol::prepare) created outside the run directory. Called before
+    /// the nodes stop. The error describes what could not be removed.
     fn clean_up<'a>(
         &'a self,
         _nodes: &'a BTreeMap<NodeId, SocketAddr>,
@@ -123,8 +126,8 @@ pub trait Protocol: Send + Sync {
         ready(Ok(())).boxed()
     }
 
-    /// Returns a warning if the plan checks a stronger guarantee than these servers promise. The warning is shown
-    /// if the history turns out to be invalid.
+    /// Returns a warning if the plan checks a stronger guarantee than these servers promise. The warning is
+    /// shown if the history turns out to be invalid.
     fn caveat(&self, _plan: &Plan) -> Option<String> {
         None
     }
@@ -135,8 +138,8 @@ pub trait Protocol: Send + Sync {
         Vec::new()
     }
 
-    /// Checks that the nodes currently hold the same data. In a system with asynchronous replication, the final reads
-    /// wait for this check to pass.
+    /// Checks that the nodes currently hold the same data. In a system with asynchronous replication, the
+    /// final reads wait for this check to pass.
     fn agreement<'a>(
         &'a self,
         _nodes: &'a BTreeMap<NodeId, SocketAddr>,
@@ -144,8 +147,8 @@ pub trait Protocol: Send + Sync {
         ready(Ok(())).boxed()
     }
 
-    /// Compares the nodes' data at the end of a run, and describes the first difference or any lost data. Implement
-    /// this only if the system guarantees that its nodes have converged by then.
+    /// Compares the nodes' data at the end of a run, and describes the first difference or any lost data.
+    /// Implement this only if the system guarantees that its nodes have converged by then.
     fn disagreement<'a>(
         &'a self,
         _addresses: &'a BTreeMap<NodeId, SocketAddr>,
@@ -153,15 +156,16 @@ pub trait Protocol: Send + Sync {
         ready(None).boxed()
     }
 
-    /// Makes every node write to its disk, without affecting clients. Implement this for systems that can go minutes
-    /// without writing, because a disk fault would otherwise have no effect.
+    /// Makes every node write to its disk, without affecting clients. Implement this for systems that can go
+    /// minutes without writing, because a disk fault would otherwise have no effect.
     fn use_disks(&self, cluster: &Cluster) {
         if let Some(members) = cluster.default_membership() {
             members.use_disks(cluster);
         }
     }
 
-    /// Implements [`Target::remove`](nemesis::Target::remove) for systems that support the `membership` fault.
+    /// Implements [`Target::remove`](nemesis::Target::remove) for systems that support the `membership`
+    /// fault.
     fn remove(&self, cluster: &mut Cluster, node: NodeId) -> io::Result<(Removal, Vec<ProcessExit>)> {
         let members = cluster.default_membership().ok_or(io::ErrorKind::Unsupported)?;
         cluster.remove_member(members, node)
@@ -192,7 +196,8 @@ pub trait Client: Send {
     /// protocol.
     fn ask<'a>(&'a mut self, pending: &'a mut dyn PendingOp) -> BoxFuture<'a, Result<(), ClientError>>;
 
-    /// Pauses the client until its next operation. Its background work, such as renewing a lease, is paused too.
+    /// Pauses the client until its next operation. Its background work, such as renewing a lease, is paused
+    /// too.
     fn stand_still(&mut self) {}
 }
 
@@ -213,8 +218,8 @@ pub trait PendingOp: Send {
     /// Returns the key and the operation as they appear in the history.
     fn asked(&self) -> (Option<&Key>, Asked);
 
-    /// Records `ok` with a result in the history's format. Returns an error if the result is impossible for this
-    /// operation. The error says whether the node or the client program is at fault.
+    /// Records `ok` with a result in the history's format. Returns an error if the result is impossible for
+    /// this operation. The error says whether the node or the client program is at fault.
     fn answered(&mut self, answer: &Answered) -> Result<(), ClientError>;
 
     /// Records `fail`: the operation definitely didn't happen.
@@ -225,8 +230,8 @@ pub trait PendingOp: Send {
         self.failed(why);
     }
 
-    /// Records `fail` because the application rejected the operation, for example when a seat is already booked. The
-    /// system is healthy.
+    /// Records `fail` because the application rejected the operation, for example when a seat is already
+    /// booked. The system is healthy.
     fn refused(&mut self, why: String) {
         self.failed(why);
     }
@@ -257,8 +262,8 @@ pub trait PendingOp: Send {
     /// complete.
     fn replied(&mut self, reply: Reply) -> Result<Option<Request>, InvalidResponse>;
 
-    /// Handles a reply like [`replied`](PendingOp::replied), except that the next step can be any kind of [`Call`],
-    /// not just a [`Request`].
+    /// Handles a reply like [`replied`](PendingOp::replied), except that the next step can be any kind of
+    /// [`Call`], not just a [`Request`].
     fn advance(&mut self, reply: Reply) -> Result<Option<Call>, InvalidResponse> {
         Ok(self.replied(reply)?.map(Call::from))
     }
@@ -274,8 +279,8 @@ pub trait PendingOp: Send {
     /// Handles the reply to the Redis command.
     fn redis_replied(&mut self, reply: RedisReply) -> Result<(), InvalidResponse>;
 
-    /// Returns the commands to send between `MULTI` and `EXEC`, given the values of the watched keys. Used only if
-    /// the Redis command is `WATCH`.
+    /// Returns the commands to send between `MULTI` and `EXEC`, given the values of the watched keys. Used
+    /// only if the Redis command is `WATCH`.
     fn transaction(&self, _watched: &RedisReply) -> Result<Vec<Command>, InvalidResponse> {
         Ok(Vec::new())
     }
@@ -292,8 +297,8 @@ pub trait PendingOp: Send {
 }
 
 impl dyn PendingOp + '_ {
-    /// Records that a call got no response. The outcome is `info` if the call could have changed state (`changes`),
-    /// and `fail` otherwise.
+    /// Records that a call got no response. The outcome is `info` if the call could have changed state
+    /// (`changes`), and `fail` otherwise.
     pub fn unanswered(&mut self, changes: bool, why: String) {
         if changes { self.unknown(why) } else { self.failed(why) }
     }
@@ -304,7 +309,8 @@ pub trait Probe: Send + Sync {
     /// Returns the node's status, or `None` if the node doesn't respond.
     fn status(&self) -> BoxFuture<'_, Option<NodeStatus>>;
 
-    /// True if the node's current process responds. Override this if [`Probe::status`] doesn't always ask the node.
+    /// True if the node's current process responds. Override this if [`Probe::status`] doesn't always ask the
+    /// node.
     fn responds(&self) -> BoxFuture<'_, bool> {
         self.status().map(|status| status.is_some()).boxed()
     }

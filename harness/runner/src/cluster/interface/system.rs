@@ -1,8 +1,8 @@
 //! The interface between the runner and a system under test.
 //!
-//! A [`System`] is only a description. It says how to launch a node, which protocol clients use, and which faults
-//! apply. The runner starts, kills and connects the nodes itself, with the same code for every system. Most methods
-//! have a default, so an implementation overrides only what is unusual about its system.
+//! A [`System`] is only a description. It says how to launch a node, which protocol clients use, and which
+//! faults apply. The runner starts, kills and connects the nodes itself, with the same code for every system.
+//! Most methods have a default, so an implementation overrides only what is unusual about its system.
 //!
 //! All communication with a running node goes through the [`Protocol`].
 
@@ -31,7 +31,8 @@ use crate::folder::Folder;
 use crate::settings::layout::{Layout, Ports};
 use crate::settings::plan::{Disk, Plan};
 
-/// The default number of clients for a database with transactions. With fewer clients, transactions rarely overlap.
+/// The default number of clients for a database with transactions. With fewer clients, transactions rarely
+/// overlap.
 const TRANSACTION_CLIENTS: usize = 12;
 
 /// A description of a system under test. The runner uses it to start, stop and connect the nodes.
@@ -59,8 +60,9 @@ pub trait System: Send + Sync {
     /// Returns the faults that `--nemesis all` selects.
     fn faults(&self) -> &[Kind];
 
-    /// Returns the supported faults that `--nemesis all` leaves out, so that the user has to request them by name. By
-    /// default these are the disk faults, which the harness can inject into any system that supports `kill`.
+    /// Returns the supported faults that `--nemesis all` leaves out, so that the user has to request them by
+    /// name. By default these are the disk faults, which the harness can inject into any system that supports
+    /// `kill`.
     fn faults_by_name(&self) -> Vec<Kind> {
         let own = self.faults();
         Kind::needing(Capability::Disks)
@@ -99,7 +101,8 @@ pub trait System: Send + Sync {
         self.protocol().probe(node, endpoints)
     }
 
-    /// True if the system comes from a user's system file. A failure to start is then reported as a usage error.
+    /// True if the system comes from a user's system file. A failure to start is then reported as a usage
+    /// error.
     fn is_user_defined(&self) -> bool {
         false
     }
@@ -119,8 +122,8 @@ pub trait System: Send + Sync {
         false
     }
 
-    /// True if the system works both behind proxies and in a private network. A run can then choose the network that
-    /// suits its faults.
+    /// True if the system works both behind proxies and in a private network. A run can then choose the
+    /// network that suits its faults.
     fn accepts_any_network(&self) -> bool {
         !self.is_user_defined()
     }
@@ -135,26 +138,27 @@ pub trait System: Send + Sync {
         false
     }
 
-    /// True if nodes also connect to each other's [`Endpoints::metrics`] port. All nodes must then use the same
-    /// address to reach that port.
+    /// True if nodes also connect to each other's [`Endpoints::metrics`] port. All nodes must then use the
+    /// same address to reach that port.
     fn has_second_port(&self, _plan: &Plan) -> bool {
         false
     }
 
-    /// True if a node loses its data when its process exits. To avoid destroying the last copy of the data, the
-    /// nemesis then stops only one node at a time, and waits until all nodes are serving before it stops the next.
+    /// True if a node loses its data when its process exits. To avoid destroying the last copy of the data,
+    /// the nemesis then stops only one node at a time, and waits until all nodes are serving before it stops
+    /// the next.
     fn loses_data(&self) -> bool {
         false
     }
 
-    /// True if a killed node leaks shared memory. The runner then gives each node its own shared memory, which is
-    /// freed when the node exits. This only works on machines that allow user namespaces.
+    /// True if a killed node leaks shared memory. The runner then gives each node its own shared memory,
+    /// which is freed when the node exits. This only works on machines that allow user namespaces.
     fn leaves_shared_memory(&self) -> bool {
         false
     }
 
-    /// Returns the time that the system needs to replace a cluster member. After starting a replacement, the fault
-    /// schedule waits at least this long before the next fault.
+    /// Returns the time that the system needs to replace a cluster member. After starting a replacement, the
+    /// fault schedule waits at least this long before the next fault.
     fn replacement(&self) -> Duration {
         Duration::ZERO
     }
@@ -184,14 +188,14 @@ pub trait System: Send + Sync {
         Links::PerPair
     }
 
-    /// True if a node reports the version of its own software. False for the built-in servers, which report the version
-    /// of the API that they implement.
+    /// True if a node reports the version of its own software. False for the built-in servers, which report
+    /// the version of the API that they implement.
     fn reports_own_version(&self) -> bool {
         !self.is_bundled()
     }
 
-    /// Returns settings that make the system easier to test. They override the system's own defaults. Any settings in
-    /// the plan take precedence over these.
+    /// Returns settings that make the system easier to test. They override the system's own defaults. Any
+    /// settings in the plan take precedence over these.
     fn settings(&self) -> BTreeMap<String, String> {
         BTreeMap::new()
     }
@@ -206,21 +210,22 @@ pub trait System: Send + Sync {
         Ok(())
     }
 
-    /// Does the work that needs the machine's own network, such as building images. It is called before the process
-    /// enters a private network, and may be called more than once. Returns the ID of each service's image.
+    /// Does the work that needs the machine's own network, such as building images. It is called before the
+    /// process enters a private network, and may be called more than once. Returns the ID of each service's
+    /// image.
     fn prepare(&self, _plan: &Plan) -> Result<BTreeMap<String, String>, Error> {
         Ok(BTreeMap::new())
     }
 
-    /// Returns the roles and nodes of a cluster with these settings. `nodes` is the number of nodes that clients
-    /// connect to, or `None` for the default.
+    /// Returns the roles and nodes of a cluster with these settings. `nodes` is the number of nodes that
+    /// clients connect to, or `None` for the default.
     fn layout(&self, nodes: Option<u16>, _settings: &BTreeMap<String, String>) -> Result<Layout, Error> {
         let count = nodes.unwrap_or(self.usual_nodes());
         Ok(Layout::of_one_role(count, ports_of(self), self.start_time()))
     }
 
-    /// Writes the files that the nodes need, and returns the steps that start the cluster. Called once per cluster,
-    /// before any probe or client is created.
+    /// Writes the files that the nodes need, and returns the steps that start the cluster. Called once per
+    /// cluster, before any probe or client is created.
     fn commands(&self, map: &ClusterMap, _plan: &Plan) -> Result<Commands, Error> {
         let stage =
             Stage { nodes: map.nodes.keys().copied().collect(), setup: self.setup(map), ..Stage::default() };
@@ -230,8 +235,8 @@ pub trait System: Send + Sync {
     /// Returns the command that starts this node. The runner redirects the command's output to log files.
     fn launch(&self, node: NodeId, map: &ClusterMap, plan: &Plan) -> Launch;
 
-    /// Returns the path of the program under test. Override this if `launch` runs a wrapper script instead of the
-    /// server itself.
+    /// Returns the path of the program under test. Override this if `launch` runs a wrapper script instead of
+    /// the server itself.
     fn program(&self, launch: &Launch) -> PathBuf {
         launch.program.clone()
     }
@@ -241,9 +246,9 @@ pub trait System: Send + Sync {
         url(map.nodes[&node].peer)
     }
 
-    /// Returns the command that starts the replacement for a removed member. This method takes the removed member's
-    /// command, `launch`, and adapts it so that the new node joins the running cluster instead of creating a new
-    /// cluster.
+    /// Returns the command that starts the replacement for a removed member. This method takes the removed
+    /// member's command, `launch`, and adapts it so that the new node joins the running cluster instead of
+    /// creating a new cluster.
     fn joining(&self, mut launch: Launch) -> Launch {
         launch.arguments.extend(["--initial-cluster-state", "existing"].map(OsString::from));
         launch
@@ -278,7 +283,8 @@ pub(crate) struct Stage {
     pub(crate) prepare: BTreeMap<NodeId, Launch>,
     /// A command to run on the first node.
     pub(crate) setup: Option<Launch>,
-    /// The state of the nodes that `setup` waits for. A database accepts connections before it has started up.
+    /// The state of the nodes that `setup` waits for. A database accepts connections before it has started
+    /// up.
     pub(crate) before_setup: Readiness,
 }
 
@@ -305,8 +311,8 @@ impl fmt::Debug for Readiness {
 }
 
 impl Plan {
-    /// Completes the plan with the values that depend on the system: its default settings and the isolation level to
-    /// check.
+    /// Completes the plan with the values that depend on the system: its default settings and the isolation
+    /// level to check.
     #[must_use]
     pub fn settled(self, system: &dyn System) -> Plan {
         let workload = self.workload.entry();

@@ -1,5 +1,5 @@
-//! Describes what the nodes' environment supports. Nodes run either as ordinary processes or in virtual time. Other
-//! code queries these capabilities instead of checking for a specific environment.
+//! Describes what the nodes' environment supports. Nodes run either as ordinary processes or in virtual time.
+//! Other code queries these capabilities instead of checking for a specific environment.
 
 use nemesis::{Capability, Kind, KindSpec};
 
@@ -35,8 +35,8 @@ impl Capabilities {
         if traced::is_selected(overrides) { traced::CAPABILITIES } else { ORDINARY }
     }
 
-    /// True if this kind of fault can be injected in this environment. The system under test or the host machine
-    /// may have further restrictions.
+    /// True if this kind of fault can be injected in this environment. The system under test or the host
+    /// machine may have further restrictions.
     pub fn supports(self, fault: Kind) -> bool {
         self.can_inject(fault.spec())
     }
@@ -45,8 +45,8 @@ impl Capabilities {
         self.faults.is_none_or(|provided| fault.needs.iter().all(|need| provided.contains(need)))
     }
 
-    /// Returns the default for `--rate` in operations per second, or `None` to use the general default. Virtual
-    /// time needs a low rate, because its clock barely advances while clients keep the nodes busy.
+    /// Returns the default for `--rate` in operations per second, or `None` to use the general default.
+    /// Virtual time needs a low rate, because its clock barely advances while clients keep the nodes busy.
     pub fn default_rate(self) -> Option<f64> {
         self.default_rate
     }
@@ -56,13 +56,14 @@ impl Capabilities {
         self.repeats_exactly
     }
 
-    /// True if the nodes use a virtual clock, which stops while they compute and skips ahead while they wait. A run
-    /// then keeps a CPU core busy, and an overloaded host can't cause a timeout.
+    /// True if the nodes use a virtual clock, which stops while they compute and skips ahead while they wait.
+    /// A run then keeps a CPU core busy, and an overloaded host can't cause a timeout.
     pub fn has_own_clock(self) -> bool {
         self.has_own_clock
     }
 
-    /// True if the whole run must execute under the virtual-time tracer, which has its own view of the file system.
+    /// True if the whole run must execute under the virtual-time tracer, which has its own view of the file
+    /// system.
     pub fn has_own_machine(self) -> bool {
         self.has_own_machine
     }

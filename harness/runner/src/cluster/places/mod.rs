@@ -46,8 +46,8 @@ pub(crate) static NETWORKS: &[PlaceEntry] = &[private::ENTRY, proxies::ENTRY];
 /// Sets up an environment for the nodes, and writes their addresses to the map.
 type Open = for<'a> fn(Opening<'a>, &'a mut ClusterMap) -> BoxFuture<'a, Result<Box<dyn Place>, Error>>;
 
-/// The registry entry for a network environment. `--network` and the `network` key of a system file select an entry
-/// by name.
+/// The registry entry for a network environment. `--network` and the `network` key of a system file select an
+/// entry by name.
 #[derive(Debug)]
 pub struct PlaceEntry {
     name: &'static str,
@@ -67,8 +67,8 @@ impl PlaceEntry {
     }
 }
 
-/// An environment in which nodes run. It starts and connects the nodes, and injects network faults. The methods
-/// that inject faults are blocking.
+/// An environment in which nodes run. It starts and connects the nodes, and injects network faults. The
+/// methods that inject faults are blocking.
 pub(crate) trait Place: Send + Sync {
     /// Starts a program on the host of this node.
     fn spawn(&self, node: NodeId, launch: Launch) -> Result<Process, LaunchError>;
@@ -78,8 +78,8 @@ pub(crate) trait Place: Send + Sync {
         Ok(Box::new(self.spawn(node, launch)?))
     }
 
-    /// True if this environment knows which nodes have to wait for each other. All nodes are then started together,
-    /// instead of role by role.
+    /// True if this environment knows which nodes have to wait for each other. All nodes are then started
+    /// together, instead of role by role.
     fn orders_startup(&self) -> bool {
         false
     }
@@ -99,7 +99,8 @@ pub(crate) trait Place: Send + Sync {
         probe
     }
 
-    /// Returns the containers whose scheduled health checks have yet to pass, each with how long that may take.
+    /// Returns the containers whose scheduled health checks have yet to pass, each with how long that may
+    /// take.
     fn health_waits(&self) -> Vec<(NodeId, Duration)> {
         Vec::new()
     }
@@ -130,8 +131,8 @@ pub(crate) trait Place: Send + Sync {
         Vec::new()
     }
 
-    /// True if the harness starts and stops this node's process. If false, the node is managed externally, and the
-    /// harness only waits until it is serving.
+    /// True if the harness starts and stops this node's process. If false, the node is managed externally,
+    /// and the harness only waits until it is serving.
     fn controls(&self, _node: NodeId) -> bool {
         true
     }
@@ -165,8 +166,8 @@ pub(crate) trait Place: Send + Sync {
         BTreeSet::new()
     }
 
-    /// Returns the traffic of each link that has been used. The map is empty if this environment can't see the
-    /// traffic between roles.
+    /// Returns the traffic of each link that has been used. The map is empty if this environment can't see
+    /// the traffic between roles.
     fn traffic(&self) -> io::Result<BTreeMap<Link, LinkTraffic>> {
         Ok(BTreeMap::new())
     }
@@ -188,24 +189,26 @@ pub(crate) trait Place: Send + Sync {
     /// Applies network conditions, such as delay or packet loss, to these links.
     fn disturb(&mut self, links: &BTreeSet<Link>, conditions: &LinkConditions) -> io::Result<()>;
 
-    /// Returns the number of packets on each link that were affected by injected conditions, such as packet loss.
-    /// The map is empty if this environment doesn't work at the packet level.
+    /// Returns the number of packets on each link that were affected by injected conditions, such as packet
+    /// loss. The map is empty if this environment doesn't work at the packet level.
     fn packets(&self, _links: &BTreeSet<Link>) -> io::Result<BTreeMap<Link, PacketCounts>> {
         Ok(BTreeMap::new())
     }
 
-    /// Removes the injected network conditions, such as delay, from these links. Returns statistics on the affected
-    /// connections for each link.
+    /// Removes the injected network conditions, such as delay, from these links. Returns statistics on the
+    /// affected connections for each link.
     fn calm(&mut self, links: &BTreeSet<Link>) -> io::Result<BTreeMap<Link, ConnectionCounts>>;
 
     /// Adds a comment to the packet capture, if there is one.
     fn comment(&self, _line: &str) {}
 
-    /// Returns the reason why this environment can no longer inject network faults, or `None` if it still can.
+    /// Returns the reason why this environment can no longer inject network faults, or `None` if it still
+    /// can.
     fn breakdown(&self) -> Option<String>;
 
-    /// If a node tried to use a feature that this environment doesn't support, returns a description of the feature.
-    /// The harness then doesn't report the node's failure as a bug, because the environment may have caused it.
+    /// If a node tried to use a feature that this environment doesn't support, returns a description of the
+    /// feature. The harness then doesn't report the node's failure as a bug, because the environment may have
+    /// caused it.
     fn obstacle(&self) -> Option<String> {
         None
     }
@@ -252,8 +255,8 @@ fn choose(run: Opening<'_>) -> &'static PlaceEntry {
     NETWORKS.iter().find(|entry| entry.name == network.as_str()).expect("every network has a place")
 }
 
-/// Returns the cluster's name. It is unique among the runs on this machine, so a node that accidentally connects to a
-/// different run is rejected.
+/// Returns the cluster's name. It is unique among the runs on this machine, so a node that accidentally
+/// connects to a different run is rejected.
 fn token(folder: &Folder) -> String {
     let mut parts = folder.path().components().rev().map(|part| part.as_os_str().to_string_lossy());
     let (run, group) = (parts.next().unwrap_or_default(), parts.next().unwrap_or_default());

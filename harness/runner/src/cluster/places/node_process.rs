@@ -14,8 +14,8 @@ pub(crate) trait NodeProcess: Send + Sync {
 
     fn ended(&mut self) -> io::Result<Option<ExitStatus>>;
 
-    /// True if the node turned out to be a one-time job, and has done its work. That doesn't count as an exit, and
-    /// faults skip the node.
+    /// True if the node turned out to be a one-time job, and has done its work. That doesn't count as an
+    /// exit, and faults skip the node.
     fn has_finished(&self) -> bool {
         false
     }

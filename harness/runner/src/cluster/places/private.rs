@@ -42,7 +42,8 @@ impl Private {
         let plan = &settings.plan;
         let capture = plan.capture.then(|| folder.create_file(CAPTURE)).transpose()?;
         let network = open(Settings { delay: plan.link_delay, seed: plan.seed, capture }).map_err(failed)?;
-        // A connection must be followed from its start, because it may prepare statements long before it uses them.
+        // A connection must be followed from its start, because it may prepare statements long before it uses
+        // them.
         if settings.faults.needs_requests() {
             let roles = settings.layout.roles.clone();
             let earlier = settings.overrides.earlier_requests.rows();

@@ -1,7 +1,8 @@
 //! Nodes on the hosts of a cluster in virtual time.
 //!
-//! The whole run is traced there: nodes, clients, faults and checks. So it is the same code as in real time, and repeats
-//! with them. Only the network is outside, in the [machine](crate::virtual_time), which this place asks to cut links.
+//! The whole run is traced there: nodes, clients, faults and checks. So it is the same code as in real time,
+//! and repeats with them. Only the network is outside, in the [machine](crate::virtual_time), which this
+//! place asks to cut links.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -30,8 +31,8 @@ use crate::settings::overrides::Overrides;
 /// The faults that a cluster in virtual time can have.
 pub const VIRTUAL_FAULTS: &[Kind] =
     &[Kind::Partition, Kind::Kill, Kind::Pause, Kind::Restart, Kind::Power, Kind::Clock];
-/// Where a run keeps its files inside the machine: the file system, the group and the name. Nodes print that path and hash
-/// it, so it is the same for all runs.
+/// Where a run keeps its files inside the machine: the file system, the group and the name. Nodes print that
+/// path and hash it, so it is the same for all runs.
 pub(crate) const RUN_FOLDER: [&str; 3] = ["/dev/shm", "harness", "run"];
 /// How a line of the standard output begins that is a [`Request`].
 pub(crate) const REQUEST: &str = "?";
@@ -72,12 +73,14 @@ pub(crate) enum Request {
         from: Ipv4Addr,
         to: Ipv4Addr,
     },
-    /// Answered with the sender, the receiver and the fields of [`LinkTraffic`] for each link that has been used.
+    /// Answered with the sender, the receiver and the fields of [`LinkTraffic`] for each link that has been
+    /// used.
     Traffic,
     /// Answered with addresses.
     Listening(Ipv4Addr),
     Disk(Ipv4Addr, DiskRequest),
-    /// Sets a wall clock this many nanoseconds ahead. Answered with the number of wrong readings since the last request.
+    /// Sets a wall clock this many nanoseconds ahead. Answered with the number of wrong readings since the
+    /// last request.
     ShiftClock(Ipv4Addr, i64),
     /// Answered with the paths of all executables that have run.
     Programs,

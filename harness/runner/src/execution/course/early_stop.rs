@@ -1,8 +1,9 @@
 //! The steps that follow an early end of the main phase: a violation under `--fail-fast`, or a
 //! [shortage](crate::execution::resources) of memory or disk space.
 //!
-//! A read that misses a write doesn't show whether the write is lost. So after a violation the run stops writing, heals the cluster and
-//! does its final reads. No write may happen in between, because it could replace the one that was missed.
+//! A read that misses a write doesn't show whether the write is lost. So after a violation the run stops
+//! writing, heals the cluster and does its final reads. No write may happen in between, because it could
+//! replace the one that was missed.
 
 use std::time::{Duration, Instant};
 
@@ -36,8 +37,9 @@ impl Run {
 
     /// Reads the key of the violation at every node while the faults are still active.
     ///
-    /// The online check lags behind the clients, so they have often overwritten the missed write by now. A node that is
-    /// still wrong misses the key's last write too, and the final reads can tell what became of that one.
+    /// The online check lags behind the clients, so they have often overwritten the missed write by now. A
+    /// node that is still wrong misses the key's last write too, and the final reads can tell what became of
+    /// that one.
     pub(super) async fn read_before_heal(&self, drive: &mut Drive<'_>, key: Key) -> Result<(), Error> {
         drive.drain(&self.cancel).await?;
         // An isolated node may time out, which must not delay the heal for long. So each node gets one try.

@@ -1,4 +1,5 @@
-//! The end of a run: the healed cluster [recovers](super::recovery), its nodes agree, and clients read every key once more.
+//! The end of a run: the healed cluster [recovers](super::recovery), its nodes agree, and clients read every
+//! key once more.
 
 use std::time::{Duration, Instant};
 

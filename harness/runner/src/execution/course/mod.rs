@@ -14,8 +14,8 @@
 //! clean up ─ stop all nodes ─ check the history
 //! ```
 //!
-//! A violation under `--fail-fast` ends the main phase early, and so does a shortage of memory or disk space: see
-//! [`early_stop`]. An interruption skips to the cleanup.
+//! A violation under `--fail-fast` ends the main phase early, and so does a shortage of memory or disk space:
+//! see [`early_stop`]. An interruption skips to the cleanup.
 
 mod early_stop;
 mod final_reads;
@@ -522,7 +522,8 @@ impl Run {
         Ok(!is_silent)
     }
 
-    /// True if a crash makes the remaining faults pointless, because the run is invalid and should stop at its first bug.
+    /// True if a crash makes the remaining faults pointless, because the run is invalid and should stop at
+    /// its first bug.
     fn ends_at_crash(&self) -> bool {
         let Settings { plan, overrides, faults, .. } = &self.settings;
         plan.fail_fast && overrides.fails_on_crash && faults.chain().is_some()

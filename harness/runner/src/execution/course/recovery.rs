@@ -1,8 +1,9 @@
 //! The recovery phase: after the last heal, the system has to show that it works again.
 //!
-//! First every node must pass its readiness check. That check may be as weak as an open port, so then clients continue
-//! until every kind of op that worked before has [worked again](crate::execution::coverage::service). Each step may take
-//! the whole recovery timeout before it counts as a failure.
+//! First every node must pass its readiness check. That check may be as weak as an open port, so then clients
+//! continue until every kind of op that worked before has [worked
+//! again](crate::execution::coverage::service). Each step may take the whole recovery timeout before it
+//! counts as a failure.
 
 use std::time::{Duration, Instant};
 
@@ -25,7 +26,8 @@ use crate::execution::recorder::{Recorder, Tally};
 pub(super) const AFTER_HEAL: Duration = Duration::from_millis(500);
 /// The number of op timeouts for which clients continue in a run without faults.
 const TIMEOUTS_WITHOUT_FAULTS: u32 = 3;
-/// The number of op timeouts that a working system needs at most for its clients to reconnect and to try every op.
+/// The number of op timeouts that a working system needs at most for its clients to reconnect and to try
+/// every op.
 const TIMEOUTS_TO_RECONNECT: u32 = 15;
 
 impl Run {
@@ -70,7 +72,8 @@ impl Run {
         Ok(())
     }
 
-    /// Starts the nodes that are down because of their disks, except for those in `tried`. Returns true if there were any.
+    /// Starts the nodes that are down because of their disks, except for those in `tried`. Returns true if
+    /// there were any.
     fn revive(&mut self, cluster: &mut Cluster, tried: &mut Nodes) -> Result<bool, Error> {
         block_in_place(|| {
             let restarted = self.ending.played.follow_disk_faults(cluster)?;
@@ -227,7 +230,8 @@ impl Run {
     }
 }
 
-/// Returns the ops of an application that have never succeeded, but were tried too rarely to call them broken.
+/// Returns the ops of an application that have never succeeded, but were tried too rarely to call them
+/// broken.
 fn untried_ops(ops: &Ops, tally: &Tally) -> Vec<String> {
     let is_untried = |name: &String| {
         let counts = tally.by_f.get(name).copied().unwrap_or_default();

@@ -1,7 +1,7 @@
 //! What a run has shown, as clients and the nemesis have observed it from outside.
 //!
-//! One [log of ops](op_log) has three readers: [`service`] says what a valid run must have shown, [`symptoms`] whether
-//! clients have noticed a fault, and this file counts what the run has tried.
+//! One [log of ops](op_log) has three readers: [`service`] says what a valid run must have shown,
+//! [`symptoms`] whether clients have noticed a fault, and this file counts what the run has tried.
 
 pub(crate) mod op_log;
 pub(crate) mod service;
@@ -110,7 +110,8 @@ pub(super) fn tried(
             }),
         );
     }
-    // A power failure that lost no data has still restarted its nodes, and so has a bit flip that nobody noticed.
+    // A power failure that lost no data has still restarted its nodes, and so has a bit flip that nobody
+    // noticed.
     let is_restart = |report: &&FaultReport| {
         report.took_effect || matches!(report.fault, Fault::Power { .. } | Fault::BitFlip { .. })
     };
@@ -144,7 +145,8 @@ pub(super) fn tried(
     coverage
 }
 
-/// Counts the faults that hit each role. A network fault only hits the roles whose traffic it has `disturbed`.
+/// Counts the faults that hit each role. A network fault only hits the roles whose traffic it has
+/// `disturbed`.
 fn count_by_role(
     coverage: &mut Coverage,
     roles: &[Role],
@@ -169,7 +171,8 @@ fn count_by_role(
     }
 }
 
-/// Says so if a leader was cut off and replaced, and clients never asked it meanwhile. They would have missed stale reads.
+/// Says so if a leader was cut off and replaced, and clients never asked it meanwhile. They would have missed
+/// stale reads.
 pub(super) fn silence(
     layout: &Layout,
     played: &Played,

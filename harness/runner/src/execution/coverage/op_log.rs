@@ -39,7 +39,8 @@ pub(crate) enum Phase {
     Transition,
 }
 
-/// The text of an error. Texts that differ only in their numbers are the same reason, unless the number is a status.
+/// The text of an error. Texts that differ only in their numbers are the same reason, unless the number is a
+/// status.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub(crate) struct Reason(u64);
 
@@ -90,8 +91,8 @@ impl LoggedOp {
     }
 }
 
-/// Learns which plain failures the data has caused: those that alternate with successes of the same op at the same node,
-/// before the first fault.
+/// Learns which plain failures the data has caused: those that alternate with successes of the same op at the
+/// same node, before the first fault.
 #[derive(Default)]
 pub(super) struct Refusals {
     /// For each op that has succeeded at a node, the reasons for which it has failed there since.
@@ -202,7 +203,8 @@ impl OpLog {
         &self.refusals
     }
 
-    /// Returns the service record. With `has_plain_refusals`, the [learned refusals](Refusals) count as served.
+    /// Returns the service record. With `has_plain_refusals`, the [learned refusals](Refusals) count as
+    /// served.
     pub(super) fn service(&self, has_plain_refusals: bool) -> &ServiceRecord {
         &self.services[usize::from(has_plain_refusals)]
     }

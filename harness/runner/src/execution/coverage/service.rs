@@ -63,7 +63,8 @@ pub(crate) enum Cause {
 }
 
 impl Gap {
-    /// Describes a gap that is still open after clients have waited this long. `flag` would let them wait longer.
+    /// Describes a gap that is still open after clients have waited this long. `flag` would let them wait
+    /// longer.
     pub(crate) fn sentence(&self, waited: Duration, flag: &str) -> String {
         let Gap { subject, since, last_error, .. } = self;
         let attempts = count(self.attempts, "attempt");
@@ -154,7 +155,8 @@ impl Requirement<'_> {
         let attempts = service.errors + rejections;
         let can_be_invoked = self.can_choose_ops && !record.groups.values().any(|other| other.is_exhausted);
         let was_requested = is_unproven && op.is_some() && !is_login && can_be_invoked;
-        // The clients of a slow node can lose every race for a key, and no built-in workload requires fairness.
+        // The clients of a slow node can lose every race for a key, and no built-in workload requires
+        // fairness.
         let is_built_in = !self.is_application && !self.has_plain_refusals;
         let may_be_outraced = cause == Cause::Rejections
             && matches!(group, Group::Node { is_write: true, .. })

@@ -1,9 +1,9 @@
 //! Records when each kind of op last worked, in constant space.
 //!
-//! An op is *served* if it succeeded, or was rejected because of the data, as when a seat is taken. A rejection is weak
-//! evidence, though. A server that finds a stale lock file after a crash may return 409 for every write, which looks like a
-//! sold-out show. The difference is when it started: a kind of op that worked until a fault must *succeed* again, unless
-//! it was already being rejected when that fault began.
+//! An op is *served* if it succeeded, or was rejected because of the data, as when a seat is taken. A
+//! rejection is weak evidence, though. A server that finds a stale lock file after a crash may return 409 for
+//! every write, which looks like a sold-out show. The difference is when it started: a kind of op that worked
+//! until a fault must *succeed* again, unless it was already being rejected when that fault began.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -32,7 +32,8 @@ pub(super) struct ServiceRecord {
     pub(super) groups: BTreeMap<Group, Service>,
     /// True once an op has met a fault, or a fault was healed.
     has_had_fault: bool,
-    /// True if a node has rejected a write and then accepted one since the latest heal, as when clients compete for a key.
+    /// True if a node has rejected a write and then accepted one since the latest heal, as when clients
+    /// compete for a key.
     pub(super) has_contention: bool,
 }
 
@@ -115,7 +116,8 @@ impl Service {
         }
     }
 
-    /// True if the window shows that the data has run out: slowly, like random seats, or suddenly, like a counter of stock.
+    /// True if the window shows that the data has run out: slowly, like random seats, or suddenly, like a
+    /// counter of stock.
     fn has_run_out(&self) -> bool {
         let successes = self.window.iter().filter(|is_success| **is_success).count();
         let rejections = self.window.len() - successes;

@@ -1,8 +1,9 @@
 //! Whether clients have noticed a fault.
 //!
-//! Some faults leave no trace of their own: a user's command may do nothing, and a paused database may be one that
-//! nothing uses. Errors alone are no evidence either, since some services return them all the time. So the ops during the
-//! fault are compared with the latest calm ones, and clearly more of them must have failed, or been slow.
+//! Some faults leave no trace of their own: a user's command may do nothing, and a paused database may be one
+//! that nothing uses. Errors alone are no evidence either, since some services return them all the time. So
+//! the ops during the fault are compared with the latest calm ones, and clearly more of them must have
+//! failed, or been slow.
 
 use std::time::Duration;
 
@@ -38,7 +39,8 @@ struct Share {
     all: usize,
 }
 
-/// How the ops since `began` differ from calm ones, if they clearly do. `open` has the node and the age of each open op.
+/// How the ops since `began` differ from calm ones, if they clearly do. `open` has the node and the age of
+/// each open op.
 pub(crate) fn symptom(
     log: &OpLog,
     open: &[(NodeId, Duration)],

@@ -1,8 +1,8 @@
 //! Keeps the [log of ops](super::op_log) small in a long run.
 //!
-//! The readers of the log count ops, and look for the first op of some kind after a given time. For old ops it is enough
-//! to know those answers to within a second. So of all similar ops that ended in the same second, we keep the first and the
-//! last, and let the last one stand for those in between.
+//! The readers of the log count ops, and look for the first op of some kind after a given time. For old ops
+//! it is enough to know those answers to within a second. So of all similar ops that ended in the same
+//! second, we keep the first and the last, and let the last one stand for those in between.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -16,7 +16,8 @@ const PERIOD: Duration = Duration::from_secs(1);
 /// An op that took longer is never merged, because its latency may be the symptom of a fault.
 const MAX_LATENCY: Duration = Duration::from_millis(300);
 
-/// Merges the oldest period of `ops[from..]`, if that leaves enough exact ops. Returns the new start of the exact ops.
+/// Merges the oldest period of `ops[from..]`, if that leaves enough exact ops. Returns the new start of the
+/// exact ops.
 pub(super) fn thin(ops: &mut Vec<LoggedOp>, from: usize) -> usize {
     let old = &ops[from..ops.len().saturating_sub(EXACT_OPS).max(from)];
     let Some((first, last)) = old.first().zip(old.last()) else { return from };

@@ -39,7 +39,8 @@ use crate::settings::layout::Layout;
 /// The time between two evaluations of an invariant that is not true yet.
 const RETRY_INTERVAL: Duration = Duration::from_millis(250);
 
-/// The findings of one invariant, or the reason why it is undecided. Lost writes and duplicates are separate findings.
+/// The findings of one invariant, or the reason why it is undecided. Lost writes and duplicates are separate
+/// findings.
 type Results = Result<Vec<Finding>, String>;
 
 /// Evaluates the invariants during and after a run.

@@ -52,8 +52,8 @@ impl QueryRecord {
         self.row_limit.is_some_and(|limit| self.violations.iter().any(|one| one.rows.len() >= limit))
     }
 
-    /// Counts the rows if the reason doesn't quote them all. The reason itself must not change between releases,
-    /// because it is in the history, and so in the checksum of a saved case.
+    /// Counts the rows if the reason doesn't quote them all. The reason itself must not change between
+    /// releases, because it is in the history, and so in the checksum of a saved case.
     pub(crate) fn describe_count(&self) -> Option<String> {
         let rows = self.violations.first()?.rows.len();
         let at_least = if rows >= self.row_limit? { "at least " } else { "" };

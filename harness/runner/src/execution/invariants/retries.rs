@@ -1,7 +1,7 @@
 //! Hides retries from a user's program, and adds them to the evidence of a violation.
 //!
-//! A program that counts or sums the `ok` lines would count a retried operation twice. So its copy of the history has
-//! only the operation's first invocation, and the completion that decides its outcome.
+//! A program that counts or sums the `ok` lines would count a retried operation twice. So its copy of the
+//! history has only the operation's first invocation, and the completion that decides its outcome.
 
 use std::collections::HashMap;
 
@@ -20,7 +20,8 @@ impl MergedLines {
         let mut last_process = attempts.iter().map(|attempt| attempt.process.0).max().unwrap_or_default();
         let mut lines = HashMap::new();
         for op in merge_retries(attempts) {
-            // The first client may have moved on before a retry completed, and a process has only one open op.
+            // The first client may have moved on before a retry completed, and a process has only one open
+            // op.
             let process = if own_ends[&op.invoked] == op.completed {
                 op.process.0
             } else {

@@ -1,4 +1,5 @@
-//! Tracks the number of offending rows while an invariant with `eventually` waits, to tell lost work from a backlog.
+//! Tracks the number of offending rows while an invariant with `eventually` waits, to tell lost work from a
+//! backlog.
 
 use std::time::Duration;
 

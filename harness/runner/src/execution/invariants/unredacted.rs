@@ -1,8 +1,9 @@
 //! Gives the program of an invariant the real values, and keeps them out of the files that remain.
 //!
-//! The recorded history has placeholders, so the program reads a temporary copy with the secrets put back. It may print
-//! them, so its output also goes to temporary files, and is redacted afterwards. Only the owner can read these files. A
-//! helper process deletes them, even if the harness is killed. A run with retries also needs a copy, in which they are merged.
+//! The recorded history has placeholders, so the program reads a temporary copy with the secrets put back. It
+//! may print them, so its output also goes to temporary files, and is redacted afterwards. Only the owner can
+//! read these files. A helper process deletes them, even if the harness is killed. A run with retries also
+//! needs a copy, in which they are merged.
 
 use std::ffi::OsString;
 use std::fs::{self, File};
@@ -27,7 +28,8 @@ pub(super) struct Unredacted {
     secrets: Arc<Secrets>,
     /// The files for the redacted output.
     outputs: Vec<PathBuf>,
-    /// Deletes the temporary files when its input closes. A run without secrets or retries needs no such files.
+    /// Deletes the temporary files when its input closes. A run without secrets or retries needs no such
+    /// files.
     cleaner: Option<Child>,
 }
 

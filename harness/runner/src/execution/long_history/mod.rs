@@ -1,11 +1,14 @@
-//! Keeps the history of a long run out of memory, if its workload retires keys and checks each key separately.
+//! Keeps the history of a long run out of memory, if its workload retires keys and checks each key
+//! separately.
 //!
-//! Once `history.jsonl` passes a size limit, the run drops its copy of the ops and only counts them by key. The nemesis
-//! lines and the final reads stay in memory. After the final reads, we read the file back in one pass. The counts tell us
-//! when a key is complete. We then check it together with its final reads, and drop it unless it has a problem.
+//! Once `history.jsonl` passes a size limit, the run drops its copy of the ops and only counts them by key.
+//! The nemesis lines and the final reads stay in memory. After the final reads, we read the file back in one
+//! pass. The counts tell us when a key is complete. We then check it together with its final reads, and drop
+//! it unless it has a problem.
 //!
-//! The few keys that remain form an ordinary history, which goes through the usual final check and report. So the verdict
-//! and the evidence are as exact as in a short run, and memory grows only with the number of keys.
+//! The few keys that remain form an ordinary history, which goes through the usual final check and report. So
+//! the verdict and the evidence are as exact as in a short run, and memory grows only with the number of
+//! keys.
 //!
 //! Generic code is compiled once per workload, so ops keep the file's form wherever possible.
 
@@ -39,8 +42,8 @@ const LAST_NEMESIS_LINES: usize = 2;
 
 type KeyChecker<O> = dyn Checker<O, <O as Operation>::Ret>;
 
-/// A function that checks one key. It gets the key's ops from the file and the positions of its ops in memory, and also
-/// returns the history that they form.
+/// A function that checks one key. It gets the key's ops from the file and the positions of its ops in
+/// memory, and also returns the history that they form.
 type CheckKey<'a> =
     &'a dyn Fn(&[PlainOp], &[usize], &Budget) -> Result<(Assessment, Box<dyn AnyHistory>), Unreadable>;
 
@@ -172,7 +175,8 @@ impl LongHistory {
         Writes::unsettled_keys(&self.selected(memory, checker).untyped())
     }
 
-    /// Returns the history of the keys that the final check and the report need, and the facts about the other keys.
+    /// Returns the history of the keys that the final check and the report need, and the facts about the
+    /// other keys.
     pub(super) fn finish<O: Operation + 'static>(
         mut self,
         memory: &History<O, O::Ret>,
@@ -205,7 +209,8 @@ impl LongHistory {
         }
     }
 
-    /// Returns all ops of the selected keys, with all nemesis lines. Reads the file back unless that has happened.
+    /// Returns all ops of the selected keys, with all nemesis lines. Reads the file back unless that has
+    /// happened.
     fn selected<O: Operation + 'static>(
         &mut self,
         memory: &History<O, O::Ret>,
@@ -281,7 +286,8 @@ impl LongHistory {
     }
 }
 
-/// Converts ops from the file to the types of their workload, and appends the ops at these positions in `memory`.
+/// Converts ops from the file to the types of their workload, and appends the ops at these positions in
+/// `memory`.
 fn join<O: Operation>(
     from_file: &[PlainOp],
     in_memory: &[usize],

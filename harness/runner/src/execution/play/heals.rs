@@ -1,8 +1,8 @@
 //! Heals faults without holding up the schedule.
 //!
-//! A node is down until it has started again, which may take much longer than its fault. So the heal of such a fault
-//! stays unfinished until its nodes respond, exit, time out or are stopped by another fault. Only then does the history
-//! get the heal's second line. Other steps begin and end in the meantime.
+//! A node is down until it has started again, which may take much longer than its fault. So the heal of such
+//! a fault stays unfinished until its nodes respond, exit, time out or are stopped by another fault. Only
+//! then does the history get the heal's second line. Other steps begin and end in the meantime.
 
 use std::time::Duration;
 

@@ -1,7 +1,8 @@
 //! Runs maintenance commands in the background, so that other faults can hit their nodes meanwhile.
 //!
-//! A step ends when its time is over and its command has exited, timed out or been interrupted. It counts only if
-//! the command is known to work: it succeeded, or it was interrupted and had succeeded earlier in the run.
+//! A step ends when its time is over and its command has exited, timed out or been interrupted. It counts
+//! only if the command is known to work: it succeeded, or it was interrupted and had succeeded earlier in the
+//! run.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -65,8 +66,8 @@ impl Maintenance {
             .collect()
     }
 
-    /// Abandons the commands that were `running` when a fault began to stop their nodes. Their errors aren't their own,
-    /// and they could retry after the restart.
+    /// Abandons the commands that were `running` when a fault began to stop their nodes. Their errors aren't
+    /// their own, and they could retry after the restart.
     pub(super) fn interrupt(&mut self, running: &[usize], stopped: &Nodes) {
         for index in running {
             let command = &mut self.active[*index];
@@ -76,7 +77,8 @@ impl Maintenance {
         }
     }
 
-    /// Records the result of a command, which is `None` if it was interrupted, and returns the effect of its step.
+    /// Records the result of a command, which is `None` if it was interrupted, and returns the effect of its
+    /// step.
     fn record(&mut self, name: &str, result: Option<Result<(), String>>) -> Effect {
         let results = self.results.entry(name.to_owned()).or_default();
         match result {
@@ -100,7 +102,8 @@ impl Maintenance {
         }
     }
 
-    /// Returns a sentence with the error of each command that has failed and never succeeded, by the command's name.
+    /// Returns a sentence with the error of each command that has failed and never succeeded, by the
+    /// command's name.
     pub(crate) fn errors(&self) -> BTreeMap<String, String> {
         let mut errors = BTreeMap::new();
         for (name, results) in &self.results {

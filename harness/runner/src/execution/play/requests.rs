@@ -1,7 +1,8 @@
 //! Injects faults at the requests that the switch has caught.
 //!
-//! The switch only holds a connection. This module records the fault and then releases the connection: immediately for
-//! a reset, after the process has exited for a kill, and at the heal for a delay or a silent loss.
+//! The switch only holds a connection. This module records the fault and then releases the connection:
+//! immediately for a reset, after the process has exited for a kill, and at the heal for a delay or a silent
+//! loss.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -118,7 +119,8 @@ impl Player {
         Ok(())
     }
 
-    /// Resets the connections that an error or an interruption has left held, and collects the table of requests.
+    /// Resets the connections that an error or an interruption has left held, and collects the table of
+    /// requests.
     pub(super) fn finish_requests(&self, played: &mut Played) -> Result<(), Error> {
         self.disarm_requests()?;
         let Some((mut rows, overflows)) =
@@ -128,7 +130,8 @@ impl Player {
         };
         self.cluster.reset_held_connections()?;
         played.requests.excerpts = self.cluster.take_excerpts();
-        // A token can be part of a request before a client receives it, and only then is it known to be a secret.
+        // A token can be part of a request before a client receives it, and only then is it known to be a
+        // secret.
         for row in &mut rows {
             row.name = self.cluster.layout.secrets.concealed_name(&row.name);
         }

@@ -33,14 +33,15 @@ pub(super) struct Memory {
 }
 
 impl Memory {
-    /// Reads the figures from `proc` and `sys` under `root`. Returns `None` if the kernel doesn't report them.
+    /// Reads the figures from `proc` and `sys` under `root`. Returns `None` if the kernel doesn't report
+    /// them.
     pub(super) fn read(root: &Path) -> Option<Memory> {
         let read = |name: &str| read_to_string(root.join("proc").join(name)).unwrap_or_default();
         let status = read("self/status");
         let used = kibibytes(&status, "RssAnon:").or_else(|| kibibytes(&status, "VmRSS:"))?;
 
-        // An allocator reserves far more address space than it uses, and fills those reservations first. So we count on
-        // half of such a limit even if all of it seems to be taken.
+        // An allocator reserves far more address space than it uses, and fills those reservations first. So
+        // we count on half of such a limit even if all of it seems to be taken.
         let limits = read("self/limits");
         let under_rlimit = |name: &str, counter: &str| {
             let limit = number(&limits, name)?;
@@ -64,8 +65,8 @@ impl Memory {
     }
 }
 
-/// Returns the least memory that is left in a cgroup or one of its ancestors. `line` names the cgroup, such as
-/// `0::/system.slice` in version 2 and `4:memory:/system.slice` in version 1.
+/// Returns the least memory that is left in a cgroup or one of its ancestors. `line` names the cgroup, such
+/// as `0::/system.slice` in version 2 and `4:memory:/system.slice` in version 1.
 fn left_in_cgroups(line: &str, root: &Path) -> Option<u64> {
     let (controller, group) = line.split_once(':')?.1.split_once(':')?;
     let (limits, usage, caches): (&[&str], _, _) = match controller {

@@ -1,8 +1,8 @@
 //! Makes sure that a run has the memory, the disk space and the time to reach a verdict.
 //!
-//! A history grows for as long as clients run, and checking it takes more memory still. A run that is killed for lack of
-//! memory proves nothing. So we end the main phase while there is still room for the final reads, the check and the
-//! report.
+//! A history grows for as long as clients run, and checking it takes more memory still. A run that is killed
+//! for lack of memory proves nothing. So we end the main phase while there is still room for the final reads,
+//! the check and the report.
 
 mod memory;
 
@@ -18,7 +18,8 @@ use nix::sys::statvfs::statvfs;
 const MIB: u64 = 1 << 20;
 /// The time between two measurements.
 const INTERVAL: Duration = Duration::from_millis(500);
-/// The end of a run may allocate this many times the memory that the harness has gained during the main phase.
+/// The end of a run may allocate this many times the memory that the harness has gained during the main
+/// phase.
 const FINAL_MEMORY_FACTOR: u64 = 3;
 /// The memory that the end of any run may need.
 const MIN_FINAL_MEMORY: u64 = 32 * MIB;
@@ -36,7 +37,8 @@ fn memory() -> Option<Memory> {
     if is_in_virtual_time() { None } else { Memory::read(Path::new("/")) }
 }
 
-/// Waits until the run must end to keep enough memory and disk space for its verdict. Returns the explanation.
+/// Waits until the run must end to keep enough memory and disk space for its verdict. Returns the
+/// explanation.
 pub(crate) async fn shortage(history: PathBuf) -> String {
     let Some(start) = memory() else { return std::future::pending().await };
     loop {
@@ -80,7 +82,8 @@ fn free_disk_space(path: &Path) -> Option<u64> {
     Some(disk.blocks_available().saturating_mul(disk.fragment_size()))
 }
 
-/// Returns the size of `history.jsonl` beyond which the history should leave memory, if its workload allows that.
+/// Returns the size of `history.jsonl` beyond which the history should leave memory, if its workload allows
+/// that.
 ///
 /// The size is small enough for this to happen well before [`shortage`] would end the run.
 pub(crate) fn max_resident_history() -> u64 {
@@ -96,7 +99,8 @@ fn scaled_budget(ops: u64, available: Option<u64>) -> Budget {
     let base = Budget::default();
     let time = base.time + Duration::from_secs(ops.saturating_mul(60) / OPS_PER_MINUTE);
     let wanted = base.memory as u64 + ops.saturating_mul(SEARCH_BYTES_PER_OP);
-    // The budget counts only the search. A search that gives up still leaves a report, but a killed process doesn't.
+    // The budget counts only the search. A search that gives up still leaves a report, but a killed process
+    // doesn't.
     let memory = available.map_or(wanted, |available| wanted.min(available / 2));
     Budget { time, memory: usize::try_from(memory).unwrap_or(usize::MAX), ..base }
 }

@@ -1,7 +1,7 @@
 //! Finds IDs in the bytes of the exchanges that faults have hit.
 //!
-//! A distinctive ID matches anywhere. A short ID such as 200 also occurs by chance, so it must be a whole value, appear
-//! soon after its operation, and be absent from all exchanges before that operation.
+//! A distinctive ID matches anywhere. A short ID such as 200 also occurs by chance, so it must be a whole
+//! value, appear soon after its operation, and be absent from all exchanges before that operation.
 
 use std::collections::{BTreeSet, HashMap};
 use std::time::Duration;

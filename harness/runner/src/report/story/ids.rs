@@ -1,7 +1,8 @@
 //! Finds the IDs that operations generated or received, and decides which of them a violation refers to.
 //!
-//! A distinctive value such as a UUID identifies itself. A short one also needs a matching name, because order 6 has
-//! nothing to do with user 6 or a quantity of 6. If the names leave a choice, the value isn't followed.
+//! A distinctive value such as a UUID identifies itself. A short one also needs a matching name, because
+//! order 6 has nothing to do with user 6 or a quantity of 6. If the names leave a choice, the value isn't
+//! followed.
 
 use std::collections::{BTreeSet, HashMap};
 
@@ -15,8 +16,8 @@ use crate::logs::{IdMatcher, is_distinctive, noun};
 
 /// Longer strings are content, not IDs.
 const MAX_LENGTH: usize = 200;
-/// A buggy service may return an ID a few times. A value that more writes return is something like a tenant, and
-/// only counts if a column has its name.
+/// A buggy service may return an ID a few times. A value that more writes return is something like a tenant,
+/// and only counts if a column has its name.
 const MAX_REPEATS: usize = 4;
 /// A string with fewer digits may be a name, and not a random token.
 const MIN_TOKEN_DIGITS: usize = 4;
@@ -113,7 +114,8 @@ impl Origin<'_> {
         if self.is_named(column) {
             return Some(Fit::Name);
         }
-        // `checkout` may return any ID, and `book_seat` a `booking_id`, but `create_order` doesn't return a `user_id`.
+        // `checkout` may return any ID, and `book_seat` a `booking_id`, but `create_order` doesn't return a
+        // `user_id`.
         let wanted = noun(column);
         let op_words = words(&self.op.f);
         let may_return = op_words.len() == 1 || op_words.iter().any(|word| wanted.starts_with(word.as_str()));
@@ -196,8 +198,8 @@ impl<'a> Ids<'a> {
             is_clear.then_some((fit, origin, column))
         });
         let cells = cells.collect_vec();
-        // A row may also refer to its owner, such as a customer. The row's own ID is in `id` if the same operation
-        // sent that owner. Otherwise, it is the newer one.
+        // A row may also refer to its owner, such as a customer. The row's own ID is in `id` if the same
+        // operation sent that owner. Otherwise, it is the newer one.
         let (fit, origin, column) = cells.iter().copied().max_by_key(|(fit, index, column)| {
             let origin = &self.origins[*index];
             let sent = self.used_by(origin.op, false);
@@ -237,8 +239,8 @@ impl<'a> Ids<'a> {
         labels
     }
 
-    /// Returns an origin and the other IDs of the same thing. For example, a client may choose a reference for its
-    /// order, while the logs only have the number that the service returned.
+    /// Returns an origin and the other IDs of the same thing. For example, a client may choose a reference
+    /// for its order, while the logs only have the number that the service returned.
     pub(super) fn with_aliases(&self, index: usize) -> Vec<usize> {
         let invoked = self.origins[index].op.invoked.index;
         let start = self.origins.partition_point(|origin| origin.op.invoked.index < invoked);
@@ -246,7 +248,8 @@ impl<'a> Ids<'a> {
         let is_batch = !self.origins[start..end].iter().map(Origin::kind).all_unique();
         let is_alias = |other: &usize| {
             let origin = &self.origins[*other];
-            // A result such as `worker-1` or `sha256` may be rare, and still appear in the lines of other IDs.
+            // A result such as `worker-1` or `sha256` may be rare, and still appear in the lines of other
+            // IDs.
             let has_many_digits = origin.field.text.matches(char::is_numeric).count() >= MIN_TOKEN_DIGITS;
             let is_specific = origin.is_generated || is_id_name(origin.field.name()) || has_many_digits;
             !is_batch && origin.is_id && origin.repeats == 0 && is_specific

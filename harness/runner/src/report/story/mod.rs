@@ -1,12 +1,14 @@
 //! Follows the IDs that violate an invariant through the history, the nodes' output and the faults.
 //!
-//! Most invariants are evaluated at the end of a run, so the time of a violation says nothing about its cause. But the
-//! offending ID does. `ids` finds that ID's operations, this module adds its log lines to form a [`Trace`], `ranking`
-//! compares the traces with the faults, and `narration` puts the result into words.
-//! For faults at requests, `contents` finds stronger evidence than timing: the ID in the request or its response.
+//! Most invariants are evaluated at the end of a run, so the time of a violation says nothing about its
+//! cause. But the offending ID does. `ids` finds that ID's operations, this module adds its log lines to form
+//! a [`Trace`], `ranking` compares the traces with the faults, and `narration` puts the result into words.
+//! For faults at requests, `contents` finds stronger evidence than timing: the ID in the request or its
+//! response.
 //!
-//! A story is only an explanation. It changes neither the time nor the faults of its finding, so a wrong guess can't
-//! affect the coverage, `recheck` or `--known`. The reducer only uses it to choose what to try first.
+//! A story is only an explanation. It changes neither the time nor the faults of its finding, so a wrong
+//! guess can't affect the coverage, `recheck` or `--known`. The reducer only uses it to choose what to try
+//! first.
 
 mod contents;
 mod ids;
@@ -87,7 +89,8 @@ struct Trace<'a> {
 }
 
 impl Sources<'_> {
-    /// Explains a violation that was recorded `at` this line. Returns `None` if it refers to no ID of an operation.
+    /// Explains a violation that was recorded `at` this line. Returns `None` if it refers to no ID of an
+    /// operation.
     pub(super) fn explain<O: Operation>(
         &self,
         violation: &application::Finding,
@@ -149,7 +152,8 @@ impl Sources<'_> {
         })
     }
 
-    /// Records the IDs in each fault's exchange. `offending` has the operations of all offenders, followed or not.
+    /// Records the IDs in each fault's exchange. `offending` has the operations of all offenders, followed or
+    /// not.
     fn add_contents(
         &self,
         faults: &mut [FaultSpan],

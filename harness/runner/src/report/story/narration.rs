@@ -62,7 +62,8 @@ impl Narrator<'_> {
         sentences
     }
 
-    /// Returns the first fault, if there were several and all of them were the same fault at the same request.
+    /// Returns the first fault, if there were several and all of them were the same fault at the same
+    /// request.
     pub(super) fn repeated_request_fault(&self) -> Option<&FaultSpan> {
         let [first, _, ..] = self.faults else { return None };
         let are_equal = self.faults.iter().map(|fault| (&fault.kind, &fault.request)).all_equal();
@@ -82,7 +83,8 @@ impl Narrator<'_> {
         let mut sentences = Vec::new();
         for (rank, suspect) in self.suspects.iter().enumerate() {
             sentences.push(format!("{}: {}.", self.introduce(rank), self.cite(suspect)));
-            // A request makes the sentence long, and a summary would cut off the ends of several such sentences.
+            // A request makes the sentence long, and a summary would cut off the ends of several such
+            // sentences.
             if self.faults[suspect.fault].request.is_some() {
                 break;
             }

@@ -2,12 +2,13 @@
 //!
 //! A fault at a request comes first if its exchange contained an offending ID. Otherwise, timing decides.
 //!
-//! Overlap alone isn't enough. A job that dies with its worker logs nothing afterward, so the kill comes after its last
-//! event. A retry can come a minute later, so many harmless faults lie between two events. The other IDs of the run
-//! resolve both cases: they show which log lines are usual, and so where a trace stops early or takes a detour.
-//! They also discount a fault that overlaps everything, such as a wrong clock.
+//! Overlap alone isn't enough. A job that dies with its worker logs nothing afterward, so the kill comes
+//! after its last event. A retry can come a minute later, so many harmless faults lie between two events. The
+//! other IDs of the run resolve both cases: they show which log lines are usual, and so where a trace stops
+//! early or takes a detour. They also discount a fault that overlaps everything, such as a wrong clock.
 //!
-//! This is a heuristic. It only decides which faults a report names, and each [`Relation`] is an observed fact.
+//! This is a heuristic. It only decides which faults a report names, and each [`Relation`] is an observed
+//! fact.
 
 use std::cmp::Reverse;
 use std::time::Duration;
@@ -253,8 +254,8 @@ impl<'a> Baseline<'a> {
             links.push(link);
         }
 
-        // A later kill explains little if an earlier one interrupted the work, or if the work visibly went wrong
-        // during a fault and then finished.
+        // A later kill explains little if an earlier one interrupted the work, or if the work visibly went
+        // wrong during a fault and then finished.
         let strongest = links.iter().flatten().map(|(_, weight)| *weight).max().unwrap_or_default();
         let has_finished = !self.usual.is_empty() && self.missing(trace, end).is_empty();
         if strongest == INTERRUPTED || (has_finished && strongest >= DURING_UNUSUAL_EVENT) {
@@ -276,7 +277,8 @@ impl<'a> Baseline<'a> {
         times
     }
 
-    /// Returns how long work that was last seen at this time may have gone on. A fault can hold it up until the heal.
+    /// Returns how long work that was last seen at this time may have gone on. A fault can hold it up until
+    /// the heal.
     fn deadline(&self, last_seen: Duration, faults: &[FaultSpan]) -> Duration {
         let delays =
             faults.iter().filter(|fault| fault.impact != Impact::Unclear && fault.is_active_at(last_seen));

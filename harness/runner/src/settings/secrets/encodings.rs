@@ -1,7 +1,7 @@
 //! Undoes the encodings in which a service may repeat a secret.
 //!
-//! Encoders disagree about which characters they escape, so no list of spellings is complete. Instead, the text is
-//! decoded, and the positions of its escape sequences lead back to the original.
+//! Encoders disagree about which characters they escape, so no list of spellings is complete. Instead, the
+//! text is decoded, and the positions of its escape sequences lead back to the original.
 
 use std::ops::Range;
 
@@ -21,7 +21,8 @@ enum Unescaped {
 /// Decodes the escape sequence at the start of the input, and returns its length too.
 type Decoder = fn(&[u8]) -> Option<(Unescaped, usize)>;
 
-/// Each decoder, with the bytes that can start its escape sequences. It is tried only if the input has the first.
+/// Each decoder, with the bytes that can start its escape sequences. It is tried only if the input has the
+/// first.
 const DECODERS: [([u8; 2], Decoder); 5] =
     [(*b"%%", percent), (*b"+%", form), (*b"&&", html), (*b"\\\\", backslash), (*b"''", apostrophe)];
 
@@ -152,7 +153,8 @@ fn number(digits: &[u8], radix: u32) -> Option<u32> {
     u32::from_str_radix(str::from_utf8(digits).ok()?, radix).ok()
 }
 
-/// Returns the Base64 digits that depend only on this secret, for each alphabet and each alignment within other data.
+/// Returns the Base64 digits that depend only on this secret, for each alphabet and each alignment within
+/// other data.
 pub(super) fn base64_spellings(secret: &[u8]) -> impl Iterator<Item = Vec<u8>> {
     itertools::iproduct!([&BASE64_STANDARD, &BASE64_URL_SAFE], 0..3_usize).map(move |(alphabet, offset)| {
         let data = [&[0; 2][..offset], secret].concat();

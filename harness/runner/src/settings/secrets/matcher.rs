@@ -82,7 +82,8 @@ impl Matcher {
 
     /// Adds a secret, unless it is short.
     pub(super) fn add(&mut self, secret: &str) {
-        // A secret may already be encoded, as cookies often are. Then the service may repeat its decoded form.
+        // A secret may already be encoded, as cookies often are. Then the service may repeat its decoded
+        // form.
         for_each_decoding(secret, &mut |decoded| {
             if str::from_utf8(decoded.bytes).is_ok() && self.long.add(decoded.bytes) {
                 for spelling in base64_spellings(decoded.bytes) {

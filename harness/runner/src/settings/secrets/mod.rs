@@ -1,14 +1,14 @@
 //! Keeps the secrets of an application out of histories, reports and messages.
 //!
-//! A secret is replaced by a placeholder where it enters the harness, in the response to an op. The placeholder is
-//! replaced by the secret where it leaves: in the arguments of an op, and in the history that an invariant reads. So
-//! generators and reports never hold a secret. Equal values have equal placeholders, and each placeholder stands for
-//! exactly one spelling, so the replacement can be undone.
+//! A secret is replaced by a placeholder where it enters the harness, in the response to an op. The
+//! placeholder is replaced by the secret where it leaves: in the arguments of an op, and in the history that
+//! an invariant reads. So generators and reports never hold a secret. Equal values have equal placeholders,
+//! and each placeholder stands for exactly one spelling, so the replacement can be undone.
 //!
 //! A placeholder is a hash with a random key, so it does not help to guess a weak password.
 //!
-//! The passwords that the classifier finds in the configuration are only guesses, so they never change the values of ops.
-//! In messages and logs they become a constant marker, which is the same in every replay.
+//! The passwords that the classifier finds in the configuration are only guesses, so they never change the
+//! values of ops. In messages and logs they become a constant marker, which is the same in every replay.
 
 mod encodings;
 mod matcher;
@@ -51,7 +51,8 @@ struct Known {
     /// The short secrets in ops, which can be as common as `1`.
     short: Matcher,
     passwords: Matcher,
-    /// Short words and numbers, such as `main` or `2024`. They stay in any text that the harness still has to parse.
+    /// Short words and numbers, such as `main` or `2024`. They stay in any text that the harness still has to
+    /// parse.
     weak_passwords: Matcher,
     /// The hashes of the long strings that the history already has.
     public: HashSet<u64>,
@@ -126,8 +127,8 @@ impl Secrets {
         }
     }
 
-    /// If the history already has the string, a placeholder would hide nothing, and would make equal values look
-    /// different.
+    /// If the history already has the string, a placeholder would hide nothing, and would make equal values
+    /// look different.
     fn learn_unless_public(&self, text: &str) {
         let is_public = self.lock().public.contains(&self.key.hash_one(text));
         if !is_public {
@@ -195,11 +196,13 @@ impl Secrets {
         self.without_weak_passwords(&self.concealed(text))
     }
 
-    /// Redacts the name of a request. A secret becomes `?` like any other value, so the name is the same in every run.
+    /// Redacts the name of a request. A secret becomes `?` like any other value, so the name is the same in
+    /// every run.
     pub(crate) fn concealed_name(&self, name: &str) -> String {
         let known = self.lock();
         let mut found = known.weak_passwords.find(name);
-        // Naming keeps the words at the start of a value, so it turns `correct-horse-9z` into `correct-horse-?`.
+        // Naming keeps the words at the start of a value, so it turns `correct-horse-9z` into
+        // `correct-horse-?`.
         let may_be_truncated = ["…", "-?", "_?", ".?"].iter().any(|end| name.contains(end));
         for matcher in [&known.matcher, &known.passwords] {
             found.extend(matcher.find(name));
@@ -222,8 +225,8 @@ impl Secrets {
         self.without_weak_passwords(&self.replace(text, found))
     }
 
-    /// Redacts the output of code that has seen the real values, such as an invariant. This also replaces short secrets
-    /// and truncated ones, which would hit too much ordinary data in a history.
+    /// Redacts the output of code that has seen the real values, such as an invariant. This also replaces
+    /// short secrets and truncated ones, which would hit too much ordinary data in a history.
     pub(crate) fn concealed_output(&self, text: &str) -> String {
         let known = self.lock();
         let matcher = &known.matcher;

@@ -40,7 +40,8 @@ pub(super) struct Inspected<'a> {
 }
 
 impl<'a> Inspected<'a> {
-    /// If the file alone doesn't tell what the service runs, its image may, provided that it is on this machine.
+    /// If the file alone doesn't tell what the service runs, its image may, provided that it is on this
+    /// machine.
     pub(super) fn new(service: &'a Service, engine: &dyn Fn() -> Option<Engine>) -> Inspected<'a> {
         let inspected = Inspected::with_words(service, &service.words);
         let with_image = || {
@@ -159,8 +160,8 @@ impl<'a> Inspected<'a> {
         lines.any(|line| database.cluster_words.split(' ').any(|word| line.to_lowercase().contains(word)))
     }
 
-    /// Returns the value of the first of these settings that the service has: as a flag, as a variable, or as a line in
-    /// a file that its command names. PostgreSQL's `-c name=value` counts as a flag.
+    /// Returns the value of the first of these settings that the service has: as a flag, as a variable, or as
+    /// a line in a file that its command names. PostgreSQL's `-c name=value` counts as a flag.
     pub(super) fn setting(&self, names: &str) -> Option<String> {
         let words = self.statements.last().map_or(&[][..], Vec::as_slice);
         let environment = &self.service.environment;

@@ -1,4 +1,5 @@
-//! Writes a system file for a Compose project. It copies nothing but port numbers from the services' environment.
+//! Writes a system file for a Compose project. It copies nothing but port numbers from the services'
+//! environment.
 
 mod evidence;
 mod ranking;
@@ -188,7 +189,8 @@ fn header(
     text
 }
 
-/// Returns the value of `connect-to`. SQL clients must follow the primary, because a replica's reads are stale by design.
+/// Returns the value of `connect-to`. SQL clients must follow the primary, because a replica's reads are
+/// stale by design.
 fn destination(role: &str, protocol: &str, members: &[&Inspected<'_>]) -> String {
     let count: u16 = members.iter().map(|member| member.service.replicas).sum();
     let has_one_primary = members.iter().any(|member| {

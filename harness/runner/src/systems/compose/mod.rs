@@ -1,9 +1,9 @@
 //! Turns a Compose project into the description of a system.
 //!
-//! A system file with the key `compose` is parsed as usual, and then [completed](roles) with what the services say about
-//! their ports and logins. A bare Compose file gets a [generated](draft) system file first. That only works for a
-//! cluster of a [well-known database](databases). An application's database must never be tested in its place, because
-//! *valid* would then say nothing about the application.
+//! A system file with the key `compose` is parsed as usual, and then [completed](roles) with what the
+//! services say about their ports and logins. A bare Compose file gets a [generated](draft) system file
+//! first. That only works for a cluster of a [well-known database](databases). An application's database must
+//! never be tested in its place, because *valid* would then say nothing about the application.
 
 mod databases;
 mod draft;
@@ -34,8 +34,8 @@ pub(super) fn inferred_system_file(path: &Path) -> Result<String, Error> {
     })
 }
 
-/// Returns a system file for a Compose file, to be saved in the same directory. Also returns true if it is complete, and
-/// false if the user has to add operations. Logs a warning if a service has an unsupported key.
+/// Returns a system file for a Compose file, to be saved in the same directory. Also returns true if it is
+/// complete, and false if the user has to add operations. Logs a warning if a service has an unsupported key.
 pub fn draft_system_file(compose_file: &Path) -> Result<(String, bool), Error> {
     let (project, file_name) = load(compose_file, Project::load_for_draft)?;
     Ok(match draft::for_database(&project, &file_name) {

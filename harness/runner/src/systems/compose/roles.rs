@@ -65,7 +65,8 @@ impl Services {
                     role.name
                 )));
             }
-            // The file's own `user`, `password` and `database` are for the clients, and for the queries of invariants.
+            // The file's own `user`, `password` and `database` are for the clients, and for the queries of
+            // invariants.
             let speaks_sql = role.protocol.is_some_and(|protocol| ["postgres", "mysql"].contains(&protocol));
             if role.name == client_role && file.protocol.built_in().is_some() {
                 let default = role.login.clone().or(file.login.take()).unwrap_or_default();

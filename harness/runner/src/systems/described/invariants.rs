@@ -18,7 +18,8 @@ use crate::cluster::interface::invariant::{
 };
 use crate::registry;
 
-/// The invariants of a cluster whose roster was [checked](database). Programs get the placeholders of `launcher`.
+/// The invariants of a cluster whose roster was [checked](database). Programs get the placeholders of
+/// `launcher`.
 pub(super) fn of_cluster(
     system: &Described,
     roster: &Roster,

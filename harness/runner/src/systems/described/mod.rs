@@ -316,7 +316,8 @@ impl System for Described {
     }
 
     fn missing_feature(&self) -> Option<&'static str> {
-        // Probes and invariants use each role's own protocol. The options aren't known here, so optional roles count.
+        // Probes and invariants use each role's own protocol. The options aren't known here, so optional
+        // roles count.
         let conditions = self.file.roles.iter().map(|role| role.only_if.clone()).unique();
         let rosters =
             conditions.filter_map(|condition| self.roster(None, &condition.into_iter().collect()).ok());

@@ -59,7 +59,8 @@ pub(super) struct Role {
     pub(super) nodes: Nodes,
     /// The system that starts its nodes, if they run one of our servers.
     pub(super) system: Option<Arc<dyn System>>,
-    /// The login that its nodes accept before `setup` has run. `None` if they may need `setup` in order to serve.
+    /// The login that its nodes accept before `setup` has run. `None` if they may need `setup` in order to
+    /// serve.
     pub(super) login_before_setup: Option<Account>,
     /// Replaces the program of its nodes.
     pub(super) program: Option<PathBuf>,
@@ -280,8 +281,8 @@ impl Roster {
 
         // The included file's client role takes the name and the settings of `outer`.
         let Role { spec, aliases, login, login_before_setup, .. } = &mut inner.roles[inner.client_role];
-        // A built-in system serves on its own, unless `outer` changes how it starts. A user's file may need the
-        // `setup` of `outer`, for example to form a cluster.
+        // A built-in system serves on its own, unless `outer` changes how it starts. A user's file may need
+        // the `setup` of `outer`, for example to form a cluster.
         let is_built_in = !matches!(file.files, Files::Folder(_));
         if outer.ready.is_some() || !outer.set.is_empty() {
             *login_before_setup = None;
@@ -296,7 +297,8 @@ impl Roster {
         spec.is_implicit = false;
         spec.nodes = outer.nodes.or(spec.nodes);
         spec.faults = outer.faults.or(spec.faults.take());
-        // Not inherited: an inner `clock` would draw the fault away from the roles that the outer file gives it to.
+        // Not inherited: an inner `clock` would draw the fault away from the roles that the outer file gives
+        // it to.
         spec.faults_by_name = outer.faults_by_name;
         // Members are replaced only in a cluster of one role.
         spec.faults.iter_mut().for_each(|faults| faults.retain(|kind| *kind != Kind::Membership));
@@ -419,7 +421,8 @@ impl Roster {
         self.roles.iter().find(|role| role.nodes.contains(&node)).expect("each node has a role")
     }
 
-    /// The settings of one node: first the values of all options, then those that are passed on to its program.
+    /// The settings of one node: first the values of all options, then those that are passed on to its
+    /// program.
     ///
     /// A setting without a role or a node is passed on only to the role that clients use.
     pub(super) fn settings_of(&self, node: NodeId, settings: &Settings) -> (Settings, Settings) {

@@ -10,8 +10,8 @@ use super::roster::Settings;
 use crate::error::Error;
 use crate::settings::secrets::Secrets;
 
-/// How the value of a secret option begins if the name of an environment variable follows. A command line is recorded
-/// in many places, and other users can read it.
+/// How the value of a secret option begins if the name of an environment variable follows. A command line is
+/// recorded in many places, and other users can read it.
 pub const FROM_ENVIRONMENT: &str = "env:";
 
 /// Whether this name of `--set` is a secret option of the file.
@@ -20,8 +20,8 @@ pub(super) fn is_secret_option(file: &Description, setting: &str) -> bool {
     file.options.contains_key(name) && file.application.secrets.contains(name)
 }
 
-/// The settings with the values of the environment variables that they name. Refuses a variable that is needed and not
-/// set. Afterwards, `secrets` knows all values.
+/// The settings with the values of the environment variables that they name. Refuses a variable that is
+/// needed and not set. Afterwards, `secrets` knows all values.
 pub(super) fn resolve(file: &Description, settings: &Settings, secrets: &Secrets) -> Result<Settings, Error> {
     let read = |variable: &str| {
         let value = env::var(variable).map_err(|_| {

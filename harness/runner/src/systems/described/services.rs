@@ -34,7 +34,8 @@ pub(super) fn add_containers(layout: &mut Layout, services: &Services, roster: &
     layout.containers = Some(Arc::new(deployment));
 }
 
-/// Returns the probe of a Compose service, if the protocol's usual probe would demand more than the run needs.
+/// Returns the probe of a Compose service, if the protocol's usual probe would demand more than the run
+/// needs.
 pub(super) fn probe(
     system: &Described,
     role: &Role,

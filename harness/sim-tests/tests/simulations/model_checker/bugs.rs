@@ -1,7 +1,7 @@
 //! The model checker detects every bug in the Raft core, and finds no violation without a bug.
 //!
-//! `raft_bugs.txt` holds the steps that show each bug. `harness suite bugs-raft` searches for all of them without
-//! hints, which takes minutes; `docs/learning/bugs-raft.md` has the results.
+//! `raft_bugs.txt` holds the steps that show each bug. `harness suite bugs-raft` searches for all of them
+//! without hints, which takes minutes; `docs/learning/bugs-raft.md` has the results.
 #![expect(clippy::unwrap_used, reason = "a test may stop where it stands")]
 
 use std::collections::BTreeSet;

@@ -41,8 +41,8 @@ fn digest_differs_between_seeds() {
     assert_eq!(digests.len(), 20);
 }
 
-/// The digests are the same in every build, optimised or not, and on every machine. They change when the simulator
-/// makes other random choices or the systems behave differently; then replace the file.
+/// The digests are the same in every build, optimised or not, and on every machine. They change when the
+/// simulator makes other random choices or the systems behave differently; then replace the file.
 #[test]
 fn digest_is_same_in_every_build() {
     let digest = |seed| format!("{:016x}\n", plan(Name::Bank, 5).run(seed).digest);

@@ -1,7 +1,7 @@
 //! Each known bug fails one stored run, which passes without the bug.
 //!
-//! The plans are those of `harness suite`, which searches for all bugs at night. The bugs of watches and leases are in
-//! [`watches`](crate::simulator::watches).
+//! The plans are those of `harness suite`, which searches for all bugs at night. The bugs of watches and
+//! leases are in [`watches`](crate::simulator::watches).
 
 use std::collections::BTreeSet;
 
@@ -15,8 +15,9 @@ use crate::simulator::stored_seeds::replay;
 const NOT_FOUND_IN_RAFT: [&str; 4] =
     ["trust-clocks", "reuse-read-round", "change-before-own-commit", "skip-quorum-check"];
 
-/// The bugs of the cache without a stored seed. The model checker's tests replay steps for the first five. A recorded
-/// history shows `split-transaction`, and a real run `repeat-script`. A test of the map shows `report-again`.
+/// The bugs of the cache without a stored seed. The model checker's tests replay steps for the first five. A
+/// recorded history shows `split-transaction`, and a real run `repeat-script`. A test of the map shows
+/// `report-again`.
 const NOT_FOUND_IN_CACHE: [&str; 8] = [
     "ignore-since",
     "skip-takeover",

@@ -27,7 +27,8 @@ fn is_night() -> bool {
     std::env::var_os("HARNESS_NIGHT").is_some()
 }
 
-/// Returns the number of seeds for a sweep of a correct system: `nightly` in nightly CI, and an eighth of that otherwise.
+/// Returns the number of seeds for a sweep of a correct system: `nightly` in nightly CI, and an eighth of
+/// that otherwise.
 fn seeds(nightly: u64) -> u64 {
     if is_night() { nightly } else { nightly.div_ceil(8) }
 }

@@ -1,9 +1,9 @@
 //! Recovery from a power cut during a disk call.
 //!
-//! A run of two seconds, with an election and some writes, makes a few hundred calls to each disk. The run is repeated
-//! once per tested call, and that node loses power during the call. A random part of the unsynced data survives. The
-//! node restarts a moment later. Invariants, the clients' history and the final states show whether it has forgotten
-//! anything.
+//! A run of two seconds, with an election and some writes, makes a few hundred calls to each disk. The run is
+//! repeated once per tested call, and that node loses power during the call. A random part of the unsynced
+//! data survives. The node restarts a moment later. Invariants, the clients' history and the final states
+//! show whether it has forgotten anything.
 
 use std::time::Duration;
 
@@ -28,8 +28,8 @@ fn settings(zeros_ahead: u64) -> Settings {
     Settings { segment_size: 1024, zeros_ahead, ..Settings::plain() }
 }
 
-/// CI cuts the power at every third disk call of each node, with one seed. Nightly CI cuts it at every call, with four
-/// seeds.
+/// CI cuts the power at every third disk call of each node, with one seed. Nightly CI cuts it at every call,
+/// with four seeds.
 #[test]
 fn power_cut_during_disk_call_is_survived() {
     let plan = plan();

@@ -7,8 +7,8 @@ use sim::{ReplayFile, ReplayOp, RunOptions};
 /// is killed, and a bit flips on the follower's disk. The disk holds so little data that the flip often hits
 /// the vote.
 ///
-/// The vote is stored twice. With a single copy, its damage would look like a torn write, and the node would use the
-/// state before the vote.
+/// The vote is stored twice. With a single copy, its damage would look like a torn write, and the node would
+/// use the state before the vote.
 #[test]
 fn vote_is_remembered_whichever_bit_rots() {
     let mut file = ReplayFile::parse(include_str!("../../rot.json")).unwrap();

@@ -1,7 +1,8 @@
 //! Seeds that a search has found once, so that tests only replay them. They are in `tests/seeds.txt`.
 //!
-//! A seed means another run when the simulator makes other random choices, or a system behaves differently. With the
-//! variable `UPDATE_GOLDENFILES`, the tests search again for those seeds that no longer work, and store them.
+//! A seed means another run when the simulator makes other random choices, or a system behaves differently.
+//! With the variable `UPDATE_GOLDENFILES`, the tests search again for those seeds that no longer work, and
+//! store them.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;

@@ -1,7 +1,7 @@
 //! Writes strings and streams to the other databases of an unsharded cache, because no workload does.
 //!
-//! The writes reuse the workload's keys, so its checker notices a write that ends up in database 0. The final comparison
-//! of all copies notices a replica that has missed a write or generated its own stream ID.
+//! The writes reuse the workload's keys, so its checker notices a write that ends up in database 0. The final
+//! comparison of all copies notices a replica that has missed a write or generated its own stream ID.
 
 use cache::Millis;
 use cache::command::table;

@@ -40,7 +40,8 @@ pub(crate) enum Reply {
     Closed,
     /// Whether a proposal changed the map.
     Changed(bool),
-    /// The node would relay the command to this primary. Relays aren't simulated, so the client sends it there.
+    /// The node would relay the command to this primary. Relays aren't simulated, so the client sends it
+    /// there.
     Relay(NodeId),
 }
 

@@ -29,8 +29,8 @@ pub(super) struct RandomProposals {
     next: Duration,
     /// Delayed proposals and their arrival times, or `None` if this run doesn't delay proposals.
     late: Option<Vec<(Duration, Proposal)>>,
-    /// For each shard, the epoch of the last proposal. Only one proposal for an epoch can succeed. Each causes passes at
-    /// all nodes, so repeating it in each pass would flood a slow log.
+    /// For each shard, the epoch of the last proposal. Only one proposal for an epoch can succeed. Each
+    /// causes passes at all nodes, so repeating it in each pass would flood a slow log.
     proposed: BTreeMap<usize, Index>,
 }
 

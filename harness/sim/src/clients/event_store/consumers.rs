@@ -1,4 +1,5 @@
-//! The consumer group of a simulated node: the dispatcher of `event-store`, without its task and its connections.
+//! The consumer group of a simulated node: the dispatcher of `event-store`, without its task and its
+//! connections.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -23,8 +24,9 @@ const KEEPALIVE: Duration = Duration::from_millis(1500);
 const MAX_BUFFER: usize = 4;
 /// The maximum number of short-lived consumers that come and go in a row. It exceeds the group's retry limit.
 const MAX_VISITORS: usize = 5;
-/// The first delivery of a link times out if its revision is a multiple of this. These links are not parked, since a replay
-/// would make the next delivery a first one: a message must not stay hidden for so long that it counts as lost.
+/// The first delivery of a link times out if its revision is a multiple of this. These links are not parked,
+/// since a replay would make the next delivery a first one: a message must not stay hidden for so long that
+/// it counts as lost.
 const TIMED_OUT: u64 = 16;
 
 /// What a process knows of the group.
@@ -112,13 +114,15 @@ impl Consumers {
         self.leadership.is_some()
     }
 
-    /// The view for a client's call. A slow disk delays replies, so the dispatcher may have seen more than `replied` has.
+    /// The view for a client's call. A slow disk delays replies, so the dispatcher may have seen more than
+    /// `replied` has.
     pub(super) fn latest_view(&mut self, replied: &View) -> View {
         let seen = self.view.take().filter(|seen| seen.position() > replied.position());
         self.view.insert(seen.unwrap_or_else(|| replied.clone())).clone()
     }
 
-    /// Ends the group with the leadership, and otherwise takes a step. Returns what the group has for the log.
+    /// Ends the group with the leadership, and otherwise takes a step. Returns what the group has for the
+    /// log.
     pub(super) fn work(&mut self, replica: &Replica<Store, SimDisk>, now: Now) -> Vec<Call<()>> {
         let status = replica.status();
         let leadership = (status.role == Role::Leader).then_some(status.term);
@@ -145,8 +149,8 @@ impl Consumers {
         self.running.as_ref().is_none_or(|running| !running.has_work && running.commands.is_empty())
     }
 
-    /// The next event that a client takes, if one has arrived. The client connects first, if need be. It parks some events,
-    /// and lets some time out. Sometimes, short-lived consumers come and go before it.
+    /// The next event that a client takes, if one has arrived. The client connects first, if need be. It
+    /// parks some events, and lets some time out. Sometimes, short-lived consumers come and go before it.
     pub(super) fn receive(
         &mut self,
         process: Process,

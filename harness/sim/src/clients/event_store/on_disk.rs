@@ -91,7 +91,8 @@ impl From<InvalidResponse> for Trouble {
 }
 
 impl Trouble {
-    /// The outcome for the client. A read may fail if a fault has damaged the file. All other data must be readable.
+    /// The outcome for the client. A read may fail if a fault has damaged the file. All other data must be
+    /// readable.
     pub(super) fn outcome<Ret>(self, files: &OnDisk) -> Result<Outcome<Ret>, InvalidResponse> {
         let is_lost = |number| {
             files.unreadable.borrow().contains(&number)

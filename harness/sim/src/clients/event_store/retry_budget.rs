@@ -1,8 +1,9 @@
 //! The invariant that a group gives up on an event only after consumers have failed to process it.
 //!
-//! The simulated consumers never ask for a retry, so only timeouts can use up an event's retries. This module watches the
-//! connections and counts each delivery that stayed without a response for the whole timeout. With a limit of two
-//! retries, the group may park an event once for every three such deliveries. A disconnect counts for nothing.
+//! The simulated consumers never ask for a retry, so only timeouts can use up an event's retries. This module
+//! watches the connections and counts each delivery that stayed without a response for the whole timeout.
+//! With a limit of two retries, the group may park an event once for every three such deliveries. A
+//! disconnect counts for nothing.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -36,7 +37,8 @@ impl RetryBudget {
     }
 
     pub(super) fn answered(&mut self, consumer: ConsumerId, event: EventId) {
-        // After a replay, a consumer can hold an event twice. Keeping the older delivery never misses a timeout.
+        // After a replay, a consumer can hold an event twice. Keeping the older delivery never misses a
+        // timeout.
         if let Some(index) = self.open.iter().rposition(|open| (open.0, open.1) == (consumer, event)) {
             self.open.remove(index);
         }

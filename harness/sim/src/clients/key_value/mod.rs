@@ -1,12 +1,12 @@
 //! Simulated clients of the key-value store.
 //!
-//! A [workload](workload::store) describes its requests independently of the protocol. Real clients send them through a
-//! socket; simulated ones make a [`Call`] to the replica, and get an [`Outcome`](replica::Outcome). Replies mean the
-//! same in both cases. Errors are classified here:
+//! A [workload](workload::store) describes its requests independently of the protocol. Real clients send them
+//! through a socket; simulated ones make a [`Call`] to the replica, and get an [`Outcome`](replica::Outcome).
+//! Replies mean the same in both cases. Errors are classified here:
 //! * The replica knows that the call had no effect: the op *failed*.
 //! * The replica does not know: *info* if the call could change something, otherwise *failed*.
-//! * The replica rejects a valid request, or its reply does not match the request: [`InvalidResponse`]. There is no network
-//!   protocol in between that could have changed it.
+//! * The replica rejects a valid request, or its reply does not match the request: [`InvalidResponse`]. There
+//!   is no network protocol in between that could have changed it.
 //!
 //! Clients with sessions repeat a request whose outcome they do not know. That happens in
 //! [`request`](crate::clients::request), and ends with one outcome.

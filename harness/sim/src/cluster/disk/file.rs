@@ -104,8 +104,8 @@ impl File {
         }
     }
 
-    /// Cuts the power. `keep` decides for each unsynced sector whether it survives. Returns how many bytes differ from
-    /// what the process had seen.
+    /// Cuts the power. `keep` decides for each unsynced sector whether it survives. Returns how many bytes
+    /// differ from what the process had seen.
     pub(super) fn cut(&mut self, mut keep: impl FnMut() -> bool) -> u64 {
         if !self.has_unsynced_data() {
             return 0;

@@ -1,17 +1,17 @@
 //! The simulated disk of a node.
 //!
 //! # The problem
-//! Logs must survive crashes that are hard to cause on real disks. A killed process loses nothing that it wrote. A
-//! power cut may lose everything that was not synced, or nothing, or some sectors of it; a new file name may be gone
-//! although the file was synced. A full disk accepts only part of a group of writes. After a failed sync, the page
-//! cache may drop the data, and the next sync succeeds.
+//! Logs must survive crashes that are hard to cause on real disks. A killed process loses nothing that it
+//! wrote. A power cut may lose everything that was not synced, or nothing, or some sectors of it; a new file
+//! name may be gone although the file was synced. A full disk accepts only part of a group of writes. After a
+//! failed sync, the page cache may drop the data, and the next sync succeeds.
 //!
 //! # The idea
-//! [`SimDisk`] implements [`wal::Disk`], so the real log runs on it. For every file it keeps what a process sees, what
-//! is durable, and the changes between the two. Changes wait in a queue: the simulator takes them with
-//! [`begin_next`](SimDisk::begin_next), which says when each will complete, and completes them at that time with
-//! [`finish`](SimDisk::finish). Changes to one file complete in order. Changes to different files, or to the
-//! directory, may be reordered.
+//! [`SimDisk`] implements [`wal::Disk`], so the real log runs on it. For every file it keeps what a process
+//! sees, what is durable, and the changes between the two. Changes wait in a queue: the simulator takes them
+//! with [`begin_next`](SimDisk::begin_next), which says when each will complete, and completes them at that
+//! time with [`finish`](SimDisk::finish). Changes to one file complete in order. Changes to different files,
+//! or to the directory, may be reordered.
 //!
 //! A power cut loses unsynced changes at random, separately for each 512-byte sector and each directory
 //! entry. One cut in four loses all unsynced data, and another one in four loses none.
@@ -21,8 +21,8 @@
 //! count. A test can cover every crash point by repeating a run with every count.
 //!
 //! # Cost and limits
-//! A change costs time in proportion to its own size, not to the size of the file. Zeros at the end of a file take no
-//! memory, but reading them does, so simulated logs should have small segments.
+//! A change costs time in proportion to its own size, not to the size of the file. Zeros at the end of a file
+//! take no memory, but reading them does, so simulated logs should have small segments.
 //!
 //! Ignored syncs and misdirected writes aren't simulated, because no single-copy log can survive them.
 //! Neither are torn sectors, which disk vendors rule out. A power cut after a rename may lose both names or
@@ -105,8 +105,8 @@ impl SimDisk {
         Some((ticket, state.time(ticket, now)))
     }
 
-    /// Completes a change, and returns the result for the replica, unless the power [has failed](SimDisk::is_cut).
-    /// Changes from a process that has exited are not applied.
+    /// Completes a change, and returns the result for the replica, unless the power [has
+    /// failed](SimDisk::is_cut). Changes from a process that has exited are not applied.
     pub fn finish(&self, ticket: Ticket) -> io::Result<()> {
         self.state().finish(ticket)
     }
@@ -129,8 +129,8 @@ impl SimDisk {
         self.second().iter().for_each(SimDisk::kill);
     }
 
-    /// Cuts the power, and restores it. Waiting changes are lost, and data that was not synced is lost as a whole, in
-    /// part or not at all.
+    /// Cuts the power, and restores it. Waiting changes are lost, and data that was not synced is lost as a
+    /// whole, in part or not at all.
     pub fn cut_power(&self) -> Lost {
         if let Some(second) = self.second() {
             second.cut_power();
@@ -138,16 +138,16 @@ impl SimDisk {
         self.state().cut_power()
     }
 
-    /// Whether the power [has failed](SimDisk::cut_after) in the middle of a call. All calls return errors until
-    /// [`cut_power`](SimDisk::cut_power).
+    /// Whether the power [has failed](SimDisk::cut_after) in the middle of a call. All calls return errors
+    /// until [`cut_power`](SimDisk::cut_power).
     pub fn is_cut(&self) -> bool {
         self.state().is_cut
     }
 
     // --- faults, which stay active until they are healed --------------------------------------
 
-    /// Changes that begin from now on wait until [`release`](SimDisk::release). Changes that have begun will still
-    /// complete.
+    /// Changes that begin from now on wait until [`release`](SimDisk::release). Changes that have begun will
+    /// still complete.
     pub fn stick(&self) {
         self.state().troubles.stuck = true;
     }
@@ -171,15 +171,15 @@ impl SimDisk {
         self.state().fill(full);
     }
 
-    /// The next call of this type fails, once. The data of a failed sync is not on the disk, but stays visible in the
-    /// cache until the process ends or the power fails.
+    /// The next call of this type fails, once. The data of a failed sync is not on the disk, but stays
+    /// visible in the cache until the process ends or the power fails.
     pub fn fail_next(&self, failing: Option<Failing>) {
         self.state().troubles.failing = failing;
     }
 
-    /// Flips a bit of durable data. Returns the file and the position of the bit, or `None` if there is none to flip.
-    /// Bytes that the last sync of their file made durable are left alone if `protected` is true for that file and
-    /// position.
+    /// Flips a bit of durable data. Returns the file and the position of the bit, or `None` if there is none
+    /// to flip. Bytes that the last sync of their file made durable are left alone if `protected` is true for
+    /// that file and position.
     pub fn flip_bit(&self, protected: impl Fn(&str, usize) -> bool) -> Option<(String, u64)> {
         self.state().flip_bit(protected)
     }
@@ -224,8 +224,9 @@ impl SimDisk {
         self.state().slowed
     }
 
-    /// Cuts the power when [`calls`](SimDisk::calls) has reached this number and another change is due. That one and
-    /// all later ones are not made; [`is_cut`](SimDisk::is_cut) becomes true. A power cut resets this.
+    /// Cuts the power when [`calls`](SimDisk::calls) has reached this number and another change is due. That
+    /// one and all later ones are not made; [`is_cut`](SimDisk::is_cut) becomes true. A power cut resets
+    /// this.
     pub fn cut_after(&self, calls: Option<u64>) {
         self.state().cut_after = calls;
     }

@@ -1,5 +1,6 @@
-//! Finds the messages that the queue still owes at the end: those that it has never delivered, and those that no consumer
-//! has acknowledged. They are lost only if the queue is proven to be [empty](crate::queue::drain).
+//! Finds the messages that the queue still owes at the end: those that it has never delivered, and those that
+//! no consumer has acknowledged. They are lost only if the queue is proven to be
+//! [empty](crate::queue::drain).
 
 use std::time::Duration;
 
@@ -94,8 +95,8 @@ impl<'a> Analysis<'a> {
         returns
     }
 
-    /// Whether a message that was delivered must come again. A consumer may still be working on it when a history ends
-    /// without a drain.
+    /// Whether a message that was delivered must come again. A consumer may still be working on it when a
+    /// history ends without a drain.
     fn is_owed(&self, position: usize, ending: &Ending) -> bool {
         let seen = &self.seen[position];
         let Some(delivery) = seen.latest.filter(|_| self.has_acks && !seen.may_be_removed) else {
@@ -116,8 +117,8 @@ impl<'a> Analysis<'a> {
         Timeouts { excuse, are_used_up: by_itself != Excuse::None && excuse == Excuse::None }
     }
 
-    /// A dequeue without an answer removes its messages if there are no acks. Otherwise it hides them until they are
-    /// delivered again, which may be too late for the last drain.
+    /// A dequeue without an answer removes its messages if there are no acks. Otherwise it hides them until
+    /// they are delivered again, which may be too late for the last drain.
     fn allowance(&self, ending: &Ending) -> Allowance {
         let last_drain = ending.last_drain.filter(|_| ending.last_empty.is_none());
         let mut allowance = Allowance::default();
@@ -189,7 +190,8 @@ impl<'a> Analysis<'a> {
         (proof, sentence)
     }
 
-    /// `drain` is the last one, if it began late enough to prove this loss; `when` says in words how late that is.
+    /// `drain` is the last one, if it began late enough to prove this loss; `when` says in words how late
+    /// that is.
     fn proof(
         &self,
         drain: Option<usize>,

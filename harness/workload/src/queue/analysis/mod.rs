@@ -101,8 +101,8 @@ impl<'a> Analysis<'a> {
 
     /// Returns the history index by which an op must have completed.
     ///
-    /// In a history that was merged by timestamp, a dequeue can overlap the nack that follows it. That dequeue must still
-    /// come before the dequeue that gets the message next.
+    /// In a history that was merged by timestamp, a dequeue can overlap the nack that follows it. That
+    /// dequeue must still come before the dequeue that gets the message next.
     fn end_of(&self, op: usize) -> u64 {
         let attempt = &self.attempts[op];
         let end = attempt.completed.map_or(u64::MAX, |at| at.index);

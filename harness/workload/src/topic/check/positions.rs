@@ -1,7 +1,7 @@
 //! Checks that a consumer moves through a log one message at a time.
 //!
-//! The harm of a skip depends on the skipped messages. It is greatest if they were acknowledged and the node never
-//! returns them afterwards, although another node has them.
+//! The harm of a skip depends on the skipped messages. It is greatest if they were acknowledged and the node
+//! never returns them afterwards, although another node has them.
 
 use super::{Analysis, LastPolls};
 use crate::messages::{Anomaly, Findings, Message, Offset, Relevance, acknowledged};
@@ -107,7 +107,8 @@ impl Analysis<'_, '_> {
         });
     }
 
-    /// Returns a poll at another node that has the message, unless this poll or a later one at its node has it too.
+    /// Returns a poll at another node that has the message, unless this poll or a later one at its node has
+    /// it too.
     fn returned_only_elsewhere(&self, poll: usize, message: &Message) -> Option<usize> {
         let end = |op: usize| acknowledged(&self.attempts[op]);
         let last_polls = self.last_polls.get_or_init(|| {
@@ -128,7 +129,8 @@ impl Analysis<'_, '_> {
         by_node.iter().find(|(other, _)| **other != node).map(|(_, op)| *op)
     }
 
-    /// Returns a sentence about a jump and one offset that it has `skipped`, with the ops that the sentence names.
+    /// Returns a sentence about a jump and one offset that it has `skipped`, with the ops that the sentence
+    /// names.
     fn describe(&self, Jump { from, poll, to }: Jump, skipped: Option<Offset>) -> (String, Vec<usize>) {
         let start = from.offset.map_or_else(|| "the start".to_owned(), |offset| format!("offset {offset}"));
         let before = match (from.op == poll, from.was_returned) {

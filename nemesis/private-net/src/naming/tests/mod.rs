@@ -49,7 +49,8 @@ fn play(script: &[Turn]) -> Conversation {
     conversation
 }
 
-/// Plays the script, then checks that names are printable, short and independent of splits, even after corruption.
+/// Plays the script, then checks that names are printable, short and independent of splits, even after
+/// corruption.
 fn check(script: &[Turn]) {
     play(script);
     for seed in 0..200 {

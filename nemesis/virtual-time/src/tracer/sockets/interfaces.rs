@@ -1,8 +1,8 @@
 //! The network interfaces that a host sees: `lo`, and `eth0` with the host's own address.
 //!
-//! All hosts share one network namespace, in which no packet ever leaves `eth0`. Only one thread runs at a time, so the
-//! tracer gives `eth0` the address of the calling host just before a call that could reveal it. The kernel then answers
-//! netlink requests and `ioctl` calls itself.
+//! All hosts share one network namespace, in which no packet ever leaves `eth0`. Only one thread runs at a
+//! time, so the tracer gives `eth0` the address of the calling host just before a call that could reveal it.
+//! The kernel then answers netlink requests and `ioctl` calls itself.
 
 use std::net::Ipv4Addr;
 use std::os::fd::{AsRawFd as _, OwnedFd};
@@ -34,7 +34,8 @@ pub(in crate::tracer) struct Interface {
 
 impl Interface {
     pub(in crate::tracer) fn create() -> io::Result<Interface> {
-        // Sockets for IPv6 are rejected, so no interface should have such an address. The kernel may not have IPv6.
+        // Sockets for IPv6 are rejected, so no interface should have such an address. The kernel may not have
+        // IPv6.
         let _ = fs::write("/proc/sys/net/ipv6/conf/all/disable_ipv6", "1");
 
         let device = open("/dev/net/tun", OFlag::O_RDWR | OFlag::O_CLOEXEC, Mode::empty())?;
@@ -58,7 +59,8 @@ impl Interface {
         if self.address.replace(address) == Some(address) {
             return Ok(());
         }
-        // Each value is a `sockaddr`. The MAC address is a locally administered one that ends with the IP address.
+        // Each value is a `sockaddr`. The MAC address is a locally administered one that ends with the IP
+        // address.
         let inet = |address: Ipv4Addr| [&libc::AF_INET.to_le_bytes()[..], &address.octets()].concat();
         let hardware = [&libc::ARPHRD_ETHER.to_le_bytes()[..], &[2, 0], &address.octets()].concat();
         for (request, value) in [

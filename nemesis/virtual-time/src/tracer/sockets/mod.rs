@@ -276,8 +276,8 @@ impl Tracer {
             let host = self.member(call.process).host;
             let now = self.scheduler.now();
             self.hosts().last_sent.insert(host, now);
-            // Bypass the socket if possible. Unlike TCP, a Unix socket reports a new `EPOLLOUT` event whenever its bytes
-            // are taken, so each write would wake the program's event loop for nothing.
+            // Bypass the socket if possible. Unlike TCP, a Unix socket reports a new `EPOLLOUT` event
+            // whenever its bytes are taken, so each write would wake the program's event loop for nothing.
             if let Some(bytes) = bytes_of_short_write(call)
                 && self.hosts().network.send_whole(id, &bytes, now)? == Some(true)
             {
@@ -345,7 +345,8 @@ impl Tracer {
         let Some(hosts) = &mut self.hosts else { return Ok(()) };
         hosts.network.exchange(self.scheduler.now())?;
         for (id, _other_side) in hosts.network.take_resets() {
-            // A Unix socket only reports `POLLERR` if its other side is closed with unread bytes, so send it one.
+            // A Unix socket only reports `POLLERR` if its other side is closed with unread bytes, so send it
+            // one.
             let (process, descriptor) = hosts.network.socket(id).expect("sockets are never forgotten").owner;
             if let Some(owner) = self.members.iter().find(|member| member.id == process)
                 && let Ok(file) = sys::copy_descriptor(&owner.handle, descriptor)

@@ -1,7 +1,7 @@
 //! Follows the calls that change names and lengths of files.
 //!
-//! The kernel executes them. Afterwards, the tracer finds out which files they concerned, updates their timestamps, and
-//! tells the [disks](crate::Disks).
+//! The kernel executes them. Afterwards, the tracer finds out which files they concerned, updates their
+//! timestamps, and tells the [disks](crate::Disks).
 
 use std::ffi::OsString;
 use std::fs;

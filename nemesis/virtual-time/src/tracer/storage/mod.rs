@@ -18,8 +18,8 @@ use super::call::{Answer, Call, Reply};
 use crate::cluster::FILES;
 
 impl Tracer {
-    /// Answers a call that must not take time, because the number of such calls depends on the machine. For example, a
-    /// longer `PATH` makes a shell look at more files. Returns `None` for all other calls.
+    /// Answers a call that must not take time, because the number of such calls depends on the machine. For
+    /// example, a longer `PATH` makes a shell look at more files. Returns `None` for all other calls.
     pub(super) fn answer_for_free(&mut self, call: &Call) -> Option<Answer> {
         let device = self.hosts.as_ref()?.device;
         let [first, second, ..] = call.arguments();

@@ -1,8 +1,9 @@
 //! Gives nodes fixed values for the statistics in `/proc`.
 //!
-//! Many servers sample their memory use or the machine's load, and then log it or send it to clients. One different digit
-//! can change the size of an allocation or a message, and with it the rest of the run. So when a node reads such a file,
-//! the tracer reads it instead, and replaces the counters. The file keeps the running kernel's format.
+//! Many servers sample their memory use or the machine's load, and then log it or send it to clients. One
+//! different digit can change the size of an allocation or a message, and with it the rest of the run. So
+//! when a node reads such a file, the tracer reads it instead, and replaces the counters. The file keeps the
+//! running kernel's format.
 
 use std::fs;
 use std::os::fd::{AsRawFd as _, OwnedFd};
@@ -110,7 +111,8 @@ fn zero_counters(text: &str) -> String {
     zeroed
 }
 
-/// Lets the idle time in `/proc/stat` follow the clock, because programs divide by the ticks between two samples.
+/// Lets the idle time in `/proc/stat` follow the clock, because programs divide by the ticks between two
+/// samples.
 fn idle_cores(text: &str, now: Time) -> String {
     let idle = (origin(libc::CLOCK_MONOTONIC) + now) / TICK;
     let booted = (origin(libc::CLOCK_REALTIME) - origin(libc::CLOCK_MONOTONIC)) / SECOND;

@@ -1,7 +1,7 @@
 //! Writes to regular files, and syncs.
 //!
-//! The files are in memory, so a sync only takes time. It takes effect on the [disks](crate::Disks) when it completes,
-//! so a power failure during a sync finds the data unsynced.
+//! The files are in memory, so a sync only takes time. It takes effect on the [disks](crate::Disks) when it
+//! completes, so a power failure during a sync finds the data unsynced.
 
 use std::fs;
 use std::ops::Range;

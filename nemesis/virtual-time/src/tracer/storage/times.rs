@@ -1,7 +1,7 @@
 //! The timestamps of a cluster's files.
 //!
-//! A file has the time of its last change, or else the time at which it was first looked at. The kernel's own times
-//! can't even tell whether a file has changed, since they advance in steps of real time.
+//! A file has the time of its last change, or else the time at which it was first looked at. The kernel's own
+//! times can't even tell whether a file has changed, since they advance in steps of real time.
 #![expect(clippy::disallowed_types, clippy::disallowed_methods, reason = "it must recognize real times")]
 
 use std::mem::offset_of;

@@ -1,5 +1,5 @@
-//! The categories of each command, and the permissions that its arguments need. Both follow Redis 7.0, except for
-//! [`AllKeys`], [`AllData`] and this server's own `CACHE` command.
+//! The categories of each command, and the permissions that its arguments need. Both follow Redis 7.0, except
+//! for [`AllKeys`], [`AllData`] and this server's own `CACHE` command.
 
 use super::Needs::{
     self, AllData, AllKeys, Bitfield, Channels, FirstAndRest, FirstChannel, Keys, Nothing, Patterns, Set,

@@ -104,7 +104,8 @@ fn random_requests_get_the_same_decisions_as_in_redis() {
         }
         users.push(line);
     }
-    // Redis disconnects a client that has unsent replies when `RESET` logs it out, so the default user needs no password.
+    // Redis disconnects a client that has unsent replies when `RESET` logs it out, so the default user needs
+    // no password.
     let others = "user default on nopass\nuser admin on >admin-sesame ~* &* +@all";
     fs::write(&node.file, format!("{}\n{others}", users.join("\n"))).unwrap();
     assert_eq!(node.log_in("admin").ask("ACL LOAD"), "+OK");

@@ -198,7 +198,8 @@ fn unsafe_setup_is_a_startup_error() {
     }
 }
 
-/// Follows the guide's migration: a node with users and a peer password works with a node that only has `requirepass`.
+/// Follows the guide's migration: a node with users and a peer password works with a node that only has
+/// `requirepass`.
 #[test]
 fn cluster_moves_from_requirepass_to_users_one_node_at_a_time() {
     let directory = tempfile::tempdir().unwrap();

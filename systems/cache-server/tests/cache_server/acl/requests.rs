@@ -44,7 +44,8 @@ const TEMPLATES: &str = "\
     config get save; config help; config resetstat; config set maxmemory 0; function flush; info cluster; role; \
     slowlog get; slowlog help; slowlog len; slowlog reset; time";
 
-/// The commands that this server denies unless the user may access all keys. Redis doesn't check keys for them.
+/// The commands that this server denies unless the user may access all keys. Redis doesn't check keys for
+/// them.
 pub(super) const REACH_ALL_KEYS: [&str; 5] = ["flushall", "flushdb", "randomkey", "slowlog|get", "swapdb"];
 
 #[derive(Clone, Copy, Debug)]

@@ -28,7 +28,8 @@ fn stopping_node_splits_its_shards_between_the_others() {
     assert_eq!(cluster.primaries(), [0, 3, 3]);
 }
 
-/// A restart gives all shards of the old process to the next node, and so does a failover by an earlier release.
+/// A restart gives all shards of the old process to the next node, and so does a failover by an earlier
+/// release.
 #[test]
 fn uneven_failover_is_rebalanced_once() {
     let mut cluster = TestCluster::new(0);

@@ -11,7 +11,8 @@ struct Transfer {
     max_bytes_in_flight: usize,
 }
 
-/// Copies values of 1 MiB from n1 to n3. `bandwidth` returns the link's bytes per millisecond at a given time.
+/// Copies values of 1 MiB from n1 to n3. `bandwidth` returns the link's bytes per millisecond at a given
+/// time.
 fn copy(mebibytes: usize, round_trip: usize, bandwidth: impl Fn(usize) -> usize) -> Transfer {
     let mut cluster = TestCluster::new();
     cluster.change(1, 1, &[1, 2], None);

@@ -1,8 +1,8 @@
 //! A short sequence of byte strings in one buffer.
 //!
-//! The buffer starts with one length byte per item, and the items follow. Because the lengths are adjacent, an item's
-//! offset is a sum that the compiler can vectorize. An item of 255 bytes or more has the length byte [`LONG`], and its
-//! real length precedes its data. The owner of the buffer stores the number of items.
+//! The buffer starts with one length byte per item, and the items follow. Because the lengths are adjacent,
+//! an item's offset is a sum that the compiler can vectorize. An item of 255 bytes or more has the length
+//! byte [`LONG`], and its real length precedes its data. The owner of the buffer stores the number of items.
 
 use std::ops::Range;
 
@@ -75,8 +75,8 @@ impl<'a> Block<'a> {
         last.pop_front()
     }
 
-    /// Counts the items that satisfy `is_before`, which must all come before the other items. Also returns the last
-    /// item that satisfies it.
+    /// Counts the items that satisfy `is_before`, which must all come before the other items. Also returns
+    /// the last item that satisfies it.
     pub(super) fn partition_point(mut self, is_before: &impl Fn(&[u8]) -> bool) -> (usize, Option<&'a [u8]>) {
         let (mut count, mut last) = (0, None);
         while self.len() > 0 {

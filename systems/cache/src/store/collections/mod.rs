@@ -7,11 +7,12 @@
 //! | sorted set | score, member | hash, member, score |
 //! | [stream] | the entries, then the last ID | none |
 //!
-//! A collection that fits into one [block] is *small*. It has no index, and is [stored](storage) inside its key's entry.
+//! A collection that fits into one [block] is *small*. It has no index, and is [stored](storage) inside its
+//! key's entry.
 //!
-//! The index is sorted by the members' hashes, so a hash can serve as a scan cursor. Every process uses the same hash
-//! function, which keeps a cursor valid after a failover. Clients can't slow lookups down with colliding members,
-//! because the index is a tree and not a hash table.
+//! The index is sorted by the members' hashes, so a hash can serve as a scan cursor. Every process uses the
+//! same hash function, which keeps a cursor valid after a failover. Clients can't slow lookups down with
+//! colliding members, because the index is a tree and not a hash table.
 
 mod block;
 mod snapshot;
@@ -61,7 +62,8 @@ impl Type {
         if self == Type::Stream { Edit::SpliceStream(range, items) } else { Edit::Splice(range, items) }
     }
 
-    /// Returns an edit that adds members to a collection of this type. In a sequence, they are inserted at `position`.
+    /// Returns an edit that adds members to a collection of this type. In a sequence, they are inserted at
+    /// `position`.
     fn insertion<'a>(self, position: usize, members: impl Iterator<Item = (&'a [u8], f64)>) -> Edit {
         match self {
             Type::List | Type::Stream => {
@@ -95,7 +97,8 @@ impl Collection {
         size_of::<Collection>() + self.items.memory() + self.index.as_ref().map_or(0, Tree::memory)
     }
 
-    /// Applies a change that the primary has made. Positions are clamped, so that no message can cause a panic.
+    /// Applies a change that the primary has made. Positions are clamped, so that no message can cause a
+    /// panic.
     fn apply(&mut self, edit: &Edit) {
         let len = self.view().len();
         let clamp = |range: &Range<usize>| range.start.min(len)..range.end.min(len);

@@ -8,8 +8,8 @@ use super::tree::{Items, SharedBlock};
 use super::{Collection, Type, View};
 use crate::mutation::Edit;
 
-/// The maximum number of blocks in one edit of a set or a sorted set. Inserting a member takes far longer than sending
-/// it, so a limit in bytes isn't enough.
+/// The maximum number of blocks in one edit of a set or a sorted set. Inserting a member takes far longer
+/// than sending it, so a limit in bytes isn't enough.
 const MAX_SET_BLOCKS: usize = 8;
 
 /// The members of a collection that have yet to be copied.

@@ -1,8 +1,8 @@
 //! Stores collections in a table.
 //!
-//! The value of a collection's entry ends with two bytes: the number of items, and the type. For a small collection,
-//! its block comes before them. For a large collection, the number of items is 0, and the value starts with the
-//! collection's slot in [`LargeCollections`]. A collection without items is never stored.
+//! The value of a collection's entry ends with two bytes: the number of items, and the type. For a small
+//! collection, its block comes before them. For a large collection, the number of items is 0, and the value
+//! starts with the collection's slot in [`LargeCollections`]. A collection without items is never stored.
 
 use super::block::Block;
 use super::tree::{Items, Tree};
@@ -69,7 +69,8 @@ impl LargeCollections {
         if let Some(Stored::Large { slot }) = decode(entry) { self.get(slot).memory() } else { 0 }
     }
 
-    /// Removes the large collection of an entry, if it has one. The caller must remove or overwrite the entry.
+    /// Removes the large collection of an entry, if it has one. The caller must remove or overwrite the
+    /// entry.
     pub(in crate::store) fn release(&mut self, entry: Entry<'_>) -> Option<Collection> {
         let Stored::Large { slot } = decode(entry)? else { return None };
         // `RENAME` has already taken the collection when it removes the entry.
@@ -117,8 +118,8 @@ impl Table {
         })
     }
 
-    /// Changes the collection of a key. `place` is its entry, or `None` if the key doesn't exist. The key is created
-    /// with its first member, and removed with its last member.
+    /// Changes the collection of a key. `place` is its entry, or `None` if the key doesn't exist. The key is
+    /// created with its first member, and removed with its last member.
     pub(in crate::store) fn edit<T>(
         &mut self,
         key: &[u8],

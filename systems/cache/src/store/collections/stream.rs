@@ -1,10 +1,10 @@
 //! Streams, which are stored like lists.
 //!
-//! Each entry is one item: its ID, followed by its fields and values as a RESP array. The items are sorted by ID. One
-//! more item, the *trailer*, follows the entries and holds the last ID that the stream has used.
+//! Each entry is one item: its ID, followed by its fields and values as a RESP array. The items are sorted by
+//! ID. One more item, the *trailer*, follows the entries and holds the last ID that the stream has used.
 //!
-//! Because of the trailer, a stream without entries still exists. The last ID is also part of every copy and digest, so
-//! a new primary never reuses the ID of a deleted entry.
+//! Because of the trailer, a stream without entries still exists. The last ID is also part of every copy and
+//! digest, so a new primary never reuses the ID of a deleted entry.
 
 use std::fmt;
 use std::ops::Range;
@@ -12,7 +12,8 @@ use std::ops::Range;
 use super::{Collection, View};
 use crate::reply;
 
-/// The ID of a stream entry. The upper half is a time in milliseconds, and the lower half is a sequence number.
+/// The ID of a stream entry. The upper half is a time in milliseconds, and the lower half is a sequence
+/// number.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(in crate::store) struct StreamId(u128);
 
@@ -50,7 +51,8 @@ impl fmt::Display for StreamId {
     }
 }
 
-/// Splits an item into its ID and its encoded fields. A short item from a corrupt message must not cause a panic.
+/// Splits an item into its ID and its encoded fields. A short item from a corrupt message must not cause a
+/// panic.
 fn decode(item: &[u8]) -> (StreamId, &[u8]) {
     match item.split_first_chunk() {
         Some((id, fields)) => (StreamId(u128::from_be_bytes(*id)), fields),

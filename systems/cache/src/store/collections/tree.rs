@@ -1,10 +1,11 @@
 //! A sequence of byte strings with logarithmic access, insertion and removal by position.
 //!
-//! It is a B-tree whose leaves are [blocks](super::block), and whose nodes count the items below them. The tree doesn't
-//! order its items. If the caller keeps them sorted, [`Items::partition_point`] finds the rank of a value.
+//! It is a B-tree whose leaves are [blocks](super::block), and whose nodes count the items below them. The
+//! tree doesn't order its items. If the caller keeps them sorted, [`Items::partition_point`] finds the rank
+//! of a value.
 //!
-//! One allocation holds up to 128 items, so copying or freeing a million items takes milliseconds. Unlike a hash table,
-//! the tree never pauses to grow.
+//! One allocation holds up to 128 items, so copying or freeing a million items takes milliseconds. Unlike a
+//! hash table, the tree never pauses to grow.
 
 use std::mem;
 use std::ops::Range;
@@ -147,7 +148,8 @@ impl Node {
         }
     }
 
-    /// Inserts an item, and adds its size to `total`. Returns the new right sibling if this node had to be split.
+    /// Inserts an item, and adds its size to `total`. Returns the new right sibling if this node had to be
+    /// split.
     fn insert(&mut self, index: usize, item: Parts<'_>, is_at_end: bool, total: &mut usize) -> Option<Node> {
         let old_len = self.len;
         self.len += 1;
@@ -231,8 +233,8 @@ fn merge_with_next(children: &mut Vec<Node>, index: usize) {
     children.remove(index + 1);
 }
 
-/// Returns the child that contains a position, and the position within that child. The position `len` is at the end of
-/// the last child.
+/// Returns the child that contains a position, and the position within that child. The position `len` is at
+/// the end of the last child.
 fn find_child(children: &[Node], len: usize, mut index: usize) -> (usize, usize) {
     let last = children.len() - 1;
     if let Some(in_last) = index.checked_sub(len - children[last].len) {
@@ -273,8 +275,8 @@ impl<'a> Items<'a> {
         Iter { items: self, range, front: Block::default(), back: Block::default() }
     }
 
-    /// Counts the items that satisfy `is_before`, which must all come before the other items. Also returns the last
-    /// item that satisfies it.
+    /// Counts the items that satisfy `is_before`, which must all come before the other items. Also returns
+    /// the last item that satisfies it.
     pub(super) fn partition_point(mut self, is_before: impl Fn(&[u8]) -> bool) -> (usize, Option<&'a [u8]>) {
         let mut skipped = 0;
         loop {

@@ -59,7 +59,8 @@ impl<'a> View<'a> {
         (member, split_score(score).0)
     }
 
-    /// Iterates over the members at these positions, with their scores. In a sorted set, a position is a rank.
+    /// Iterates over the members at these positions, with their scores. In a sorted set, a position is a
+    /// rank.
     pub(in crate::store) fn scored(
         self,
         range: Range<usize>,
@@ -93,8 +94,9 @@ impl<'a> View<'a> {
         self.search(member).ok().map(|(_, score)| score)
     }
 
-    /// Finds a member's position and score, or else the position at which it belongs. The position refers to the index
-    /// if there is one, and to the items otherwise. In a small sorted set, a missing member has no position.
+    /// Finds a member's position and score, or else the position at which it belongs. The position refers to
+    /// the index if there is one, and to the items otherwise. In a small sorted set, a missing member has no
+    /// position.
     pub(super) fn search(self, member: &[u8]) -> Result<(usize, f64), usize> {
         // Count up to and including the member. If the member exists, it is the last one counted.
         let (count, last) = if let Some(index) = self.index {
@@ -123,7 +125,8 @@ impl<'a> View<'a> {
         self.count_before(|other, other_score| (other_score, other) < (score, member))
     }
 
-    /// Counts the members of a sorted set that satisfy `is_before`, which must all come before the other members.
+    /// Counts the members of a sorted set that satisfy `is_before`, which must all come before the other
+    /// members.
     pub(in crate::store) fn count_before(self, is_before: impl Fn(&[u8], f64) -> bool) -> usize {
         let (count, _) = self.items.partition_point(|item| {
             let (score, member) = split_score(item);
@@ -132,7 +135,8 @@ impl<'a> View<'a> {
         count
     }
 
-    /// Returns about `count` members from the cursor on, and the next cursor, which is 0 after the last member.
+    /// Returns about `count` members from the cursor on, and the next cursor, which is 0 after the last
+    /// member.
     pub(in crate::store) fn scan(self, cursor: usize, count: usize) -> (usize, Vec<(&'a [u8], f64)>) {
         let Some(index) = self.index else { return (0, self.scored(0..self.len()).collect()) };
         let (start, _) = index.partition_point(|item| (hash_in(item) as usize) < cursor);

@@ -1,10 +1,11 @@
 //! Commands without a key.
 //!
-//! `SCAN` returns whole parts of the hash table, and its cursor is the number of the next part. A key never changes its
-//! part, so one that exists from the first call to the last is returned exactly once.
+//! `SCAN` returns whole parts of the hash table, and its cursor is the number of the next part. A key never
+//! changes its part, so one that exists from the first call to the last is returned exactly once.
 //!
-//! Each process has its own hash seed, so a cursor is meaningless after a failover. In an unsharded cluster, the cursor
-//! therefore identifies the seed too, and a new primary restarts the scan. Keys may then repeat, but none is missed.
+//! Each process has its own hash seed, so a cursor is meaningless after a failover. In an unsharded cluster,
+//! the cursor therefore identifies the seed too, and a new primary restarts the scan. Keys may then repeat,
+//! but none is missed.
 
 use std::hash::BuildHasher as _;
 
@@ -19,8 +20,8 @@ use crate::{pattern, reply, request};
 
 pub(crate) const ONLY_DATABASE_0: &str = "ERR a database other than 0 is not allowed in cluster mode";
 
-/// Returns how many expired keys `DBSIZE` or `RANDOMKEY` may remove. Any others still count as keys, because removing
-/// millions in one step would make the primary of an unsharded cluster look silent.
+/// Returns how many expired keys `DBSIZE` or `RANDOMKEY` may remove. Any others still count as keys, because
+/// removing millions in one step would make the primary of an unsharded cluster look silent.
 fn max_removals(call: &Call<'_, '_>) -> usize {
     if call.store.is_unsharded { 10_000 } else { usize::MAX }
 }
@@ -160,7 +161,8 @@ pub(crate) fn scan(call: &mut Call<'_, '_>, arguments: &[&[u8]]) -> Done {
     Ok(())
 }
 
-/// The keys that `KEYS` or `SCAN` has found. There may be millions, so they are encoded without an allocation each.
+/// The keys that `KEYS` or `SCAN` has found. There may be millions, so they are encoded without an allocation
+/// each.
 #[derive(Default)]
 struct KeyList {
     count: usize,

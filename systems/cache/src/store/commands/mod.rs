@@ -86,7 +86,8 @@ pub(crate) struct Call<'a, 'b> {
 }
 
 impl Store {
-    /// Executes a command that [`table::find`] has accepted, and writes its reply. Appends its changes to `mutations`, if given.
+    /// Executes a command that [`table::find`] has accepted, and writes its reply. Appends its changes to
+    /// `mutations`, if given.
     pub fn run(
         &mut self,
         spec: &Spec,

@@ -53,7 +53,8 @@ impl Sample {
         })
     }
 
-    /// Rejects a sample with repetitions if its reply would be too large. `size` returns the size of a member.
+    /// Rejects a sample with repetitions if its reply would be too large. `size` returns the size of a
+    /// member.
     pub(super) fn check_size(self, len: usize, size: impl Fn(usize) -> usize) -> Result<Sample, Refused> {
         if self.may_repeat && self.positions(len).map(size).sum::<usize>() > self.max_bytes {
             return Err(TOO_MANY);

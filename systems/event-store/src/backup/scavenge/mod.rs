@@ -1,8 +1,9 @@
 //! `event-store scavenge`: copies a backup without the content of its deleted events.
 //!
-//! [`events::Scavenge`] decides what to erase, and [`ScavengeImpact`] works out what that means for each projection.
-//! This module feeds the events to both in a single pass, with one event file in memory at a time. A dry run makes the
-//! same pass and discards the output, so it reports exactly what a real run would do.
+//! [`events::Scavenge`] decides what to erase, and [`ScavengeImpact`] works out what that means for each
+//! projection. This module feeds the events to both in a single pass, with one event file in memory at a
+//! time. A dry run makes the same pass and discards the output, so it reports exactly what a real run would
+//! do.
 
 mod error;
 mod output;

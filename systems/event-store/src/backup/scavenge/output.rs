@@ -1,7 +1,8 @@
 //! The directory that a scavenge writes.
 //!
-//! A directory is only a backup if it has a `state` file. That file gets its name last, after everything else is durable,
-//! so `restore` rejects whatever a crash leaves behind. After an ordinary error, the partial output is removed.
+//! A directory is only a backup if it has a `state` file. That file gets its name last, after everything else
+//! is durable, so `restore` rejects whatever a crash leaves behind. After an ordinary error, the partial
+//! output is removed.
 
 use std::cell::RefCell;
 use std::fs::{self, File};

@@ -70,7 +70,8 @@ enum Permission {
 
 impl Acl {
     pub(crate) async fn run(self) -> Result<String, Failure> {
-        // `event-store read` accepts such a pattern, but an ACL would only protect a stream with that exact name.
+        // `event-store read` accepts such a pattern, but an ACL would only protect a stream with that exact
+        // name.
         if self.stream.ends_with('*') {
             return Err(Failure::wrong(format!(
                 "`{}` is a pattern, but an ACL applies to one stream; use `$streamPrefixAcls` in `$settings` instead",

@@ -74,7 +74,8 @@ impl Delete {
                 expected_stream_revision: Some(expected),
             }),
         };
-        // Without an expectation, a misspelled name would succeed, and the intended stream would keep its events.
+        // Without an expectation, a misspelled name would succeed, and the intended stream would keep its
+        // events.
         match client.tombstone(request(StreamExists(Empty {}))).await {
             // A soft-deleted stream can still be tombstoned.
             Err(status) if is_exception(&status, "stream-deleted") => {

@@ -1,7 +1,8 @@
 //! Reads and edits the metadata of a stream.
 //!
-//! The API can only replace the metadata as a whole. An edit therefore expects the revision that it has read, and starts
-//! over if another client has written the metadata since. Deleting or recreating a stream counts as such a write.
+//! The API can only replace the metadata as a whole. An edit therefore expects the revision that it has read,
+//! and starts over if another client has written the metadata since. Deleting or recreating a stream counts
+//! as such a write.
 
 use std::collections::BTreeMap;
 
@@ -21,7 +22,8 @@ use super::{Client, is_exception, tombstoned, write_failure};
 use crate::client::events::{append_requests, name};
 use crate::client::{Failure, PATIENCE, told};
 
-/// The keys of a stream's metadata. The values aren't parsed, so that an edit can't round an application's numbers.
+/// The keys of a stream's metadata. The values aren't parsed, so that an edit can't round an application's
+/// numbers.
 pub(super) type Metadata = BTreeMap<String, Box<RawValue>>;
 
 /// The result of reading the end of a stream.
@@ -64,7 +66,8 @@ pub(super) async fn read_last(client: &mut Client, stream: &str) -> Result<Last,
     }
 }
 
-/// True if a stream is soft-deleted. A read can't tell that from a missing stream, but an append without events can.
+/// True if a stream is soft-deleted. A read can't tell that from a missing stream, but an append without
+/// events can.
 async fn is_soft_deleted(client: &mut Client, stream: &str) -> Result<bool, Failure> {
     let requests = append_requests(stream, ExpectedStreamRevision::NoStream(Empty {}), "", Vec::new());
     let response = client.append(futures_util::stream::iter(requests)).await;
@@ -73,7 +76,8 @@ async fn is_soft_deleted(client: &mut Client, stream: &str) -> Result<bool, Fail
             Ok(matches!(success.current_revision_option, Some(CurrentRevisionOption::CurrentRevision(_))))
         }
         Err(status) if status.code() != Code::PermissionDenied => Err(told(&status).into()),
-        // Another client has just created the stream, or this user may not write it. Either way, a write is rejected too.
+        // Another client has just created the stream, or this user may not write it. Either way, a write is
+        // rejected too.
         _ => Ok(false),
     }
 }
@@ -109,7 +113,8 @@ async fn read(client: &mut Client, stream: &str) -> Result<(Metadata, ExpectedSt
     Ok((metadata, ExpectedStreamRevision::Revision(event.stream_revision)))
 }
 
-/// Applies `change` to a stream's metadata atomically, and returns its result. Writes nothing if nothing has changed.
+/// Applies `change` to a stream's metadata atomically, and returns its result. Writes nothing if nothing has
+/// changed.
 pub(super) async fn edit<T>(
     client: &mut Client,
     stream: &str,

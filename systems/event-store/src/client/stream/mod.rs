@@ -1,4 +1,5 @@
-//! `event-store delete`, `truncate` and `acl`, which change one aspect of a stream and keep the rest of its metadata.
+//! `event-store delete`, `truncate` and `acl`, which change one aspect of a stream and keep the rest of its
+//! metadata.
 
 mod acl;
 mod delete;
@@ -31,7 +32,8 @@ fn stream_name(name: &str) -> Result<String, &'static str> {
     Ok(name.to_owned())
 }
 
-/// Rejects a stream that has no events of its own. The command could otherwise report success and hide nothing.
+/// Rejects a stream that has no events of its own. The command could otherwise report success and hide
+/// nothing.
 fn reject_virtual(stream: &str, command: &str) -> Result<(), Failure> {
     let has_virtual_prefix = ["$ce-", "$et-", "$idx-"].iter().any(|prefix| stream.starts_with(prefix));
     if has_virtual_prefix || stream == "$all" || stream == "$streams" {

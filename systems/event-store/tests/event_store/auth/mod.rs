@@ -1,6 +1,7 @@
 //! Authentication and access control, through the client API and the subcommands.
 //!
-//! The tests have a worker thread, so that connections keep answering pings while a test waits for a subcommand.
+//! The tests have a worker thread, so that connections keep answering pings while a test waits for a
+//! subcommand.
 
 mod accounts;
 mod methods;

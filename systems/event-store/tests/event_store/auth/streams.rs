@@ -17,8 +17,8 @@ pub(super) const BATCH_APPEND: &str = "/event_store.client.streams.Streams/Batch
 const APPEND_RECORDS: &str = "/kurrentdb.protocol.v2.streams.StreamsService/AppendRecords";
 const GROUPS: &str = "/event_store.client.persistent_subscriptions.PersistentSubscriptions";
 
-/// Starts a node on which `shop` may use the streams `order-*`, and read `$all` and `$ce-order`. The store has three
-/// events in that category, but `shop` may not read the second.
+/// Starts a node on which `shop` may use the streams `order-*`, and read `$all` and `$ce-order`. The store
+/// has three events in that category, but `shop` may not read the second.
 async fn shop() -> (Running, Client, Client) {
     let server = Running::start_with_admin(&[]).await;
     let admin = server.user("admin");
@@ -196,7 +196,8 @@ async fn subscribe(client: &Client, mut request: ReadReq) -> Streaming<Bytes> {
     }
 }
 
-/// Returns the error that ends a subscription. An idle subscription polls every 30 s, so this waits for less than that.
+/// Returns the error that ends a subscription. An idle subscription polls every 30 s, so this waits for less
+/// than that.
 async fn end_of(mut subscription: Streaming<Bytes>) -> Code {
     code(timeout(Duration::from_secs(20), subscription.message()).await.unwrap())
 }

@@ -34,7 +34,8 @@ fn get_json(address: SocketAddr, path: &str) -> Value {
     serde_json::from_str(response.body()).unwrap()
 }
 
-/// Starts a node whose group `workers` on `$ce-order` has parked three events, and returns the group's consumer.
+/// Starts a node whose group `workers` on `$ce-order` has parked three events, and returns the group's
+/// consumer.
 async fn with_parked_events() -> (Running, Groups, Consumer) {
     let server = Running::start();
     let mut streams = server.client().await;

@@ -85,7 +85,8 @@ impl Context {
         Ok(Context { server, client, authorities })
     }
 
-    /// True if both contexts trust the same CA. This compares keys, because a renewed CA has a different certificate.
+    /// True if both contexts trust the same CA. This compares keys, because a renewed CA has a different
+    /// certificate.
     pub(super) fn shares_ca_with(&self, other: &Context) -> bool {
         self.authorities.roots.iter().any(|own| {
             let key = &own.subject_public_key_info;

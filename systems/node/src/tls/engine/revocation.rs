@@ -1,9 +1,9 @@
 //! Checks revocation lists by the key of their authority.
 //!
-//! The library takes the first list with the name of a certificate's issuer, and fails if another key has signed it. But an
-//! authority may get a new key under its old name, and a file may have several lists of one authority. So the lists are
-//! applied here. A certificate that a list names is refused, unless the list is provably that of another key: one whose
-//! signer is not known may be damaged, and still counts.
+//! The library takes the first list with the name of a certificate's issuer, and fails if another key has
+//! signed it. But an authority may get a new key under its old name, and a file may have several lists of one
+//! authority. So the lists are applied here. A certificate that a list names is refused, unless the list is
+//! provably that of another key: one whose signer is not known may be damaged, and still counts.
 
 use std::sync::Arc;
 

@@ -31,7 +31,8 @@ pub(super) fn password_of(user: &str) -> String {
     format!("secret-of-{user}")
 }
 
-/// Starts a node with authentication on. Besides `root`, it has the user `app`, who can read and write `app/`.
+/// Starts a node with authentication on. Besides `root`, it has the user `app`, who can read and write
+/// `app/`.
 pub(super) async fn start_with_users() -> (Cluster, Client, Client) {
     let cluster = Cluster::start(1).await;
     let (root, app) = add_users(&cluster.nodes[0]).await;
@@ -98,7 +99,8 @@ impl Client {
         Client { channel: node.channel(), headers: self.headers.clone() }
     }
 
-    /// Sends one message to a method, and returns the responses. A method without a package is in `etcdserverpb`.
+    /// Sends one message to a method, and returns the responses. A method without a package is in
+    /// `etcdserverpb`.
     pub(super) async fn stream<R: Message + Default + 'static>(
         &self,
         method: &str,

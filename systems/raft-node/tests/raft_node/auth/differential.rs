@@ -1,6 +1,7 @@
 //! Sends the same random requests to `raft-node` and etcd, and compares their decisions.
 //!
-//! `RECENT_ETCD` names the program. It must be etcd 3.5.30 or later, because earlier releases lack several checks.
+//! `RECENT_ETCD` names the program. It must be etcd 3.5.30 or later, because earlier releases lack several
+//! checks.
 
 use std::collections::BTreeMap;
 use std::process::{Child, Command, Stdio};
@@ -141,7 +142,8 @@ impl Generator {
         match self.0.random_range(0..34) {
             0 => {
                 let request = range(self.pick(&KEYS), self.pick(&KEYS));
-                // For a range that ends before it starts, etcd's decision depends on the shape of an internal tree.
+                // For a range that ends before it starts, etcd's decision depends on the shape of an internal
+                // tree.
                 let may_be_stricter = request.range_end < request.key;
                 Outcomes { may_be_stricter, ..caller.call("KV/Range", request).await }
             }
@@ -280,7 +282,8 @@ async fn decisions_match_etcd() {
         if number < 30 || generator.0.random_bool(0.1) {
             generator.change_permissions(&root).await;
         }
-        // One request in ten has no valid token. None comes from `root`, who would make the test easy to pass.
+        // One request in ten has no valid token. None comes from `root`, who would make the test easy to
+        // pass.
         let choices = if generator.0.random_bool(0.1) { &callers[..2] } else { &callers[2..] };
         let caller = choices.choose(&mut generator.0).unwrap();
         let outcomes = generator.request(caller).await;

@@ -1,4 +1,5 @@
-//! Runs `etcdctl.sh`, which uses authentication as an operator does, and compares its output with `etcdctl.txt`.
+//! Runs `etcdctl.sh`, which uses authentication as an operator does, and compares its output with
+//! `etcdctl.txt`.
 
 use std::process::Command;
 

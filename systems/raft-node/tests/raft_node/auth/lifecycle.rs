@@ -32,7 +32,8 @@ async fn decision(client: &Client, method: &str, request: impl prost::Message + 
     eventually("the node decides", attempt).await
 }
 
-/// Covers etcd issues 11651 and 14571, in which a replica had different permissions after it loaded a snapshot.
+/// Covers etcd issues 11651 and 14571, in which a replica had different permissions after it loaded a
+/// snapshot.
 #[tokio::test]
 async fn all_members_enforce_the_same_permissions() {
     let mut cluster = Cluster::new(3).with_election_timeout(Duration::from_secs(3));
@@ -100,7 +101,8 @@ async fn all_members_enforce_the_same_permissions() {
     assert_eq!(members.members.len(), 4);
     app.at(node).logged_in("app").await.call("KV/Put", put("app/c")).await.unwrap();
 
-    // A node that restarts without a quorum checks its callers against its snapshot, and `status` can still log in.
+    // A node that restarts without a quorum checks its callers against its snapshot, and `status` can still
+    // log in.
     cluster.nodes[other].until_logged("authentication is enabled").await;
     cluster.nodes[lagging].kill().await;
     cluster.nodes[other].kill().await;

@@ -27,8 +27,9 @@ enum Who {
     Admins,
 }
 
-/// Each method with its HTTP routes, its callers, and a request in which `KEY` stands for a key. Most requests for admins
-/// are incomplete, so that they pass the access check and then fail without changing anything.
+/// Each method with its HTTP routes, its callers, and a request in which `KEY` stands for a key. Most
+/// requests for admins are incomplete, so that they pass the access check and then fail without changing
+/// anything.
 const TABLE: &[(&str, &str, Who, &str)] = &[
     ("KV/Range", "kv/range", Owners, r#"{"key":"KEY"}"#),
     ("KV/Put", "kv/put", Owners, r#"{"key":"KEY"}"#),

@@ -1,7 +1,7 @@
 //! Starts the same stack under Compose and under the harness, and compares what its containers see.
 //!
-//! Each probe is a one-shot service that prints one observation per line. Any difference fails the test unless the
-//! stack's `expected.diff` lists it.
+//! Each probe is a one-shot service that prints one observation per line. Any difference fails the test
+//! unless the stack's `expected.diff` lists it.
 
 use std::collections::BTreeSet;
 use std::process::Command;

@@ -1,7 +1,7 @@
 //! Follows each guide from start to finish, as a reader would.
 //!
-//! The commands of a guide run in a shell, one after the other and in the same directory, so later commands see the
-//! files of earlier ones.
+//! The commands of a guide run in a shell, one after the other and in the same directory, so later commands
+//! see the files of earlier ones.
 
 use std::fs;
 use std::os::unix::fs::symlink;

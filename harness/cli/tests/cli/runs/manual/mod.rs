@@ -1,10 +1,11 @@
 //! The commands in the manual print what the manual shows.
 //!
-//! Each `console` block in the README and in `docs/` is a test. A line that starts with `$ ` is a command, and the
-//! lines below it must appear in its output. If they include a verdict, the exit code must match it.
+//! Each `console` block in the README and in `docs/` is a test. A line that starts with `$ ` is a command,
+//! and the lines below it must appear in its output. If they include a verdict, the exit code must match it.
 //!
-//! The examples of a guide build on each other: see [`guides`]. All other examples are independent, and each runs in a
-//! temporary directory that looks like a checkout. CI makes only the README's real run, and nightly CI makes the others.
+//! The examples of a guide build on each other: see [`guides`]. All other examples are independent, and each
+//! runs in a temporary directory that looks like a checkout. CI makes only the README's real run, and nightly
+//! CI makes the others.
 
 mod demonstrations;
 mod guides;

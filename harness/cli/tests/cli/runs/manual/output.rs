@@ -57,7 +57,8 @@ fn first_missing_line<'a>(example: &'a Example, output: &str) -> Option<&'a Stri
 }
 
 pub(super) fn is_compared(example: &Example, line: &str) -> bool {
-    // Indented lines tell the story of one particular run: which faults hit which nodes, and what the clients saw.
+    // Indented lines tell the story of one particular run: which faults hit which nodes, and what the clients
+    // saw.
     let is_story = example.is_real_run() && line.starts_with(' ');
     line != OMITTED && !line.is_empty() && !is_story
 }

@@ -33,7 +33,8 @@ impl Example {
         commands.iter().any(|command| self.command.starts_with(command))
     }
 
-    /// True if the command searches for a bug or simulates 20 seeds. The simulator's own tests cover both in CI.
+    /// True if the command searches for a bug or simulates 20 seeds. The simulator's own tests cover both in
+    /// CI.
     pub(super) fn is_slow(&self) -> bool {
         !self.is_real_run() && [" --bug ", " --seeds 0..20"].iter().any(|flag| self.command.contains(flag))
     }
@@ -46,7 +47,8 @@ impl Example {
         self.is_real_run() && self.exit_code() == 1
     }
 
-    /// The exit code that belongs to the last verdict in the example, which is the verdict of the whole command.
+    /// The exit code that belongs to the last verdict in the example, which is the verdict of the whole
+    /// command.
     pub(super) fn exit_code(&self) -> i32 {
         let code = |line: &String| match line.strip_prefix("verdict: ").or(line.split("  ").next())? {
             "valid" | "VALID" | "FIXED" => Some(0),

@@ -119,7 +119,8 @@ fn is_unsharded(plan: &Plan) -> bool {
     matches!(value.as_deref(), Some("true" | "t" | "yes" | "y" | "on" | "1"))
 }
 
-/// Returns the client addresses of the primaries, or `None` while a shard has yet to reach its assigned nodes.
+/// Returns the client addresses of the primaries, or `None` while a shard has yet to reach its assigned
+/// nodes.
 #[cfg(feature = "bench")]
 pub(crate) async fn settled_primaries(address: SocketAddr) -> Option<Vec<SocketAddr>> {
     let status = probe::status(address).await?;

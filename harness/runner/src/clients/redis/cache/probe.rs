@@ -38,7 +38,8 @@ impl Probe {
         let member = member.parse().ok()?;
         let status = status(self.address).await?;
         let number = |name| status.get(name)?.parse().ok();
-        // Only an unsharded cluster reports a primary. Clients depend on that node rather than on Raft's leader.
+        // Only an unsharded cluster reports a primary. Clients depend on that node rather than on Raft's
+        // leader.
         let (leader, term) = match number("primary") {
             Some(primary) => (primary, number("primary_term")?),
             None => (number("leader")?, number("term")?),

@@ -51,7 +51,8 @@ fn lack_of_memory(info: &Fields) -> Option<String> {
         .then(|| format!("it has less than {} MiB free, so {effect}", MIN_FREE_BYTES >> 20))
 }
 
-/// Keyspace notifications tell subscribers of each key. Redis lists the channels that have one, but only counts patterns.
+/// Keyspace notifications tell subscribers of each key. Redis lists the channels that have one, but only
+/// counts patterns.
 async fn find_listeners(session: &mut Session<'_>, info: &Fields, database: &str, survey: &mut Survey) {
     let patterns = info.number("pubsub_patterns").unwrap_or_default();
     if patterns == 0 && info.number("pubsub_channels") == Some(0) {

@@ -1,8 +1,9 @@
 //! The life of one container: it waits for its dependencies, runs, and is restarted if its policy says so.
 //!
-//! The engine's own restart policies can't be used, because a kill disables them, and their backoff grows to a minute.
-//! So each container has a thread that [supervises](Container::supervise) it until a fault ends it. That thread holds
-//! the lock on the state while it starts the container, so a fault never overlaps with a start.
+//! The engine's own restart policies can't be used, because a kill disables them, and their backoff grows to
+//! a minute. So each container has a thread that [supervises](Container::supervise) it until a fault ends it.
+//! That thread holds the lock on the state while it starts the container, so a fault never overlaps with a
+//! start.
 
 use std::io;
 use std::net::{SocketAddr, TcpStream};
@@ -28,7 +29,8 @@ use crate::logs::quotes::excerpt;
 
 const RESTART_DELAY: Duration = Duration::from_millis(500);
 const DEPENDENCY_POLL: Duration = Duration::from_millis(100);
-/// How long a service waits for the port of a database that it depends on. The database may be waiting for the service.
+/// How long a service waits for the port of a database that it depends on. The database may be waiting for
+/// the service.
 const DATABASE_TIMEOUT: Duration = Duration::from_secs(30);
 const HOOK_TIMEOUT: Duration = Duration::from_mins(1);
 
@@ -46,8 +48,8 @@ pub(super) struct Container {
     may_finish: bool,
     /// Shared by all containers of the run.
     pub(super) has_had_fault: Arc<AtomicBool>,
-    /// True unless it has exited. The DNS server can't wait for the lock, because a container may look itself up while
-    /// it starts.
+    /// True unless it has exited. The DNS server can't wait for the lock, because a container may look itself
+    /// up while it starts.
     resolves: Arc<AtomicBool>,
     state: Mutex<State>,
     pub(super) changed: Condvar,
@@ -307,8 +309,8 @@ impl Container {
         if condition == Condition::Completed || !self.state().is_initialized {
             return false;
         }
-        // A database image first runs a temporary server without TCP, which already passes the usual health checks.
-        // A check with a short interval can see that server.
+        // A database image first runs a temporary server without TCP, which already passes the usual health
+        // checks. A check with a short interval can see that server.
         let is_late = started.get_or_insert_with(Instant::now).elapsed() > DATABASE_TIMEOUT;
         let listens = |address| TcpStream::connect_timeout(&address, DEPENDENCY_POLL).is_ok();
         (is_late || self.database.is_none_or(listens))

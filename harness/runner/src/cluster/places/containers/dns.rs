@@ -1,7 +1,8 @@
 //! Resolves the names of containers, as Docker's embedded DNS server does.
 //!
-//! Like that server, it forgets a container while the container is down. A `hosts` file would be simpler, but would hide
-//! real failures. For example, Redis Sentinel can't fail over if its primary's name stops resolving.
+//! Like that server, it forgets a container while the container is down. A `hosts` file would be simpler, but
+//! would hide real failures. For example, Redis Sentinel can't fail over if its primary's name stops
+//! resolving.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -37,8 +38,8 @@ impl Dns {
         Dns { entries, unknown: Mutex::default() }
     }
 
-    /// Returns a task that responds to the queries of one container. Only that container knows the aliases of its
-    /// `links`.
+    /// Returns a task that responds to the queries of one container. Only that container knows the aliases of
+    /// its `links`.
     pub(super) fn serve(
         self: Arc<Dns>,
         socket: std::net::UdpSocket,

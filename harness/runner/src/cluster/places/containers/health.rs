@@ -1,7 +1,7 @@
 //! Runs the health check of a container on Docker's schedule, and adds its result to the node's probe.
 //!
-//! The engine's own monitor isn't used, because it reports a paused container as unhealthy, and old engines don't
-//! support `start_interval`.
+//! The engine's own monitor isn't used, because it reports a paused container as unhealthy, and old engines
+//! don't support `start_interval`.
 
 use std::sync::{Arc, PoisonError};
 use std::time::{Duration, Instant};

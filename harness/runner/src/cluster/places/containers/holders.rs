@@ -1,7 +1,7 @@
 //! Starts the [holders](private_net::HeldHost) that own the containers' network namespaces.
 //!
-//! A holder is this program, mounted into an empty image together with its shared libraries. So no image has to be
-//! pulled, and the user's images need no tools.
+//! A holder is this program, mounted into an empty image together with its shared libraries. So no image has
+//! to be pulled, and the user's images need no tools.
 
 use std::fs::{self, File, Permissions};
 use std::io::{self, ErrorKind};
@@ -46,7 +46,8 @@ pub(super) struct HolderImage<'a> {
 
 impl<'a> HolderImage<'a> {
     pub(super) fn new(engine: &'a Engine, image: &'a str, label: &'a str) -> io::Result<HolderImage<'a>> {
-        // With this variable, the dynamic linker lists the libraries and exits. A static program prints nothing.
+        // With this variable, the dynamic linker lists the libraries and exits. A static program prints
+        // nothing.
         let mut listing = Command::new("/proc/self/exe");
         let listing =
             listing.arg0(HOLDER).env("LD_TRACE_LOADED_OBJECTS", "1").stdin(Stdio::null()).output()?;

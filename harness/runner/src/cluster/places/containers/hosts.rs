@@ -22,7 +22,8 @@ pub(super) struct Host {
     pub(super) hostname: String,
     /// All names that resolve to it, in lower case.
     pub(super) names: Vec<String>,
-    /// The aliases of links to it. The clients know them too, because a server may redirect them to such a name.
+    /// The aliases of links to it. The clients know them too, because a server may redirect them to such a
+    /// name.
     pub(super) link_aliases: Vec<String>,
     /// Names resolve to the first address.
     pub(super) addresses: Vec<Ipv4Addr>,

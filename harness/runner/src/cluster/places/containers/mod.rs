@@ -6,9 +6,10 @@
 //!    └─ TAP device and DNS socket ─▶ switch ◀─ clients
 //! ```
 //!
-//! Network faults therefore work exactly as in the [private network](super::private), and no container can reach the
-//! machine or the internet. [`stack`] creates the containers from a [`model`], and a thread for each [`container`]
-//! starts it, copies its [`output`] and applies its restart policy. Compose only creates containers, and never starts one.
+//! Network faults therefore work exactly as in the [private network](super::private), and no container can
+//! reach the machine or the internet. [`stack`] creates the containers from a [`model`], and a thread for
+//! each [`container`] starts it, copies its [`output`] and applies its restart policy. Compose only creates
+//! containers, and never starts one.
 
 mod container;
 mod dns;

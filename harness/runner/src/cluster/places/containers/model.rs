@@ -1,7 +1,7 @@
 //! Generates the Compose model that creates a run's containers.
 //!
-//! The model refers to nothing of the user's except images and read-only paths. It has no network and no port, and all
-//! its volumes belong to the run.
+//! The model refers to nothing of the user's except images and read-only paths. It has no network and no
+//! port, and all its volumes belong to the run.
 
 use std::collections::BTreeMap;
 

@@ -71,7 +71,8 @@ impl LineWriter<'_> {
     fn flush(&mut self, length: usize) {
         let text = self.output.concealed(&String::from_utf8_lossy(&self.unfinished[..length]));
         self.unfinished.drain(..length);
-        // On a full disk, the stream must still be read, or the container would block. The run notices the shortage.
+        // On a full disk, the stream must still be read, or the container would block. The run notices the
+        // shortage.
         let _ = self.file.write_all(text.as_bytes());
     }
 }

@@ -24,7 +24,8 @@ const EXIT_TIMEOUT: Duration = Duration::from_secs(30);
 /// A container from one start by the harness until its next fault. Dropping it prevents any further start.
 pub(super) struct ContainerProcess {
     container: Arc<Container>,
-    /// The engine only responds to a kill once the container has exited. Nodes must die together, so a thread waits.
+    /// The engine only responds to a kill once the container has exited. Nodes must die together, so a thread
+    /// waits.
     request: Option<JoinHandle<io::Result<Value>>>,
 }
 

@@ -149,7 +149,8 @@ impl Stack {
 
 impl Drop for Stack {
     fn drop(&mut self) {
-        // After a failure, the item stays in the cleanup list. The end of the run tries again, and reports what is left.
+        // After a failure, the item stays in the cleanup list. The end of the run tries again, and reports
+        // what is left.
         match (removal::remove_all(&self.engine, &self.label), &self.cleanup) {
             (Ok(()), Some(cleanup)) => drop(cleanup.remove(&self.item())),
             (Err(error), None) => {

@@ -1,7 +1,8 @@
 //! Compares the acknowledged writes with the values that have survived.
 //!
-//! The rule holds only if it could have failed: some write had to appear, and nothing else can account for its value. It
-//! is violated only if the listing is complete as far as we can tell. Everything in between is undecided.
+//! The rule holds only if it could have failed: some write had to appear, and nothing else can account for
+//! its value. It is violated only if the listing is complete as far as we can tell. Everything in between is
+//! undecided.
 
 use itertools::Itertools as _;
 use system_file::Durability;

@@ -1,7 +1,7 @@
 //! The invariant that acknowledged writes survive.
 //!
-//! Each write has a value that identifies it. At the end of the run, a query or a final op lists the values that exist.
-//! This module fetches the writes and the listings, and `compare` decides.
+//! Each write has a value that identifies it. At the end of the run, a query or a final op lists the values
+//! that exist. This module fetches the writes and the listings, and `compare` decides.
 
 mod compare;
 mod listing;

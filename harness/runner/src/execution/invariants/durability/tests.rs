@@ -28,8 +28,8 @@ fn rule(keys: &str) -> Durability {
     rule
 }
 
-/// Reads ops such as `ok add 1; info drop 1; kill; ok list 0 [1]`: the outcome, the name, the `id` and the result.
-/// An op that starts with `retry` repeats the first op.
+/// Reads ops such as `ok add 1; info drop 1; kill; ok list 0 [1]`: the outcome, the name, the `id` and the
+/// result. An op that starts with `retry` repeats the first op.
 fn history(script: &str) -> History<Call, Value> {
     let mut lines = Vec::new();
     for (process, op) in script.split("; ").enumerate() {

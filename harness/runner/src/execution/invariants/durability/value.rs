@@ -6,7 +6,8 @@ use crate::settings::secrets::Secrets;
 
 /// A value in a form that is the same in a request, in a response and in a row of a database.
 ///
-/// For example, SQL returns the number 7 as the string `7` or `7.00`, and may store a UUID without its hyphens.
+/// For example, SQL returns the number 7 as the string `7` or `7.00`, and may store a UUID without its
+/// hyphens.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(crate) struct Id(String);
 
@@ -45,8 +46,8 @@ pub(super) fn quote(name: &str, text: &str, secrets: &Secrets) -> String {
 
 /// Returns the parts of a value that a path leads to, or `None` if the value has no such path.
 ///
-/// The path applies to each element of a list, unless its next step is an index. `*` stands for all elements or fields. So
-/// `items.id` and `items.*.id` both select 1 and 2 from `{"items": [{"id": 1}, {"id": 2}]}`.
+/// The path applies to each element of a list, unless its next step is an index. `*` stands for all elements
+/// or fields. So `items.id` and `items.*.id` both select 1 and 2 from `{"items": [{"id": 1}, {"id": 2}]}`.
 pub(super) fn select<'a>(value: &'a Value, path: &[String]) -> Option<Vec<&'a Value>> {
     let step = path.split_first().map(|(step, rest)| (step.as_str(), rest));
     match (value, step) {

@@ -134,7 +134,8 @@ impl Writes {
         }
         self.has_unknown_batch |= has_timed_out && returns_lists;
 
-        // Some ops may remove nothing, like a pop from an empty queue. If none has the field, its name is wrong.
+        // Some ops may remove nothing, like a pop from an empty queue. If none has the field, its name is
+        // wrong.
         if !has_field && let Some(first) = without_field.first() {
             self.doubt.get_or_insert_with(|| missing_field(field, *first));
             self.unknown_removals += without_field.len();
@@ -161,8 +162,8 @@ pub(super) fn attempts_of<'a>(
     history.attempts.iter().filter(move |attempt| attempt.op.ask().f == op)
 }
 
-/// Returns the real values of a field, with their text. An argument has priority over a field of the result, so that a
-/// service can't hide a loss by responding with another value.
+/// Returns the real values of a field, with their text. An argument has priority over a field of the result,
+/// so that a service can't hide a loss by responding with another value.
 fn values_of(
     attempt: &Attempt<Call, Value>,
     field: &OpField,

@@ -1,6 +1,7 @@
 //! Guesses the purpose and the ports of one service from its name, image, command and Dockerfile.
 //!
-//! These guesses only go into a draft that the user reviews, so they can rely on weaker evidence than [`Kind`] does.
+//! These guesses only go into a draft that the user reviews, so they can rely on weaker evidence than
+//! [`Kind`] does.
 
 use std::path::Path;
 
@@ -121,7 +122,8 @@ impl<'a> Evidence<'a> {
             {
                 return Purpose::Store(protocol, self.port_for(protocol).unwrap_or(port));
             }
-            // A web server that is named after a database, such as `mongo-express`, administers that database.
+            // A web server that is named after a database, such as `mongo-express`, administers that
+            // database.
             if is_pulled {
                 return Purpose::Tool;
             }
@@ -136,7 +138,8 @@ impl<'a> Evidence<'a> {
     fn named_store(&self) -> Option<&'static (&'static str, u16, &'static str)> {
         let service = self.inspected.service;
         let program = service.words.first().map_or("", String::as_str);
-        // One image may hold several servers, so the service's own name comes first. A script's name proves nothing.
+        // One image may hold several servers, so the service's own name comes first. A script's name proves
+        // nothing.
         let program = if program.contains(['-', '_', '.']) { "" } else { program };
         let is_patroni = service.environment.keys().any(|name| name.starts_with("PATRONI_"));
         let is_etcd = self.inspected.setting("listen-client-urls ETCD_LISTEN_CLIENT_URLS").is_some();
@@ -192,14 +195,16 @@ pub(super) fn is_replica(service: &Service) -> bool {
         || has_word(&service.words.join(" "), "basebackup replicaof slaveof")
 }
 
-/// True if the string has one of these words, ignoring case and numbering. For example, `DB_Replica2` has `replica`.
+/// True if the string has one of these words, ignoring case and numbering. For example, `DB_Replica2` has
+/// `replica`.
 pub(super) fn has_word(text: &str, words: &str) -> bool {
     text.split(|letter: char| !letter.is_ascii_alphanumeric())
         .map(|part| part.trim_end_matches(|letter: char| letter.is_ascii_digit()))
         .any(|part| words.split_whitespace().any(|word| word.eq_ignore_ascii_case(part)))
 }
 
-/// Returns the protocol of a database or broker port. HTTP ports are left out, because applications use them too.
+/// Returns the protocol of a database or broker port. HTTP ports are left out, because applications use them
+/// too.
 pub(super) fn protocol_on(port: u16) -> Option<&'static str> {
     let store = STORES.iter().find(|(protocol, default, _)| *default == port && *protocol != HTTP);
     store.map(|(protocol, _, _)| *protocol)

@@ -1,7 +1,8 @@
 //! Ranks the roles that clients could connect to, each with a port and a protocol.
 //!
-//! An application with a port outranks every database. A proxy ranks just below the service behind it, unless it is the
-//! only published way to reach an application. Tools and read replicas come last, and are dropped if anything else exists.
+//! An application with a port outranks every database. A proxy ranks just below the service behind it, unless
+//! it is the only published way to reach an application. Tools and read replicas come last, and are dropped
+//! if anything else exists.
 
 use std::cmp::Reverse;
 
@@ -156,7 +157,8 @@ fn proxy(role: usize, all: &[Evidence<'_>], backend: Option<Candidate>) -> Candi
         }
         return Candidate { score: below, ..own };
     }
-    // Next to a single database, a web server is more likely to host an application than to balance connections.
+    // Next to a single database, a web server is more likely to host an application than to balance
+    // connections.
     if evidence.web_port().is_some() && !has_cluster(all) {
         return Candidate { score: above, ..own };
     }

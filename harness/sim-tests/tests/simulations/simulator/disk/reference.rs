@@ -1,5 +1,5 @@
-//! Compares the disk with a simple reference under random changes. The reference copies whole files at each sync, and
-//! knows for every byte which values a power cut may leave.
+//! Compares the disk with a simple reference under random changes. The reference copies whole files at each
+//! sync, and knows for every byte which values a power cut may leave.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -36,8 +36,8 @@ impl Plain {
         self.versions.drain(..self.versions.len() - 1);
     }
 
-    /// Whether a power cut may leave these bytes: each must have been there at some time since the last sync, or be a
-    /// zero where the file was shorter.
+    /// Whether a power cut may leave these bytes: each must have been there at some time since the last sync,
+    /// or be a zero where the file was shorter.
     fn may_leave(&self, left: &[u8]) -> bool {
         left.iter().enumerate().all(|(place, byte)| {
             *byte == 0 && self.versions.iter().any(|version| version.len() <= place)

@@ -1,6 +1,7 @@
 //! Three replicas of the event store in virtual time, with random partitions and power failures.
 //!
-//! The `sim` crate only runs its own workloads, so this module drives the same `replica` code with a smaller network.
+//! The `sim` crate only runs its own workloads, so this module drives the same `replica` code with a smaller
+//! network.
 
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
@@ -170,7 +171,8 @@ impl Cluster {
         self.compare_state(id);
     }
 
-    /// Checks that replicas that have applied the same entries have the same state, including their stored replies.
+    /// Checks that replicas that have applied the same entries have the same state, including their stored
+    /// replies.
     fn compare_state(&mut self, id: NodeId) {
         let node = self.node(id);
         let applied = node.replica.status().applied;

@@ -1,8 +1,9 @@
 //! Revocations in the event store, under partitions, leader changes and restarts.
 //!
-//! An admin gives one new user after another access to a stream, and then revokes it in one of several ways. Meanwhile,
-//! clients keep using the recent users. As in the server, a client logs in against the state of its own node, which may
-//! lag. No write or linearizable read may succeed if it starts after its revocation was acknowledged.
+//! An admin gives one new user after another access to a stream, and then revokes it in one of several ways.
+//! Meanwhile, clients keep using the recent users. As in the server, a client logs in against the state of
+//! its own node, which may lag. No write or linearizable read may succeed if it starts after its revocation
+//! was acknowledged.
 
 mod cluster;
 
@@ -49,8 +50,8 @@ fn encode(change: &Change) -> Bytes {
     change.encode().expect("the names are valid")
 }
 
-/// Returns the commands that give a user access, followed by the command that revokes it. Grant 0 is the access that
-/// anonymous clients have until authentication is on.
+/// Returns the commands that give a user access, followed by the command that revokes it. Grant 0 is the
+/// access that anonymous clients have until authentication is on.
 fn commands(grant: usize) -> VecDeque<Bytes> {
     if grant == 0 {
         let settings =

@@ -1,7 +1,7 @@
 //! A small deterministic cluster of `raft-node`'s state machine with users.
 //!
-//! The workloads of `sim` have no callers, so this module drives the production replicas itself. It uses the simulator's
-//! disks, and advances time in fixed steps.
+//! The workloads of `sim` have no callers, so this module drives the production replicas itself. It uses the
+//! simulator's disks, and advances time in fixed steps.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

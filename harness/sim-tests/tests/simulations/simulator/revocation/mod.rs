@@ -1,8 +1,9 @@
 //! Revocations under partitions, pauses, restarts and leader changes.
 //!
-//! An admin creates one user after another, lets each of them work for a while, and then revokes their access for good.
-//! Meanwhile, the recent users keep reading and writing at all nodes. No request that starts after its user's revocation
-//! was acknowledged may succeed, and nodes that have applied the same entries must have the same state.
+//! An admin creates one user after another, lets each of them work for a while, and then revokes their access
+//! for good. Meanwhile, the recent users keep reading and writing at all nodes. No request that starts after
+//! its user's revocation was acknowledged may succeed, and nodes that have applied the same entries must have
+//! the same state.
 #![expect(clippy::unwrap_used, reason = "a test may panic")]
 
 mod cluster;
@@ -23,7 +24,8 @@ const RUN_LENGTH: u64 = 2000;
 const FAULT_LENGTH: u64 = 150;
 const ADMIN_RETRY_INTERVAL: u64 = 12;
 
-/// The number of changes that turn authentication on, and the number for each user. A user's last change revokes them.
+/// The number of changes that turn authentication on, and the number for each user. A user's last change
+/// revokes them.
 const SETUP_CHANGES: usize = 3;
 const CHANGES_PER_USER: usize = 6;
 

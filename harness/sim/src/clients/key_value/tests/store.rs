@@ -1,8 +1,8 @@
 //! A single store, and clients whose calls reach it in any order.
 //!
-//! The request, the execution and the reply of a call happen at different times, with other calls in between. Some
-//! calls are refused. Some replies are lost; such a call may have been executed, may be executed later, or never. At
-//! the end all calls are answered, including the final reads.
+//! The request, the execution and the reply of a call happen at different times, with other calls in between.
+//! Some calls are refused. Some replies are lost; such a call may have been executed, may be executed later,
+//! or never. At the end all calls are answered, including the final reads.
 
 use std::collections::BTreeSet;
 

@@ -86,7 +86,8 @@ fn combine(operation: Operation, mut inputs: Vec<Input<'_>>, aggregate: Aggregat
         Type::Set => _ = result.add(member),
         _ => result.set_score(member, score),
     };
-    // An intersection is fastest from its smallest input. Redis also adds scores in this order, which affects rounding.
+    // An intersection is fastest from its smallest input. Redis also adds scores in this order, which affects
+    // rounding.
     if operation != Operation::Difference {
         inputs.sort_by_key(|(view, _)| view.len());
     }

@@ -46,7 +46,8 @@ pub(crate) fn llen(call: &mut Call<'_, '_>, arguments: &[&[u8]]) -> Done {
     call.reply_with_length(arguments[0], Type::List)
 }
 
-/// Returns the range that contains only the element at `index`. The range is empty if there is no such element.
+/// Returns the range that contains only the element at `index`. The range is empty if there is no such
+/// element.
 fn single(index: &[u8], len: usize) -> Result<Range<usize>, Refused> {
     number(index).map(|index| positions(index, index, len))
 }

@@ -1,8 +1,8 @@
 //! Commands for lists, sets, sorted sets and streams, and the steps that they share.
 //!
-//! A write looks its key up as a [`Target`], changes it with [`Call::edit`], and describes the change for replicas and
-//! subscribers with [`Call::commit`]. A blocking command never blocks here. It replies with null if there is nothing
-//! to pop, and the server decides whether to wait.
+//! A write looks its key up as a [`Target`], changes it with [`Call::edit`], and describes the change for
+//! replicas and subscribers with [`Call::commit`]. A blocking command never blocks here. It replies with null
+//! if there is nothing to pop, and the server decides whether to wait.
 
 pub(crate) mod algebra;
 pub(crate) mod lists;
@@ -77,7 +77,8 @@ impl<'b> Call<'_, 'b> {
         self.notify_if_gone(key);
     }
 
-    /// Replaces a key of any type with the result of a command such as `SUNIONSTORE`, and replies with its length.
+    /// Replaces a key of any type with the result of a command such as `SUNIONSTORE`, and replies with its
+    /// length.
     fn store_result(&mut self, key: &[u8], mut result: Collection) -> Done {
         let (kind, len) = (result.view().kind, result.view().len());
         if len == 0 {
@@ -103,8 +104,8 @@ impl<'b> Call<'_, 'b> {
         self.integer(len)
     }
 
-    /// Rejects a change that is too large for a replication message. Only a few commands can change much more data
-    /// than they contain.
+    /// Rejects a change that is too large for a replication message. Only a few commands can change much more
+    /// data than they contain.
     fn check_change_size(&self, bytes: usize) -> Done {
         if self.longest == crate::request::LONGEST_IN_CLUSTER && bytes > 256 << 20 {
             return Err(Refused::Other("ERR in a cluster, one command can change at most 256 MiB"));
@@ -208,7 +209,8 @@ fn is(word: &[u8], name: &str) -> bool {
     word.eq_ignore_ascii_case(name.as_bytes())
 }
 
-/// Writes `count` members, with their scores if `with_scores` is set. In RESP3, each pair is an array of its own.
+/// Writes `count` members, with their scores if `with_scores` is set. In RESP3, each pair is an array of its
+/// own.
 fn write_members<'a>(
     out: &mut Counted<'_>,
     count: usize,

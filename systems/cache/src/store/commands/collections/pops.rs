@@ -109,8 +109,8 @@ pub(crate) fn pop_sorted(call: &mut Call<'_, '_>, arguments: &[&[u8]]) -> Done {
     pop(call, target, End::from_command(call.spec.name), count, shape)
 }
 
-/// Pops from the first key that exists, and replies with that key and the elements. Without a count, it pops one
-/// element, which isn't wrapped in an array.
+/// Pops from the first key that exists, and replies with that key and the elements. Without a count, it pops
+/// one element, which isn't wrapped in an array.
 fn pop_first(call: &mut Call<'_, '_>, keys: &[&[u8]], kind: Type, end: End, count: Option<usize>) -> Done {
     for key in keys {
         let target = call.target(key, kind)?;
@@ -166,8 +166,8 @@ pub(crate) fn lmove(call: &mut Call<'_, '_>, arguments: &[&[u8]]) -> Done {
     let index = if from == End::Front { 0 } else { list.len().saturating_sub(1) };
     let Some(element) = list.get(index).map(|(element, _)| element.to_vec()) else { return call.text(None) };
 
-    // Push first. That rejects a destination of the wrong type before anything has changed, and a list that is rotated
-    // never becomes empty, so it keeps its expiry time.
+    // Push first. That rejects a destination of the wrong type before anything has changed, and a list that
+    // is rotated never becomes empty, so it keeps its expiry time.
     lists::push(call, arguments[1], &[&element], to)?;
     let source = call.target(arguments[0], Type::List)?;
     pop(call, source, from, 1, Shape::Bare)

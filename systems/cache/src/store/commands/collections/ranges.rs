@@ -1,7 +1,7 @@
 //! Commands for a range of a sorted set.
 //!
-//! A range is given by rank, by score or by member. Each form is first converted into ranks, which takes logarithmic
-//! time. Counting a range or skipping to an offset then needs no iteration.
+//! A range is given by rank, by score or by member. Each form is first converted into ranks, which takes
+//! logarithmic time. Counting a range or skipping to an offset then needs no iteration.
 
 use std::ops::Range;
 
@@ -111,7 +111,8 @@ struct Query<'a> {
 }
 
 impl<'a> Query<'a> {
-    /// Parses a query. `fixed` has the kind of range and whether it is reversed, if the command's name implies them.
+    /// Parses a query. `fixed` has the kind of range and whether it is reversed, if the command's name
+    /// implies them.
     fn parse(
         words: &[&'a [u8]],
         fixed: Option<(By, bool)>,

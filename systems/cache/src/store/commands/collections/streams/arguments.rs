@@ -50,7 +50,8 @@ pub(super) fn parse_bounds(start: &[u8], end: &[u8]) -> Result<(StreamId, Stream
     Ok((first, last))
 }
 
-/// Parses the ID argument of `XADD` into the IDs that it allows. For example, `5-*` allows every ID with the time 5.
+/// Parses the ID argument of `XADD` into the IDs that it allows. For example, `5-*` allows every ID with the
+/// time 5.
 fn allowed_ids(text: &[u8], now: Millis) -> Result<RangeInclusive<StreamId>, Refused> {
     if text == b"*" {
         return Ok(StreamId::new(now.0, 0)..=StreamId::MAX);

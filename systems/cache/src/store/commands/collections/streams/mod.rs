@@ -1,7 +1,7 @@
 //! Commands for streams. Consumer groups are not supported.
 //!
-//! Only the primary generates IDs and decides how much to trim. Replicas receive the finished entries, and the
-//! positions of the trimmed entries.
+//! Only the primary generates IDs and decides how much to trim. Replicas receive the finished entries, and
+//! the positions of the trimmed entries.
 
 mod arguments;
 
