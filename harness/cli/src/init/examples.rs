@@ -130,7 +130,8 @@ pub(super) static EXAMPLES: &[Example] = &[
         about: "scripts that reproduce findings in Valkey, NATS, Celery and other software",
         files: files!("docs/examples/findings":
             "power-cut.sh", "valkey-node-id.sh", "tantivy-commit.py", "rocksdict-open.py",
-            "gitea-counters.py", "nats-failover.py", "lost-fetch.py", "etcd-snapshot.toml"),
+            "gitea-counters.py", "nats-failover.py", "lost-fetch.py", "etcd-snapshot.toml",
+            "collection-races.rs"),
         commands: &["./power-cut.sh ext4 ./tantivy-commit.py    # as root, after `pip install tantivy`"],
     },
     Example {
