@@ -95,7 +95,11 @@ fn catalog_agrees_with_the_command_table() {
     for command in catalog::all() {
         let spec = table::named(command.name.split('|').next().unwrap().as_bytes()).expect(command.name);
         // With `2` in every position, a command has as many keys as it can.
-        let words: [&[u8]; 9] = [b"2"; 9];
+        let mut words: [&[u8]; 10] = [b"2"; 10];
+        // The keys of `XREAD` follow a keyword.
+        if command.name == "xread" {
+            words[1] = b"STREAMS";
+        }
         let keys = spec.keys(&words).count();
         match command.needs {
             // The check takes a shortcut for commands that seem to have one key.
