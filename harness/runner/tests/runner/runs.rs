@@ -192,7 +192,7 @@ async fn lost_data_after_a_restart_is_invalid() {
     let report = detect(restarted).await;
     assert_eq!((report.verdict, report.exit_code()), ("invalid", 1), "{}", reasons_and_notes(&report));
     assert!(faults_took_effect(&report), "{:?}", report.faults);
-    assert!(!reasons_and_notes(&report).contains("by itself"), "{}", reasons_and_notes(&report));
+    assert!(!reasons_and_notes(&report).contains("exited unexpectedly"), "{}", reasons_and_notes(&report));
     let death = &lines(&report.folder, "restart")[1]["value"]["evidence"]["deaths"][0];
     assert_eq!((&death["status"], &death["killed"]), (&Value::from("signal 15"), &Value::from(true)));
     assert!(lines(&report.folder, "heal-restart")[1]["value"]["evidence"]["births"][0]["pid"].is_u64());
@@ -372,7 +372,7 @@ async fn killed_node_did_not_end_by_itself() {
     let cancel = CancellationToken::new();
     let killed = Plan { nemesis: Kinds::of([Kind::Kill]), time_limit: LONG, ..plan(&out) };
     let report = run(killed, Arc::new(CancelAtFault(cancel.clone())), cancel).await.unwrap();
-    assert!(!reasons_and_notes(&report).contains("by itself"), "{}", reasons_and_notes(&report));
+    assert!(!reasons_and_notes(&report).contains("exited unexpectedly"), "{}", reasons_and_notes(&report));
 }
 
 #[tokio::test(flavor = "multi_thread")]
