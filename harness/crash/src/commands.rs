@@ -128,7 +128,8 @@ impl Running<'_> {
         let began = Instant::now();
         let is_too_long = |path: &PathBuf| fs::metadata(path).is_ok_and(|file| file.len() > MAX_OUTPUT);
         loop {
-            // A short command is noticed soon, and a long one costs few wakeups.
+            // Poll often at first, to notice a quick exit. Then back off, so that a long command causes few
+            // wakeups.
             thread::sleep((began.elapsed() / 8).clamp(MIN_POLL_INTERVAL, MAX_POLL_INTERVAL));
             if let Some(status) = self.process.ended().map_err(cannot("wait for a command"))? {
                 return Ok(Ending::Exited(status));

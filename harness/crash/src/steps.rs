@@ -6,7 +6,7 @@ use std::time::Duration;
 use faulty_disk::Cause;
 use faulty_disk::model::{FileSystem, Inode, Op};
 
-/// An op as the disk has reported it.
+/// A raw file system operation, as reported by the faulty disk.
 pub(crate) struct Reported {
     pub(crate) op: Op,
     pub(crate) cause: Cause,

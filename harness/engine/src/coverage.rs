@@ -87,7 +87,7 @@ impl Fact {
     ];
 }
 
-/// Returns the words for each built-in kind of fault, by its name in `--nemesis`.
+/// Returns the `--nemesis` name and the singular and plural nouns of each built-in kind of fault.
 fn fault_facts() -> impl Iterator<Item = Fact> {
     let table = KindSpec::all().iter().map(|kind| fact(kind.name, kind.noun[0], kind.noun[1]));
     table.chain(NODE_PROGRAM_FAULTS.iter().copied())

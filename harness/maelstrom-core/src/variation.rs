@@ -13,7 +13,7 @@ use crate::settings::{Distribution, FaultKind, Settings};
 use crate::workloads::Workload;
 use crate::{MILLISECOND, SECOND};
 
-/// A setting that a seed may draw, because no flag names it.
+/// A setting that can be generated from the seed if no flag sets it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub enum Choice {

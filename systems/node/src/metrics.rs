@@ -11,7 +11,7 @@ use crate::admin::Figure;
 pub struct MetricsPage(String);
 
 impl MetricsPage {
-    /// Its content type.
+    /// The HTTP content type of the Prometheus text format.
     pub const CONTENT_TYPE: &str = "text/plain; version=0.0.4";
 
     /// Adds a metric's `HELP` and `TYPE` lines. Its samples must follow.

@@ -328,7 +328,7 @@ pub enum BadArgs {
     /// The rule does not name another node and its address.
     #[error("--peer-dial {0}: must be NAME=URL, with the name of another node in --initial-cluster")]
     PeerDial(String),
-    /// A leader that works would be replaced.
+    /// The election timeout is so short that followers could replace a healthy leader.
     #[error("--election-timeout {election} is less than five times --heartbeat-interval {heartbeat}")]
     ShortElectionTimeout {
         /// The election timeout in milliseconds.

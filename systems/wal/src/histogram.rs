@@ -1,4 +1,4 @@
-//! Counts durations by their order of magnitude.
+//! A histogram of durations, with bucket bounds that double from 1 ms.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;

@@ -332,7 +332,7 @@ fn conclusion_of_isolation(anomaly: &IsolationAnomaly) -> Option<String> {
     Some(format!("{subject} violates the isolation level {level}."))
 }
 
-/// Says how an operation in a timeline ended. `end` is the moment of its last line.
+/// Describes an operation's outcome for a timeline. `end` is its formatted completion time.
 fn ending(op: &WitnessOp, end: Option<String>) -> String {
     match (op.standing, end) {
         (Standing::Acknowledged, Some(end)) => format!("done {end}"),

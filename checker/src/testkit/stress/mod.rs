@@ -188,7 +188,7 @@ where
                 break;
             }
         }
-        // Idle cores won't help if the model learns nothing from these operations.
+        // If some scenarios were inconclusive, say why. The hint about idle cores doesn't help in that case.
         let model_hint = match &pool.inconclusive_reason {
             Some(reason) => format!("  hint: some scenarios didn't count: {reason}\n"),
             None => String::new(),

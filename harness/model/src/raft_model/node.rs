@@ -602,8 +602,8 @@ impl Effects {
         self.observed.push(Observation::Started(node.core.clone()));
     }
 
-    /// Normalises counters that only serve to tell writes apart, so that equal nodes compare equal. The
-    /// invariants observe the core once more, since they remember how often its log was written to.
+    /// Normalises the write counters, so that equivalent nodes compare equal. Then reports the core to the
+    /// invariant checks again, because they keep their own copy of its log's write count.
     fn settle(&mut self) {
         let node = &mut self.node;
         let lower = node.core.forget_counts();

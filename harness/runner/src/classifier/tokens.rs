@@ -5,7 +5,8 @@
 
 use super::rules::{MIN_TOKEN_LENGTH, is_credential_name};
 
-/// A shorter string is a token only if its name or the system file says so.
+/// The minimum length for recognizing a token by its appearance alone. A shorter string is a token only if
+/// its field name or the system file marks it as a credential.
 pub(crate) const TOKEN_LENGTH: usize = 20;
 
 /// Returns the words of a text that look like tokens. The text may be JSON, a form, HTML or a URL, and may be

@@ -33,7 +33,8 @@ impl Cluster {
             return Ok(());
         }
 
-        // The full timeout is only needed if another service could still connect the servers.
+        // Another service, such as a setup job, may still join the servers into a cluster. If there is no
+        // other service, a shorter timeout is enough.
         let mut limit = self.layout.timeouts.for_start();
         if stack.nodes.len() == servers.len() {
             limit = limit.min(DISCOVERY_TIMEOUT);

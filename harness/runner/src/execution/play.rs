@@ -110,7 +110,7 @@ pub struct Played {
     active: Vec<ActiveFault>,
     /// The heals that wait for restarted nodes.
     heals: Vec<heals::Heal>,
-    /// The number of faults that killed a node before it served again.
+    /// The number of faults that killed a node while it was still recovering from a restart.
     pub(super) crashes_during_recovery: u64,
     /// Each network fault that had an effect, with the nodes whose traffic it affected.
     pub(super) disturbed: Vec<(Kind, Nodes)>,

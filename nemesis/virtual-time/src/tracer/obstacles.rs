@@ -73,7 +73,8 @@ impl Tracer {
         is_server && is_silent && !hosts.needless.contains(&(host, lack.what))
     }
 
-    /// Decides whether a node has ended because of what one of its processes lacked.
+    /// Checks whether an unsupported feature, such as IPv6, explains why an exiting process failed or hung.
+    /// Records an obstacle if the whole node failed or hung for that reason.
     pub(super) fn check_lacks(&mut self, process: ThreadId, status: ExitStatus) {
         if !self.is_on_node(process) {
             return;

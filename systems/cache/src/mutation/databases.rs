@@ -18,7 +18,7 @@ pub struct DatabaseEffect(pub(crate) DatabaseOp);
 /// The kinds of [`DatabaseEffect`]. New variants must go at the end, and need a new feature level.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub(crate) enum DatabaseOp {
-    /// Selects the database for the rest of the list.
+    /// Selects the database for the mutations that follow, until the next `Select`.
     Select(u8),
     /// Exchanges the contents of two databases.
     Swap(u8, u8),

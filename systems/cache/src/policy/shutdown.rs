@@ -1,7 +1,8 @@
 //! Decides when a node that is shutting down may exit (A7).
 //!
-//! A handover takes as long as the data needs, so no timer ends it. But some handovers can never finish, and
-//! a node must not wait for those. A node exits in these cases:
+//! A node hands over its shards before it exits. The handover has no timeout, because its duration depends on
+//! the amount of data. But a node must not wait for a handover that can never finish. It exits in these
+//! cases:
 //!
 //! | Case | Wait | Data |
 //! |---|---|---|

@@ -64,7 +64,8 @@ impl Auth {
         Ok(request)
     }
 
-    /// Returns a body that ends with an error if the caller no longer satisfies the rule by then.
+    /// Wraps `body` to authorize the caller again when the stream ends. If that check fails, the stream ends
+    /// with an error.
     fn with_final_check(self: Arc<Self>, body: Body, rule: Rule, caller: Caller) -> Body {
         let check = stream::once(async move { self.check_again(rule, &caller).await });
         let error = check.filter_map(async |result| result.err().map(|status| Err(axum::Error::new(status))));

@@ -253,7 +253,7 @@ fn unknown_run_stays_unknown_when_checked_again() {
         "{text}"
     );
 
-    // A check that reached its time limit may end with a verdict now.
+    // If the checker timed out during the run, checking the history again can still produce a verdict.
     let gave_up = "the checker ran out of time";
     let unknown = doubt.replace(r#""valid""#, r#""unknown","why":"out-of-time""#);
     let unknown = unknown.replace("no fault had an effect", gave_up);

@@ -41,7 +41,7 @@ pub(crate) struct Gap {
     pub(crate) cause: Cause,
     /// The name of the op, if the gap is about one kind of op.
     pub(crate) op: Option<String>,
-    /// True if it makes the run unknown. Otherwise it is only listed as not tested.
+    /// True if this gap makes the verdict `unknown`. Otherwise the gap is only listed as not tested.
     pub(crate) is_decisive: bool,
     /// The ops in question, such as "write at n2".
     pub(crate) subject: String,

@@ -32,7 +32,8 @@ const OPS_PER_MINUTE: u64 = 250_000;
 /// The final check may use this many more bytes for each op.
 const SEARCH_BYTES_PER_OP: u64 = 2048;
 
-/// Measures the memory. A run in virtual time must repeat exactly, so it ignores the state of the machine.
+/// Reads the memory usage. Returns `None` in virtual time, where a run must not depend on the state of the
+/// machine.
 fn memory() -> Option<Memory> {
     if is_in_virtual_time() { None } else { Memory::read(Path::new("/")) }
 }

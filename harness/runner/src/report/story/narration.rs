@@ -83,8 +83,8 @@ impl Narrator<'_> {
         let mut sentences = Vec::new();
         for (rank, suspect) in self.suspects.iter().enumerate() {
             sentences.push(format!("{}: {}.", self.introduce(rank), self.cite(suspect)));
-            // A request makes the sentence long, and a summary would cut off the ends of several such
-            // sentences.
+            // Stop after the first fault that targets a request. Such faults have long descriptions, and the
+            // summary would be truncated if it listed several.
             if self.faults[suspect.fault].request.is_some() {
                 break;
             }

@@ -84,7 +84,7 @@ pub(super) struct Described {
 
 /// The state that the probes of a cluster share.
 struct Current {
-    /// The name of the cluster whose files were written.
+    /// The token of the cluster that this state was built for. A different token causes a rebuild.
     token: Option<String>,
     roster: Roster,
     /// The nodes' leadership claims, by role.

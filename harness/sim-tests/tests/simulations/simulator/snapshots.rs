@@ -47,8 +47,8 @@ fn snapshots_are_safe_under_faults() {
     assert!(met.snapshots > 16 * seeds && met.compactions > 8 * seeds && met.installs > seeds / 2, "{met:?}");
 }
 
-/// n5 fetches the snapshot of n2, whose disk is damaged meanwhile, so that it stays down. The next leader,
-/// n4, has an older snapshot only. n5 must accept that one, and not wait for n2 for ever.
+/// While n5 is fetching a snapshot from n2, disk corruption takes n2 down permanently. The next leader, n4,
+/// only has an older snapshot. n5 must accept the older snapshot instead of waiting for n2 forever.
 #[test]
 fn older_snapshot_replaces_fetch_from_lost_node() {
     let plan = Plan { kinds: Kinds::of(KINDS), ..Plan::default() };

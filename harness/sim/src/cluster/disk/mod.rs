@@ -177,9 +177,10 @@ impl SimDisk {
         self.state().troubles.failing = failing;
     }
 
-    /// Flips a bit of durable data. Returns the file and the position of the bit, or `None` if there is none
-    /// to flip. Bytes that the last sync of their file made durable are left alone if `protected` is true for
-    /// that file and position.
+    /// Flips a random bit of durable data. Returns the file name and the bit offset, or `None` if no suitable
+    /// bit was found.
+    ///
+    /// A byte is skipped if it was part of its file's latest sync and `protected(file, byte_offset)` is true.
     pub fn flip_bit(&self, protected: impl Fn(&str, usize) -> bool) -> Option<(String, u64)> {
         self.state().flip_bit(protected)
     }
