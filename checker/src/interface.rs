@@ -161,7 +161,8 @@ pub enum Caveat {
     Unchecked(String),
 }
 
-/// Finds the [`Caveat`] of a whole history, if it has one.
+/// A function that checks a whole history against a checker's assumptions, and returns a [`Caveat`] if the
+/// verdict can't be fully trusted.
 pub type Audit<Op, Ret> = fn(&History<Op, Ret>) -> Option<Caveat>;
 
 /// The extent to which a checker depends on timestamps.
@@ -202,9 +203,9 @@ pub trait Checker<Op, Ret>: Send + Sync {
     /// Checks a history that was merged by timestamp from the files of several clients. Lines with equal
     /// timestamps are in their true order only if they belong to the same client.
     ///
-    /// Returns `None` if the checker has no special support for this. Unless the verdict is *valid*, the
-    /// caller also lets ops with equal timestamps overlap, even ops of the same client, and calls
-    /// [`assess`](Checker::assess).
+    /// Returns `None` if the checker has no special support for this. Unless the result is *valid*, the
+    /// caller also runs [`assess`](Checker::assess) on a relaxed history, in which all ops with equal
+    /// timestamps overlap.
     fn check_by_time(&self, _history: &History<Op, Ret>, _budget: &Budget) -> Option<Verdict> {
         None
     }

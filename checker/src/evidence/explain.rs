@@ -25,17 +25,17 @@ pub struct Refuted<'a, M: Model> {
     pub culprit: usize,
     /// States that were possible where the search got stuck.
     pub states: Vec<M::State>,
-    /// The reduced set of ops that contradict each other. `None` before the reduction, which uses a
-    /// preliminary explanation to choose the ops to try first.
+    /// The reduced set of ops that contradict each other. It is `None` in the first call to
+    /// [`Model::explain`], which happens before the reduction and suggests the ops to try first.
     pub contradiction: Option<Contradiction>,
 }
 
-/// A contradiction in words.
+/// A human-readable explanation of why a history is not linearizable.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Explanation {
-    /// One sentence.
+    /// The explanation, as one sentence.
     pub sentence: String,
-    /// The ops that it names, as indexes into [`Refuted::spans`].
+    /// The ops that the sentence mentions, as indexes into [`Refuted::spans`].
     pub named: Vec<usize>,
 }
 
@@ -89,7 +89,7 @@ pub(crate) fn by_states<O: Operation>(culprit: &Span<'_, O>, states: &[String]) 
     format!("{answered}, but after all ops acknowledged before, the state can only be {states}")
 }
 
-/// An explanation for any data type.
+/// Explains a contradiction without knowledge of the data type. This is the default for [`Model::explain`].
 pub(crate) fn in_general<M: Model>(refuted: &Refuted<'_, M>) -> Explanation {
     let statement = |span: &Span<'_, M::Op>| answered_op(span, |op, ret| refuted.model.show_answer(op, ret));
     if let Some(explanation) = among_themselves(refuted, statement) {
@@ -106,11 +106,12 @@ pub(crate) fn in_general<M: Model>(refuted: &Refuted<'_, M>) -> Explanation {
     Explanation { sentence, named }
 }
 
-/// A sentence describes at most this many other ops.
+/// The maximum number of ops that an explanation lists, in addition to the op that ended last.
 const MAX_LISTED: usize = 8;
 
-/// Explains a contradiction by listing the needed ops. Returns `None` if they aren't known yet. This works
-/// for every data type, but a sentence written for a specific anomaly is clearer.
+/// Explains a contradiction by listing the ops that form it. Returns `None` if the prefix hasn't been reduced
+/// to those ops yet. This works for every data type, but a sentence written for a specific anomaly is
+/// clearer.
 pub(crate) fn among_themselves<M: Model>(
     refuted: &Refuted<'_, M>,
     statement: impl Fn(&Span<'_, M::Op>) -> String,
@@ -127,8 +128,9 @@ fn list(
     let mut others = contradiction.needed.clone();
     others.shared_sort_by_key(|&op| end(op));
     let last = others.pop()?;
-    let (last_answer, count) = (statement(last), others.len());
-    // If there are too many, those that ended last are listed.
+    let last_answer = statement(last);
+    let count = others.len();
+    // If there are too many ops, list only those that ended last.
     others.drain(..count.saturating_sub(MAX_LISTED));
     let before = contradiction.since.map_or_else(String::new, |line| {
         format!(", regardless of the state at index {line} and of earlier requests")

@@ -1,4 +1,4 @@
-//! An anomaly of transactions as data: its label, and the dependencies that form its cycle.
+//! A structured description of an isolation anomaly: its label, and the dependencies that form its cycle.
 //!
 //! The crate `transactions` finds the anomaly and describes it in the sentence of a [`Witness`]. It also
 //! returns an [`IsolationAnomaly`], from which the diagnosis takes its name and the HTML report draws its
@@ -10,7 +10,7 @@ use history::Key;
 
 use crate::verdict::{By, Witness, WitnessOp};
 
-/// An anomaly that refutes an isolation level. It belongs to the [`Witness`] that lists its transactions.
+/// An anomaly that violates an isolation level. The accompanying [`Witness`] lists the transactions involved.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 #[non_exhaustive]
 pub struct IsolationAnomaly {
@@ -20,7 +20,8 @@ pub struct IsolationAnomaly {
     pub level: Option<String>,
     /// The cycle, or one cycle for each case of a proof by cases. Empty if the anomaly is not a cycle.
     pub cycles: Vec<Vec<Dependency>>,
-    /// The fact that a proof by cases starts from. The first dependency of each cycle is then an assumption.
+    /// For a proof by cases, the statement that one of the cases must hold. Each case assumes the first
+    /// dependency of its cycle.
     pub premise: Option<String>,
     /// True if a lost write or a stale read can cause this kind of anomaly. It can't cause a garbage read,
     /// for example.
@@ -48,7 +49,8 @@ pub struct Dependency {
 }
 
 impl Dependency {
-    /// Creates the edge between the transactions that these lines invoke.
+    /// Creates an edge. `from` and `to` are the indexes of the history lines that invoke the earlier and the
+    /// later transaction.
     pub fn new(from: u64, to: u64, kind: DependencyKind) -> Dependency {
         Dependency { from, to, kind }
     }
@@ -64,7 +66,7 @@ pub enum DependencyKind {
     WriteRead(Key),
     /// The later transaction overwrote what the earlier one read from this key.
     ReadWrite(Key),
-    /// The same process ran both.
+    /// The same process ran both transactions, in this order.
     Session,
     /// The earlier transaction ended before the later one began.
     RealTime,
@@ -73,8 +75,8 @@ pub enum DependencyKind {
 }
 
 impl Witness {
-    /// The name that the sentence gives to a transaction. They are `T1`, `T2` and so on, in the order of
-    /// their invocations. `None` if this witness is not an anomaly of transactions.
+    /// Returns the name of a transaction in the witness's explanation: `T1`, `T2` and so on, in invocation
+    /// order. Returns `None` if the witness doesn't come from the transaction checker.
     pub fn name_of(&self, op: &WitnessOp) -> Option<&str> {
         if self.by.engine != By::TRANSACTIONS {
             return None;
@@ -84,7 +86,7 @@ impl Witness {
     }
 }
 
-/// More transactions than the longest proof by cases mentions.
+/// The number of transaction names to generate, which is more than any explanation uses.
 const MAX_NAMED: usize = 512;
 
 /// The names of transactions. They are static because [`Witness::name_of`] returns a borrowed string.

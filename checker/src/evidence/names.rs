@@ -35,8 +35,8 @@ impl Names {
         }
     }
 
-    /// Names the clients in a sentence about this witness. Checkers only know process numbers, and write
-    /// `process 21`.
+    /// Replaces process numbers with client names in a checker's sentence, for example `process 21` with
+    /// `client 3`. Only processes that appear in `witness` are replaced.
     pub(crate) fn with_clients(&self, sentence: &str, witness: &Witness) -> String {
         let mut parts = sentence.split("process ");
         let mut renamed = parts.next().unwrap_or_default().to_owned();

@@ -34,7 +34,8 @@ pub fn unproven<O: Operation>(history: &History<O, O::Ret>) -> Option<String> {
     missing_successes(history).or_else(|| hidden_events(history)).or_else(|| idle_under_faults(history))
 }
 
-/// Skips the rule for event stores, which would misread another data type's `delete`.
+/// Like [`unproven`], but skips the check for hidden events, which would mistake any `delete` op for the
+/// deletion of an event stream.
 pub(crate) fn unproven_ignoring_events<O: Operation>(history: &History<O, O::Ret>) -> Option<String> {
     missing_successes(history).or_else(|| idle_under_faults(history))
 }
@@ -53,7 +54,8 @@ fn missing_successes<O: Operation>(history: &History<O, O::Ret>) -> Option<Strin
     tally.missing()
 }
 
-/// Returns a reason if clients may have hidden events and no read of `$all` returned.
+/// Returns a reason why an event store's history is inconclusive, if clients deleted streams or set their
+/// metadata, and no read of `$all` returned. Those ops can hide events from every other read.
 fn hidden_events<O: Operation>(history: &History<O, O::Ret>) -> Option<String> {
     for attempt in &history.attempts {
         let is_of_all = matches!(&attempt.key, Some(key) if key.as_str() == ALL);
@@ -92,8 +94,8 @@ impl Sorts {
     }
 }
 
-/// Tracks which kinds of op were invoked and which were acknowledged. This checks the module's first
-/// condition incrementally. See [`Excerpt`] for checking all conditions.
+/// Tracks which kinds of op were invoked and which were acknowledged, to detect a history in which no read or
+/// no write succeeded. To check all conditions of [`unproven`] incrementally, use [`Excerpt`].
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Tally {
     asked: Sorts,
@@ -142,8 +144,8 @@ impl Tally {
     }
 }
 
-/// The facts about an op that the rule for faults needs. They have no type parameters, so the rule is
-/// compiled only once.
+/// The properties of an op that are needed to check whether clients were served during faults. This type
+/// isn't generic, so that the check is compiled only once.
 struct Timing {
     node: Option<history::NodeId>,
     invoked: u64,
@@ -177,14 +179,14 @@ pub(crate) struct Window {
     cause: Cause,
     pub(crate) from: u64,
     pub(crate) to: u64,
-    /// The times of these lines, in nanoseconds.
+    /// The times of the lines `from` and `to`, in nanoseconds.
     pub(crate) began: u64,
     pub(crate) ended: u64,
     /// The last line of the fault's heal. Restarted nodes count as down until then.
     healed: u64,
 }
 
-/// The fault of a window.
+/// The fault that is active during a [`Window`].
 #[derive(PartialEq)]
 enum Cause {
     BuiltIn(Fault),
@@ -202,7 +204,8 @@ impl Cause {
         Some(Cause::Command(name.to_owned(), nodes))
     }
 
-    /// Returns the fault, or `None` if it may stop all service even when a quorum remains.
+    /// Returns the fault if its effect on availability is predictable. Returns `None` for membership changes
+    /// and user-defined faults, which may stop all service even when a quorum remains.
     fn predictable(&self) -> Option<&Fault> {
         match self {
             Cause::BuiltIn(Fault::Membership { .. }) | Cause::Command(..) => None,
@@ -244,18 +247,18 @@ fn idle_under_faults<O: Operation>(history: &History<O, O::Ret>) -> Option<Strin
 fn idle_in_windows(ops: &[Timing], nemesis: &[NemesisOp], mut windows: Vec<Window>) -> Option<String> {
     let roles = roles(nemesis).unwrap_or_else(|| vec![nodes(ops, nemesis)]);
     let graph = CallGraph::new(roles, &nodes(ops, &[]), &calls(nemesis).unwrap_or_default());
-    // Maintenance breaks nothing, so an op that succeeds during it doesn't show that the system tolerates
-    // faults.
+    // Ignore maintenance commands. They break nothing, so an op that succeeds during one doesn't show that
+    // the system tolerates faults.
     for line in nemesis.iter().filter(|line| line.f == "maintenance" && line.value.get("command").is_some()) {
         windows.retain(|window| window.from != line.index);
     }
-    // A fault that lasted while no op was in progress says nothing about the system. It is reported
-    // elsewhere.
+    // Ignore faults during which no op was in flight, because they say nothing about availability.
     windows.retain(|window| ops.iter().any(|op| op.invoked < window.to && op.completed > window.from));
     if windows.is_empty() {
         return None;
     }
-    // An op that was invoked earlier may have been served before the fault took effect.
+    // Count only ops that were invoked during the fault. An earlier op may have been served before the fault
+    // took effect.
     let served = |window: &Window| {
         ops.iter().any(|op| op.is_acknowledged && op.invoked > window.from && op.completed < window.to)
     };
@@ -286,7 +289,7 @@ fn idle_in_windows(ops: &[Timing], nemesis: &[NemesisOp], mut windows: Vec<Windo
     Some(format!("no op was acknowledged during `{fault}`, and no write {when} it: {what}"))
 }
 
-/// The name of the nemesis line that lists the nodes of each role, in a cluster that has several.
+/// The name of the nemesis line that lists the nodes of each role, in a cluster with several roles.
 pub const ROLES: &str = "roles";
 
 /// The name of the nemesis line that lists which nodes have called each other, in a cluster with several

@@ -12,7 +12,7 @@
 //!
 //! Ignoring more results can only make a linearization easier to find, so divide and conquer finds a minimal
 //! set (`QuickXplain`, Junker 2004). If one half of the results is contradictory by itself, drop the other
-//! half. Otherwise, minimize each half in turn while keeping the other. For `k` needed ops among `n`, this
+//! half. Otherwise, reduce each half in turn while keeping the other. For `k` needed ops among `n`, this
 //! takes about `k · log n` tests.
 //!
 //! There may be several minimal sets. We prefer the ops that the data type's explanation names, so that the
@@ -58,10 +58,12 @@ pub struct Contradiction {
 /// The minimum time limit for the reduction, even if the check was fast or has used up its own limit.
 const MIN_TIME: Duration = Duration::from_secs(1);
 
-/// One test may take `1 / TEST_SHARE` of the remaining time, so that a hard test leaves time for others.
+/// Each linearizability test may use `1 / TEST_SHARE` of the reduction's remaining time, so that a hard test
+/// leaves time for others.
 const TEST_SHARE: u32 = 4;
 
-/// The reduction gives up once more ops than this are needed, because the result would be unreadable.
+/// The reduction gives up once the contradiction is known to need more than this many ops, because the result
+/// would be unreadable.
 pub(crate) const MOST_NEEDED: usize = 64;
 
 /// The state of one reduction. It holds only the ops' intervals, and reaches the model through `tests`.
@@ -74,7 +76,7 @@ pub(crate) struct Shrink<'s> {
     meter: Meter,
     /// True if a test was abandoned since the last call to [`Shrink::reduced`].
     gave_up: Cell<bool>,
-    /// How many ops are known to be needed.
+    /// The number of ops found so far that the contradiction needs.
     known_needed: Cell<usize>,
 }
 
@@ -86,7 +88,8 @@ struct Lines {
     failed: bool,
 }
 
-/// The ops that a test includes.
+/// The part of the history that a linearizability test covers: the whole prefix, or only the part from line
+/// `since` on.
 #[derive(Clone)]
 struct Scope {
     /// Ascending indexes into [`Refuted::spans`].
@@ -94,7 +97,8 @@ struct Scope {
     since: Option<u64>,
 }
 
-/// An op's index, and whether the test keeps its result.
+/// An op's index, and whether a linearization must match its result. If the flag is false, the op's outcome
+/// is treated as unknown.
 type Weakened = (usize, bool);
 
 /// The model-specific operations that the reduction needs.
@@ -155,7 +159,8 @@ impl Shrink<'_> {
             let named = candidates.into_iter().filter(|op| hinted.contains(op)).collect();
             return self.reduced(scope, named);
         }
-        // A long list of known ops usually hides a short contradiction near its end.
+        // Start from the `known` contradiction only if it is short. Otherwise, look for a contradictory
+        // suffix first, because a long contradiction usually contains a short one near its end.
         let is_short = known.as_ref().is_some_and(|known| known.needed.len() <= MOST_NEEDED);
         let latest = if is_short { None } else { self.latest() };
         let start = match (latest, known) {
@@ -168,8 +173,8 @@ impl Shrink<'_> {
         if let Some((candidates, scope)) = start {
             let candidates = self.preferred(candidates, &hinted);
             let found = self.reduced(scope, candidates);
-            // If these results also contradict each other in the whole prefix, fewer of them may be enough
-            // there.
+            // The contradiction may have been reduced in a suffix, whose initial state is unknown. If it also
+            // holds in the whole prefix, reduce it again there, where fewer results may be enough.
             return if found.since.is_some() && self.contradicts(&whole, &found.needed) {
                 self.reduced(whole, found.needed)
             } else {
@@ -191,7 +196,7 @@ impl Shrink<'_> {
         Scope { ops: happened.collect(), since: None }
     }
 
-    /// The ops that ended after this line, including those in flight there.
+    /// Returns the scope of the ops that ended after line `since`, including the ops in flight at that line.
     fn after(&self, since: u64) -> Scope {
         let mut scope = self.whole();
         scope.ops.retain(|&op| self.lines[op].end > since);
@@ -216,7 +221,8 @@ impl Shrink<'_> {
         candidates
     }
 
-    /// Returns the latest scope that starts at one of `ops` and in which they still contradict each other.
+    /// Returns the shortest suffix that starts at the invocation of one of `ops`, and in which the results of
+    /// the remaining `ops` still contradict each other.
     fn latest_with(&self, ops: &[usize]) -> Option<Scope> {
         let mut starts: Vec<u64> = ops.iter().map(|&op| self.lines[op].from).collect();
         starts.sort_unstable();
@@ -230,7 +236,8 @@ impl Shrink<'_> {
         })
     }
 
-    /// The latest scope with a contradiction, unless that is the whole prefix.
+    /// Finds the shortest suffix that still has no linearization. Returns `None` if it finds none that is
+    /// shorter than the whole prefix.
     fn latest(&self) -> Option<Scope> {
         let starts = self.candidates(&self.whole());
         // The scope must include the culprit, because the prefix is linearizable without its result.
@@ -259,7 +266,8 @@ impl Shrink<'_> {
 
     // --- minimal sets of results --------------------------------------------------------------------
 
-    /// Minimizes `candidates`, which must contradict each other and be sorted by preference.
+    /// Reduces `candidates` to a minimal contradiction. They must contradict each other and be sorted by
+    /// preference.
     fn reduced(&self, mut scope: Scope, candidates: Vec<usize>) -> Contradiction {
         let since = scope.since;
         self.gave_up.set(false);
@@ -281,14 +289,17 @@ impl Shrink<'_> {
             }
             size *= 4;
         }
-        // An open op that is irrelevant to these results is also irrelevant to any subset of them.
+        // Drop irrelevant open ops once, to speed up the later tests. An op that is irrelevant to the
+        // candidates' results is also irrelevant to any subset of them.
         scope.ops = self.tests.thinned(&self.weakened(scope, &candidates));
         candidates
     }
 
-    /// The `QuickXplain` recursion. Returns a minimal subset of `candidates` that is contradictory together
-    /// with `given`, as the full set must be. `grown` is true if `given` has changed since it was last tested
-    /// alone.
+    /// Returns a minimal subset of `candidates` that is contradictory together with `given`, using the
+    /// `QuickXplain` recursion.
+    ///
+    /// `given` and all `candidates` together must be contradictory. `grown` is true if the caller has just
+    /// added ops to `given`, which may now be contradictory by itself.
     fn needed(&self, scope: &Scope, given: &mut Vec<usize>, grown: bool, candidates: &[usize]) -> Vec<usize> {
         if grown && self.contradicts(scope, given) {
             return Vec::new();

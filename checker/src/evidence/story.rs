@@ -1,8 +1,10 @@
-//! The story of an ID that violates an invariant: its operations, its log lines, and the faults around them.
+//! The timeline of one ID that violates an invariant, such as an order's ID: its operations, its log lines,
+//! and the faults around them.
 
 use serde::{Deserialize, Serialize};
 
-/// The events of one offending ID. All strings are plain text, and may come from the system under test.
+/// The timeline of one ID that violates an invariant. All strings are plain text, and may come from the
+/// system under test.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 #[non_exhaustive]
@@ -11,9 +13,10 @@ pub struct Story {
     pub name: String,
     /// The ID.
     pub value: String,
-    /// The number of offending IDs that were followed, including this one.
+    /// The number of violating IDs whose events were traced, including this ID.
     pub ids: usize,
-    /// The faults whose timing best matches those IDs, best first, as indexes into the faults of the run.
+    /// The faults whose timing best matches the events of the violating IDs, best first. Each is an index
+    /// into the run's faults.
     pub fault_ids: Vec<usize>,
     /// The events in chronological order.
     pub events: Vec<StoryEvent>,
@@ -28,9 +31,9 @@ pub struct Story {
 pub struct StoryEvent {
     /// The time on the history's clock, in milliseconds.
     pub at_ms: u64,
-    /// The client, the node with its role, or `fault`.
+    /// The origin of the event: a client's name, a node's name with its role, or `fault`.
     pub source: String,
-    /// A single line.
+    /// A one-line description of the event.
     pub text: String,
     /// For a request or a response, the history index of the invocation.
     #[serde(skip_serializing_if = "Option::is_none")]

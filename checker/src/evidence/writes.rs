@@ -49,7 +49,8 @@ impl Writes {
     }
 
     fn new(loss: &Loss, outage: Option<Outage>, is_invalid: bool) -> Writes {
-        // After a violation, the last reads may have gone to a node whose writes were about to be discarded.
+        // An invalid run without final reads has no exact count. Its last reads may have gone to a node whose
+        // writes were about to be discarded.
         let is_unproven = is_invalid && loss.lacks_final_reads;
         let is_exact = loss.is_exact() && loss.acknowledged > 0 && !is_unproven;
         let outage = outage.map(|outage| Duration::from_nanos(outage.duration()));
@@ -61,9 +62,10 @@ impl Writes {
         }
     }
 
-    /// The keys that a run should read again before it counts a write as lost, because its final reads miss a
-    /// write, disagree, or got no result. Each key comes with the time at which its newest doubtful write was
-    /// acknowledged.
+    /// Returns the keys that a run should read again before it counts a write as lost. The final reads of
+    /// these keys miss a write, disagree with each other, or got no result.
+    ///
+    /// Each key comes with the time at which its newest unconfirmed write was acknowledged.
     pub fn unsettled_keys<O: Operation>(history: &History<O, O::Ret>) -> Vec<(Key, Duration)> {
         unsettled_keys(history).into_iter().map(|(key, time)| (key, Duration::from_nanos(time))).collect()
     }

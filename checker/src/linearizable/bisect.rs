@@ -18,18 +18,21 @@ pub(super) struct Bisection<S> {
     /// The prefix up to `ends[high]` is not linearizable.
     high: usize,
     probe: usize,
-    /// The latest refutation. It keeps the clue of an earlier one if it has none.
+    /// The result of the latest probe that was not linearizable. If that probe found no specific
+    /// contradiction, `clue` is carried over from an earlier probe.
     refutation: Refutation<S>,
 }
 
 impl<S> Bisection<S> {
-    /// Starts from the refutation of a key whose ops are acknowledged at these lines.
+    /// Starts a bisection for a key that `refutation` shows to be invalid. `ends` has the lines at which the
+    /// key's ops are acknowledged.
     pub(super) fn new(mut ends: Vec<u64>, refutation: Refutation<S>) -> Bisection<S> {
         ends.retain(|end| (refutation.stuck..=refutation.bad).contains(end));
         ends.sort_unstable();
         let high = ends.len() - 1;
-        // Probe the likely boundary first. After a search, that is the lower bound. After a rule, it is
-        // usually near the upper bound.
+        // Probe the likely boundary first. If a search got stuck at some line, that line usually ends the
+        // shortest bad prefix. If there is no such lower bound (`stuck` is 0), the end is usually near the
+        // upper bound.
         let probe = if refutation.stuck == 0 { high.saturating_sub(1) } else { 0 };
         Bisection { ends, low: 0, high, probe, refutation }
     }
@@ -62,11 +65,11 @@ impl<S> Bisection<S> {
         self.ends[self.low.min(self.high)]
     }
 
-    /// The last line of the bad prefix that makes the best evidence.
+    /// Returns the last line of the non-linearizable prefix that the witness should use.
     pub(super) fn cut(&self) -> u64 {
         match &self.refutation.clue {
-            // If the bisection is unfinished, prefer a known contradiction to a shorter prefix with an
-            // unknown one.
+            // If the bisection is unfinished, prefer the prefix whose contradicting ops are known, even if a
+            // shorter prefix is also invalid.
             Some(clue) if self.low < self.high => clue.bad,
             _ => self.ends[self.high],
         }

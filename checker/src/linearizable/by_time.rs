@@ -42,8 +42,8 @@ pub(super) fn check<M: Model>(
     }
 }
 
-/// Returns `None` if an order explains every response. Otherwise returns the first timestamp that no order
-/// gets past.
+/// Searches for a linearization, and returns `None` if there is one. Otherwise, returns the timestamp of the
+/// first response that no order can explain.
 fn search<M: Model>(
     model: &M,
     initial: M::State,
@@ -73,7 +73,8 @@ fn search<M: Model>(
             let span = &spans[op];
             let mut states = SmallVec::new();
             model.step(&state, &span.attempt.op, span.ret(), span.when(), &mut states);
-            // A read that fits now can't be in the way later, so there is no need to try other ops before it.
+            // If a read matches the current state, apply it now and try no alternatives. It doesn't change
+            // the state, so applying it early never rules out a linearization.
             let is_forced = !states.is_empty() && model.only_looks(&span.attempt.op, span.ret());
             if is_forced {
                 successors.clear();
@@ -87,7 +88,8 @@ fn search<M: Model>(
             let (position, state) = &successor;
             let bytes = size_of_val(&successor) + size_of_val(&position.ready[..]) + model.heap(state);
             if visited.insert(successor.clone()) {
-                // One copy is on the stack, and another in a hash table that may be half empty.
+                // Charge three times the size: once for the copy on the stack, and twice for the copy in
+                // `visited`, whose table may be half empty.
                 memory.charge(3 * bytes)?;
                 stack.push(successor);
             }
@@ -96,8 +98,8 @@ fn search<M: Model>(
     Ok(Some(stuck_at))
 }
 
-/// Builds a witness from the last ops that ended by this timestamp. The search doesn't know which of them are
-/// needed.
+/// Builds a witness from the last ops that ended by the timestamp `stuck_at`. The search doesn't determine
+/// which of these ops contradict each other.
 fn witness<M: Model>(spans: &[Span<'_, M::Op>], order: &Order, stuck_at: u64) -> Witness {
     let ended = spans.iter().zip(&order.ops).filter(|(_, timing)| timing.ended <= stuck_at);
     let mut ops: Vec<_> = ended.map(|(span, _)| span.attempt).collect();
@@ -121,7 +123,7 @@ fn witness<M: Model>(spans: &[Span<'_, M::Op>], order: &Order, stuck_at: u64) ->
     witness
 }
 
-/// The end of an op whose outcome is unknown.
+/// The completion timestamp of an op whose outcome is unknown.
 const NEVER: u64 = u64::MAX;
 
 /// The client and the timestamps of an op.
@@ -164,7 +166,8 @@ impl Order {
         self.with_begun_ops(Position { ready: Vec::new(), begun: 0 })
     }
 
-    /// Returns the earliest end of an op that hasn't taken effect. An op that began later has to wait.
+    /// Returns the earliest completion time among the ops that haven't taken effect. No op that was invoked
+    /// after this time can take effect next.
     fn deadline(&self, position: &Position) -> u64 {
         position.ready.iter().map(|&op| self.ops[op].ended).min().unwrap_or(NEVER)
     }
@@ -177,7 +180,8 @@ impl Order {
         self.with_begun_ops(position)
     }
 
-    /// Adds the ops that began by the deadline, unless they wait for an earlier op of their own client.
+    /// Adds to `position.ready` the ops that were invoked by the [deadline](Order::deadline), except ops that
+    /// must wait for an earlier op of the same client.
     fn with_begun_ops(&self, mut position: Position) -> Position {
         while let Some(timing) = self.ops.get(position.begun)
             && timing.began <= self.deadline(&position)

@@ -1,4 +1,5 @@
-//! The check of one key: first the rules and the precheck, which take linear time, and then the search.
+//! Checks one key. The linear-time methods run first: *rules*, which decide special cases, and a *precheck*,
+//! which catches simple violations. If they can't decide, a search follows.
 //!
 //! None of these methods is trusted. A linearization is verified as in
 //! [`verify_linearization`](crate::verify_linearization), and a violation is turned into a witness that can
@@ -22,11 +23,11 @@ pub(super) enum KeyOutcome {
     Valid(KeyOrder),
     Invalid(Box<Witness>),
     Unknown(Why),
-    /// Only a search can decide.
+    /// The linear-time methods couldn't decide, so the key needs a search.
     NeedsSearch {
         passed_precheck: bool,
     },
-    /// A key with an earlier turn was found invalid.
+    /// The check was stopped, because a key earlier in the schedule was found invalid.
     Cancelled,
 }
 
@@ -107,7 +108,7 @@ impl<S> Decision<S> {
     }
 }
 
-/// The result of the rules and the precheck.
+/// The result of the linear-time methods (the rules and the precheck), which run before any search.
 enum Linear<S> {
     Decided(By, Decision<S>),
     NeedsSearch { passed_precheck: bool },
@@ -156,7 +157,8 @@ impl<'a, M: Model> KeyCheck<'a, M> {
         spans(self.attempts, cut, self.checker.setup.mutant)
     }
 
-    /// Decides the prefix up to a line, by any method.
+    /// Decides whether the prefix that ends at line `cut` is linearizable. Searches only if the linear-time
+    /// methods can't decide.
     pub(super) fn decide_prefix(&self, cut: u64, meter: &Meter) -> Result<Decision<M::State>, Stop> {
         let spans = self.spans(cut);
         match self.decide_linearly(&spans, meter) {
@@ -168,8 +170,8 @@ impl<'a, M: Model> KeyCheck<'a, M> {
     fn decide_linearly(&self, spans: &[Span<'a, M::Op>], meter: &Meter) -> Linear<M::State> {
         let Linearizable { model, setup, .. } = self.checker;
         for rule in self.checker.rules() {
-            // If a rule runs out of memory, the search may still succeed with less. If it runs out of time,
-            // the search will report the timeout.
+            // Ignore a rule that exceeds the budget. If it ran out of memory, the search may still succeed
+            // with less. If it ran out of time, the search will report the timeout.
             let ruling = (rule.decide)(model, spans, meter, setup.mutant).unwrap_or(Ruling::Declined);
             if let Some(decision) = Decision::from_ruling(ruling, spans) {
                 return Linear::Decided(rule.by(), decision);
@@ -191,7 +193,8 @@ impl<'a, M: Model> KeyCheck<'a, M> {
             && let Some(search) = &self.checker.own_search
         {
             let mut ruling = (search.decide)(model, &initial[0], spans, meter);
-            // Such a contradiction also depends on ops that the clash doesn't list.
+            // Discard the list of contradicting ops, because a specialized search lists only some of the ops
+            // that its contradiction depends on.
             if let Ruling::Contradiction(clash) = &mut ruling {
                 clash.ops.clear();
             }

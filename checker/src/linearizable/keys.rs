@@ -17,10 +17,11 @@ use crate::interface::Budget;
 use crate::shared_sort::SharedSort as _;
 use crate::verdict::{Linearization, Verdict};
 
-/// A history of fewer ops is checked on one thread.
+/// The minimum number of ops for which keys are checked in parallel.
 const MIN_OPS_FOR_THREADS: usize = 512;
 
-/// One phase of checking a key. The arguments are the key's index, its turn and the meter.
+/// One phase of checking a key: either the linear-time methods or the search. The arguments are the key's
+/// index, its position in the schedule, and the budget meter.
 pub(super) type Phase<'a> = &'a (dyn Fn(usize, usize, &Meter) -> KeyOutcome + Sync);
 
 /// The result of checking all keys.
@@ -61,14 +62,16 @@ pub(super) fn check_keys(
 
 struct Schedule<'a> {
     lengths: &'a [usize],
-    /// The key index for each turn.
+    /// The indexes of the keys in the order of checking, longest key first. A position in this list is called
+    /// a turn.
     numbers: Vec<usize>,
     meter: Meter,
     budget: &'a Budget,
 }
 
 impl Schedule<'_> {
-    /// Runs a phase for the keys with these turns. Returns the outcomes with their turns, in ascending order.
+    /// Runs `phase` for the keys at the positions `turns` of the schedule. Returns `(position, outcome)`
+    /// pairs, sorted by position.
     fn run(&self, turns: &[usize], phase: Phase<'_>) -> Vec<(usize, KeyOutcome)> {
         let outcomes = Mutex::new(Vec::new());
         let next = AtomicUsize::new(0);
@@ -80,8 +83,9 @@ impl Schedule<'_> {
                 outcomes.lock().expect("no thread panics while it holds the lock").push((turn, outcome));
             }
         };
-        // Waking threads costs more than checking a small history. A caller inside the thread pool would have
-        // to wait for threads that are busy with other histories.
+        // Stay on this thread if the history is small, because waking threads would cost more than the check.
+        // Also stay if the caller is in the thread pool, whose other threads may be busy, or if a step limit
+        // must give a reproducible verdict.
         let in_thread_pool = rayon::current_thread_index().is_some();
         let steps_are_limited = self.budget.steps < u64::MAX;
         let ops: usize = turns.iter().map(|&turn| self.lengths[self.numbers[turn]]).sum();
@@ -106,7 +110,8 @@ fn combine(outcomes: Vec<(usize, KeyOutcome)>) -> Verdict {
             KeyOutcome::Invalid(witness) => return Verdict::Invalid { witness },
             KeyOutcome::Unknown(why) => unknown = unknown.or(Some(why)),
             KeyOutcome::Valid(order) => orders.push(order),
-            // Either the search of this key has its own outcome, or another key is invalid.
+            // Skip these outcomes. Either the search phase added a second outcome for the key, or another key
+            // is invalid and decides the verdict.
             KeyOutcome::NeedsSearch { .. } | KeyOutcome::Cancelled => {}
         }
     }

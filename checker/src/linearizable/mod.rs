@@ -75,8 +75,8 @@ impl<M: Model> Linearizable<M> {
         self.initial.clone().unwrap_or_else(|| self.model.init())
     }
 
-    /// Returns the rules to try. Empty if a specific engine was chosen, or if the initial state was
-    /// overridden, because rules assume the model's default.
+    /// Returns the rules, which decide special cases without a search. Empty if a specific engine was chosen.
+    /// Also empty if the initial state was overridden, because rules assume the model's default.
     fn rules(&self) -> &'static [Rule<M>] {
         if self.initial.is_none() && self.setup.engine == Choice::Auto { self.rules } else { &[] }
     }
@@ -103,13 +103,15 @@ impl<M: Model> Linearizable<M> {
         Linearizable { rules, ..self }
     }
 
-    /// Declares a standard model, in which a read of a state has this result.
+    /// Marks this as a [standard model](Assessment::has_standard_model). `result` converts a state to the
+    /// value that a read of it returns.
     #[must_use]
     pub(crate) fn read_as(self, result: fn(&M::State) -> Value) -> Linearizable<M> {
         Linearizable { read_result: Some(result), ..self }
     }
 
-    /// Adds a precheck, which runs if no rule applies.
+    /// Sets the precheck, a fast scan for simple violations. It runs before the search, unless a rule has
+    /// already decided the key.
     #[must_use]
     pub(crate) fn prechecked_by(self, precheck: &'static Precheck<M>) -> Linearizable<M> {
         Linearizable { precheck: Some(precheck), ..self }
@@ -180,8 +182,8 @@ impl<M: Model> Checker<M::Op, RetOf<M>> for Linearizable<M> {
     }
 }
 
-/// Adds the weaker properties that were verified to an *unknown* verdict. `precheck` is a name and a
-/// description.
+/// Builds the assessment. If the verdict is *unknown*, the assessment lists the weaker properties that were
+/// still verified. `precheck` has the name and the description of the property that the precheck verifies.
 fn assessment(checked: Checked, keys: usize, precheck: Option<(&'static str, &str)>) -> Assessment {
     let Checked { verdict, valid_keys, passed_precheck } = checked;
     let mut verified = Vec::new();

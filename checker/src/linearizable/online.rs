@@ -44,7 +44,7 @@ const MAX_CONFIGS: usize = 1 << 16;
 /// The approximate bookkeeping cost of a buffered op, in bytes.
 const OVERHEAD: usize = 32;
 
-/// An idle key keeps its sweep as long as at most this many keys have one.
+/// The number of keys with an active search above which idle keys are deactivated to save memory.
 const MAX_READY: usize = 64;
 
 /// The type-erased part of the online check. It refers to keys and ops by index, and [`Content`] holds their
@@ -53,20 +53,20 @@ struct OnlineCheck<'s, 'a> {
     content: &'s dyn Content<'a>,
     setup: Setup,
     meter: &'a Meter,
-    /// How many bytes an op takes.
+    /// The memory charged for each buffered op, in bytes.
     op_bytes: usize,
     numbers: FxHashMap<Option<Key>, usize>,
     /// The state of each key, indexed by its entry in `numbers`.
     keys: Vec<KeyState<'a>>,
-    /// The ops that are in flight or whose completion is still buffered. Other slots are reused through
-    /// `free`.
+    /// The ops that are in flight or whose completion is still buffered. `free` lists the slots that can be
+    /// reused.
     ops: Vec<Seen>,
     free: Vec<usize>,
     /// The open op of each process.
     open: FxHashMap<Process, usize>,
-    /// The number of keys that have an active sweep.
+    /// The number of keys that have an active search ([`Sweep`]).
     followed: usize,
-    /// The reason why the first abandoned key was abandoned.
+    /// The first budget limit that made the check abandon a key, if any.
     unknown: Option<Why>,
 }
 
@@ -103,12 +103,13 @@ enum End {
     Unknown,
 }
 
-/// The ops and states of all keys.
+/// A type-erased interface to the ops and model states of all keys.
 trait Content<'a> {
     /// Activates a key and returns its possible states. A new key starts in the initial state.
     fn follow(&self, key: usize) -> Result<Box<dyn States + 'a>, Stop>;
 
-    /// Deactivates a key, keeping only the states that its sweep reported.
+    /// Deactivates an idle key. Keeps only its possible states, which the caller must first save with
+    /// `Sweep::report`.
     fn rest(&self, key: usize);
 
     /// Frees the memory of a key that is not checked any more.
@@ -116,8 +117,8 @@ trait Content<'a> {
 
     fn op(&self, key: usize, op: usize) -> Result<Op, Stop>;
 
-    /// Returns a sentence that explains why the result of `culprit` is impossible, the witness ops as of line
-    /// `cut`, and the states that the sweep reported.
+    /// Returns the parts of a witness: a sentence that explains why the result of `culprit` is impossible,
+    /// `ops` as they stood at line `cut`, and the key's possible states as strings.
     fn explain(&self, key: usize, ops: &[usize], culprit: usize, cut: u64) -> Evidence;
 }
 
@@ -144,7 +145,8 @@ impl OnlineCheck<'_, '_> {
     /// Completes the process's open op and returns its index, or `None` if it has no open op.
     fn end(&mut self, process: Process, to: u64, end: End) -> Option<usize> {
         let op = self.open.remove(&process)?;
-        (self.ops[op].to, self.ops[op].end) = (Some(to), end);
+        self.ops[op].to = Some(to);
+        self.ops[op].end = end;
         Some(op)
     }
 
@@ -277,11 +279,11 @@ impl OnlineCheck<'_, '_> {
         }
     }
 
-    /// Builds an *invalid* verdict. Its witness has the culprit and the concurrent ops that returned later,
-    /// because the sweep has already relied on their results.
+    /// Builds the *invalid* verdict for `culprit`, the op with an impossible result. The witness also
+    /// includes the concurrent ops that returned later, because the search has already used their results.
     fn violation(&self, name: Option<Key>, culprit: usize) -> Verdict {
         let Seen { key, to, .. } = self.ops[culprit];
-        let KeyState::Followed(followed) = &self.keys[key] else { unreachable!("it was being checked") };
+        let KeyState::Followed(followed) = &self.keys[key] else { unreachable!("the key is active") };
         let mut ops: Vec<(u64, usize)> = Vec::new();
         for &(line, op) in &followed.waiting {
             let Seen { from, end, .. } = self.ops[op];
@@ -311,7 +313,8 @@ impl OnlineCheck<'_, '_> {
     }
 }
 
-/// An invocation can't be checked until its op completes, because the sweep needs the result.
+/// True if the op's invocation can't be checked yet. The search needs the op's result, so it must wait for
+/// the completion.
 fn must_wait(op: Seen, mutant: Mutant) -> bool {
     op.to.is_none() && !mutant.is(Mutant::ChecksTooSoon)
 }
@@ -343,14 +346,15 @@ impl<'a, M: Model> Typed<'a, M> {
 
     fn end(&self, op: usize, at: Moment, outcome: Outcome<RetOf<M>>) -> usize {
         let ended = &mut self.ops.borrow_mut()[op];
-        (ended.completed, ended.outcome) = (Some(at), outcome);
+        ended.completed = Some(at);
+        ended.outcome = outcome;
         op
     }
 
     fn numbering(&self, key: usize) -> Rc<Numbering<'a, M>> {
         match &self.keys.borrow()[key] {
             TypedKey::Followed(numbering) => Rc::clone(numbering),
-            TypedKey::AtRest(_) => unreachable!("only a followed key is checked"),
+            TypedKey::AtRest(_) => unreachable!("only an active key is checked"),
         }
     }
 }

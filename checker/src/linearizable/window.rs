@@ -1,9 +1,9 @@
 //! Looks for an earlier contradiction just before a known one, without searching the whole history.
 //!
-//! A wrong read may get past the precheck, which then objects to the next, correct read because the two
-//! disagree. The shortest bad prefix would end at the wrong read, but finding it takes a search of everything
-//! before it. So this module bisects only a window of the last ops, and lets the key hold anything when that
-//! window begins.
+//! The precheck may accept a wrong read and then blame the next, correct read, because the two disagree. The
+//! shortest invalid prefix ends at the wrong read, but finding that prefix requires a search of everything
+//! before it. So this module bisects only a window of the last ops, starting from any state that the earlier
+//! ops could have produced.
 
 use std::time::Duration;
 
@@ -13,7 +13,8 @@ use crate::engine::{self, Task};
 use crate::interface::Model;
 use crate::span::Span;
 
-/// The time for the window. Like the reduction of evidence, it may exceed the time limit of the check.
+/// The time limit for bisecting one window. It applies even if the check has already used up its own time
+/// limit.
 const TIMEOUT: Duration = Duration::from_millis(300);
 
 impl<M: Model> KeyCheck<'_, M> {
@@ -31,7 +32,8 @@ impl<M: Model> KeyCheck<'_, M> {
         // Ops that are in flight when the window begins may or may not take effect in it.
         let in_flight = earlier.iter().filter(|span| span.end() > since).map(|span| span.opened());
         let ops: Vec<_> = in_flight.chain(window.iter().copied()).collect();
-        // A probe may see an op with or without its response, and the initial states must do for both.
+        // The bisection treats an op as unanswered if it ends after the probed line. So compute the initial
+        // states for both forms of each op, with and without its response.
         let both_ways: Vec<_> = ops.iter().flat_map(|span| [*span, span.opened()]).collect();
         let mut initial = model.left_by(earlier, &both_ways)?;
         if !initial.contains(&self.checker.initial()) {

@@ -4,7 +4,7 @@
 //! contradiction depends on this response, which is known in three cases:
 //!
 //! - The prefix is the shortest invalid one, in the whole history or in a [window](super::window).
-//! - A rule or a precheck has objected to the response.
+//! - A rule or a precheck has identified the response as impossible.
 //! - The contradiction was reduced to a minimal one, and the prefix was cut after its last response.
 //!
 //! If the budget runs out before one of them holds, the evidence blames no op.
@@ -57,14 +57,16 @@ impl<'a, M: Model> KeyCheck<'a, M> {
             return witness;
         }
 
-        // Evidence without a culprit is of little use, so finding one is worth the rest of the budget.
+        // The witness doesn't say which response is wrong, so it is of little use. Spend the rest of the
+        // budget on bisecting further.
         let meter = self.meter.part(Duration::MAX);
         bisection.run(&|cut| self.decide_prefix(cut, &meter));
         let second = self.reduce(by, &bisection);
         if second.lacks_culprit() { witness } else { second }
     }
 
-    /// Reduces the best prefix of a bisection to a few ops, and explains them.
+    /// Builds the witness: reduces the invalid prefix that the bisection found to a few contradicting ops,
+    /// and explains them.
     fn reduce(&self, by: &By, bisection: &Bisection<M::State>) -> Witness {
         let Linearizable { model, setup, .. } = self.checker;
         let mut refuted = self.refuted(bisection.cut(), bisection);
@@ -74,7 +76,8 @@ impl<'a, M: Model> KeyCheck<'a, M> {
             Methods { rules: self.checker.rules(), precheck: self.checker.precheck(), setup: *setup };
         let contradiction = smallest(&refuted, methods, self.meter, &hint, known);
 
-        // Responses after the last needed one have no part in the contradiction, so they must not be blamed.
+        // Cut the prefix after the last response that the contradiction needs, so that no later, unrelated
+        // response is blamed.
         let last_needed = contradiction.needed.iter().filter_map(|&op| refuted.spans[op].to()).max();
         let cut = last_needed.unwrap_or(bisection.cut());
         if cut < bisection.cut() {
@@ -82,7 +85,7 @@ impl<'a, M: Model> KeyCheck<'a, M> {
         }
         let few = contradiction.needed.len() <= MOST_NEEDED;
         let needed = if few { contradiction.needed.clone() } else { Vec::new() };
-        let since = contradiction.since.filter(|_| few);
+        let since = if few { contradiction.since } else { None };
         let minimal = contradiction.minimal && few;
         let shortest = cut <= bisection.first_suspect();
         let is_blamed = bisection.clue().is_some_and(|clue| clue.blames_last && clue.bad == cut);
@@ -117,11 +120,12 @@ impl<'a, M: Model> KeyCheck<'a, M> {
         Refuted::new(&self.checker.model, self.checker.initial(), self.attempts, cut, states)
     }
 
-    /// Finds the states that are possible before the response on line `cut`, which rules don't report.
-    /// Returns no states if the prefix is too long for a quick search.
+    /// Runs a short search for the states that are possible before the response on line `cut`, because the
+    /// linear-time checks don't report states. Returns no states if the prefix is too long to search quickly.
     fn search_states_at(&self, cut: u64) -> Vec<M::State> {
         let Linearizable { model, setup, .. } = self.checker;
-        let (spans, initial) = (self.spans(cut), [self.checker.initial()]);
+        let spans = self.spans(cut);
+        let initial = [self.checker.initial()];
         if spans.len() > MAX_OPS_TO_SEARCH {
             return Vec::new();
         }
@@ -134,7 +138,8 @@ impl<'a, M: Model> KeyCheck<'a, M> {
     }
 }
 
-/// The contradiction of a clue, if it lists its ops.
+/// Converts the invocation lines in `clue` to a [`Contradiction`], which has indexes into the spans. Returns
+/// `None` if `clue` lists no ops.
 fn known_contradiction<M: Model>(clue: &Clue, refuted: &Refuted<'_, M>) -> Option<Contradiction> {
     let position = |&invoked: &u64| refuted.spans.partition_point(|span| span.from() < invoked);
     let mut needed: Vec<usize> = clue.needed.iter().map(position).collect();
@@ -143,7 +148,8 @@ fn known_contradiction<M: Model>(clue: &Clue, refuted: &Refuted<'_, M>) -> Optio
     (!needed.is_empty()).then_some(Contradiction { needed, since: clue.since, minimal: false })
 }
 
-/// Describes a contradiction without blaming an op. The first bad prefix ends between the two lines.
+/// Describes a contradiction without blaming an op. The shortest invalid prefix ends somewhere between the
+/// lines `first_suspect` and `cut`.
 fn without_culprit(needed: usize, first_suspect: u64, cut: u64) -> Explanation {
     let contradiction = if needed == 0 {
         format!("a response between index {first_suspect} and index {cut} cannot be explained")
@@ -155,8 +161,8 @@ fn without_culprit(needed: usize, first_suspect: u64, cut: u64) -> Explanation {
     Explanation { sentence, named: Vec::new() }
 }
 
-/// The numbers of ops to search for an earlier contradiction if there is no time to search all of them. A
-/// small window comes first, because timeouts can make even a few hundred ops hard to search.
+/// The window sizes, in ops, for finding an earlier contradiction when there is no time to bisect the whole
+/// history. The smallest window comes first, because timeouts can make even a few hundred ops hard to search.
 const WINDOWS: [usize; 3] = [16, 64, 256];
 
 /// The maximum length of a prefix that is searched just to find its possible states.
@@ -165,8 +171,8 @@ const MAX_OPS_TO_SEARCH: usize = 32;
 /// The minimum number of ops to show for a prefix that could not be reduced.
 const SHOWN_IF_NOT_REDUCED: usize = 12;
 
-/// The ops that are needed or named. If none is needed, also those that ended last, back to the line
-/// `first_suspect`.
+/// Returns the ops for the witness: those that form the contradiction (`needed`) and those that the
+/// explanation mentions (`named`). If `needed` is empty, also includes the ops that ended last.
 fn shown<M: Model>(
     refuted: &Refuted<'_, M>,
     needed: &[usize],
@@ -184,7 +190,8 @@ fn shown<M: Model>(
     shown.into_iter().map(|op| witness_op(&spans[op], needed.contains(&op), named.contains(&op))).collect()
 }
 
-/// Chooses the ops to show, given pairs of a last line and an op.
+/// Returns the ops that ended last, given `(last line, op index)` pairs. Goes back to line `first_suspect`,
+/// but takes at least `SHOWN_IF_NOT_REDUCED` and at most `MOST_NEEDED` ops.
 fn last_ops(mut ops: Vec<(u64, usize)>, first_suspect: u64) -> Vec<usize> {
     ops.sort_unstable();
     let suspects = ops.len() - ops.partition_point(|&(line, _)| line < first_suspect);

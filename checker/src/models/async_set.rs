@@ -158,7 +158,8 @@ impl Checker<Op, Ret> for AsyncSet {
     }
 
     fn time_use(&self, op: &Op) -> TimeUse {
-        // Only a system that counts its losses has a window.
+        // Timestamps are needed only to check the time window in which writes may be lost, and only a
+        // `losses` op reports that window.
         if op.ask().f == "losses" { TimeUse::Required } else { TimeUse::None }
     }
 
@@ -179,7 +180,7 @@ impl Checker<Op, Ret> for AsyncSet {
             key,
             by: By { engine: By::LAST_READS.into(), since: "every element is added once".into() },
             prefix_ends: history.lines.saturating_sub(1),
-            // Losses only become visible in the last reads.
+            // The witness covers the whole history, because losses only become visible in the last reads.
             shortest: false,
             ops: shown.iter().map(|span| witness_op(span, true, true)).collect(),
             minimal: true,
@@ -246,8 +247,8 @@ fn contradiction(history: &History<Op, Ret>) -> Result<(), Clash<'_>> {
     losses.map_or(Ok(()), |(attempt, losses)| check_count(history, &missing, attempt, losses))
 }
 
-/// Returns the slowest rate of any node's clock, as a percentage of real time. Nodes measure the window with
-/// their own clocks, so a slow clock lengthens it.
+/// Returns the slowest rate of any node's clock, as a percentage of real time. Nodes measure the window in
+/// which writes may be lost with their own clocks, so a slow clock lengthens it.
 fn slowest_clock(history: &History<Op, Ret>) -> u64 {
     let drift = |fault: Fault| match fault {
         Fault::Clock { skew: Skew::Drift { percent }, .. } => Some(percent),
@@ -266,8 +267,10 @@ fn index(attempt: &Attempted) -> u64 {
     attempt.completed.unwrap_or(attempt.invoked).index
 }
 
-/// Checks one set, and records its lost adds in `missing`. `window` holds the reported window and its real
-/// length under the slowest clock, both in milliseconds.
+/// Checks one set, and records its lost adds in `missing`.
+///
+/// `window` is the time after an acknowledgement during which an add may be lost, in milliseconds. It holds
+/// the value that the system reported, and the real duration under the slowest node clock.
 fn check_set<'a>(
     attempts: &[&'a Attempted],
     window: Option<(u64, u64)>,
@@ -353,9 +356,11 @@ fn check_count<'a>(
 ) -> Result<(), Clash<'a>> {
     let Losses { writes, unknown, window } = losses;
     let may_end = |fault: &Fault| fault.harm().is_some_and(|(harm, _)| harm.ends_nodes());
-    // A removed member exits after handing off its data, and the history doesn't record when.
+    // A removed member exits after handing off its data. The history doesn't record when, so assume that it
+    // exits at the very end.
     let is_removed = history.nemesis.iter().any(|line| line.f == "membership");
-    // After a disk fault or a graceful stop, the node exits at some point between the injection and the heal.
+    // After a disk fault or a graceful stop, the node may exit at any time before the heal, so take the heal
+    // as the time of the exit.
     let ends_late = |fault: &Fault| {
         matches!(fault, Fault::FullDisk { .. } | Fault::FailedSync { .. } | Fault::Restart { .. })
     };
@@ -365,8 +370,9 @@ fn check_count<'a>(
     });
     let last_end = if is_removed { Some(u64::MAX) } else { ends.map(|line| line.index).max() };
     let last_end = last_end.filter(|_| unknown > 0);
-    // Nodes redirect clients, so we can't tell which process acknowledged an add. If some processes couldn't
-    // report, require only the adds after the last exit to be counted.
+    // A server process that exited may not have reported its losses, and redirects hide which process
+    // acknowledged an add. So require the system's count to include only the lost adds that were invoked
+    // after the last exit.
     let runs = |add: &&&Attempted| last_end.is_none_or(|end| end < add.invoked.index);
     let mut lost: Vec<&Attempted> = missing.lost.iter().filter(runs).copied().collect();
     lost.shared_sort_by_key(|add| add.invoked.index);

@@ -33,7 +33,8 @@ pub struct CachedReads {
 }
 
 impl Default for CachedReads {
-    /// `cache-server` guarantees 100 ms. The default adds a margin for busy machines.
+    /// Allows 250 ms of staleness: the 100 ms that `cache-server` guarantees, plus a margin for busy
+    /// machines.
     fn default() -> CachedReads {
         CachedReads { most: Duration::from_millis(250) }
     }

@@ -40,7 +40,8 @@ pub(super) fn same_argument<O: Operation + PartialEq>(op: &O, answered: &Answere
     if repeated.value == answered.value {
         return Ok(());
     }
-    // The response may encode the same op differently, or add descriptive fields.
+    // Compare the parsed ops, because the response may encode the same op differently or add descriptive
+    // fields.
     repeated.value = answered.value.clone();
     if O::read_ask(&repeated).is_ok_and(|repeated| repeated == *op) {
         return Ok(());

@@ -6,7 +6,8 @@ use crate::evidence::explain::witness_op;
 use crate::span::Span;
 use crate::verdict::{By, Verdict, Witness};
 
-/// The reason that witnesses give for checking events without a search.
+/// The text that tells the user why an event history can be checked without a search, as in "Checked by
+/// order, since every event has a position".
 pub(crate) const EVERY: &str = "every event has a position";
 
 /// A contradiction: its explanation, and the span indexes of the ops involved.

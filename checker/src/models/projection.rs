@@ -65,7 +65,7 @@ pub enum Ret {
     Balance {
         /// The balance.
         balance: i64,
-        /// The position of the last event that it includes.
+        /// The position of the last event that the balance includes.
         position: u64,
     },
     /// All transfers, by position.
@@ -249,7 +249,8 @@ fn order<'a>(spans: &[Span<'a, Op>]) -> Result<Order<'a>, Clash> {
             known.1 = by;
         }
         let (at, first) = *position_of.entry(event).or_insert((position, by));
-        let (line, ops) = (index(&spans[by]), |before| vec![before, by]);
+        let line = index(&spans[by]);
+        let ops = |before| vec![before, by];
         if other != transfer {
             let sentence = format!(
                 "position {position} has transfer {event} (index {line}), and transfer {} (index {})",
@@ -376,7 +377,8 @@ fn balances(spans: &[Span<'_, Op>], order: &Order<'_>, reads: &[Whole]) -> Resul
     let shown = shown(spans);
     let mut transfers = order.iter().peekable();
     let mut sums: FxHashMap<&Key, i64> = FxHashMap::default();
-    // The last-invoked transfer among those up to the current position.
+    // The last-invoked transfer among those up to the current position, as
+    // `(invocation line, span index, event ID)`.
     let mut latest: Option<(u64, usize, u64)> = None;
     for (position, number, balance) in asked {
         while let Some((_, transfer, _)) = transfers.next_if(|(at, ..)| *at <= position) {
@@ -386,7 +388,8 @@ fn balances(spans: &[Span<'_, Op>], order: &Order<'_>, reads: &[Whole]) -> Resul
                 latest = latest.max(Some((spans[*by].from(), *by, transfer.event)));
             }
         }
-        let (span, line) = (&spans[number], index(&spans[number]));
+        let span = &spans[number];
+        let line = index(&spans[number]);
         if let Op::Query { after: Some(after) } = span.attempt.op
             && position < after
         {

@@ -16,10 +16,10 @@ fn diagnosis<O: Operation>(
     Diagnosis::from_assessment(history, &assessment, Some(leadership)).expect("the history is invalid")
 }
 
-/// One step after the other, such as `write 1, fail write 2, recover, at n2, read 1`.
+/// Builds a history from sequential steps, such as `write 1, fail write 2, recover, at n2, read 1`.
 ///
 /// `at NODE` and `on KEY` apply to the ops that follow. `pause`, `heal`, `recover`, `stuck` and `interrupt`
-/// are lines of the nemesis.
+/// are nemesis ops.
 fn script(steps: &'static str) -> Script {
     let mut script = Script::default();
     add_steps(&mut script, steps, 0);
@@ -68,15 +68,16 @@ fn register_anomaly_is_named_only_if_the_history_proves_it() {
         ("write 1, write 2, read 1, recover, read 1", "lost write"),
         ("write 1, write 2, read 1", "missed write"),
         ("write 1, read null, read null", "missed write"),
-        // A later write hides what became of the missed one, even if it writes the same value.
+        // A later write makes it impossible to tell whether the missed write was lost, even if both write the
+        // same value.
         ("write 1, write 2, read 1, write 3, recover, read 3", "missed write"),
         ("write 1, write 2, read 1, write 2, recover, read 2", "missed write"),
-        // A write with an unknown outcome counts once a read has shown it, and may take effect late until
-        // then.
+        // An `info` write has definitely taken effect once a read returns its value. Until then, it may take
+        // effect at any time.
         ("write 1, info write 2, read 2, read 1, read 2", "stale read"),
         ("write 1, info write 2, read 2, recover, read 1", "lost write"),
         ("write 1, info write 3, write 2, read 1, recover, read 3", "missed write"),
-        // If the value was also written earlier, the register may have lost two writes.
+        // The last read doesn't prove that the third write survived, because the first write also wrote 2.
         ("write 2, write 1, write 2, read 1, read 2", "missed write"),
         ("write 1, write 2, read 1, cas [2,3]", "stale read"),
         ("write 1, fail write 2, read 2", "aborted read"),
@@ -91,11 +92,13 @@ fn register_anomaly_is_named_only_if_the_history_proves_it() {
 #[test]
 fn loss_is_found_on_any_key_and_comes_first() {
     let cases = [
-        // A wipe is first seen on a key that is written again.
+        // Both keys lose their data. Key `b` shows it first but is then overwritten, so only key `a` proves
+        // the loss.
         ("on a, write 1, on b, write 2, read null, write 3, recover, read 3, on a, read null", "lost write"),
         ("on a, write 1, read null, read 1, on b, write 2, recover, read null", "lost write, stale read"),
         ("on a, fail write 1, read 1, on b, write 2, recover, read null", "lost write, aborted read"),
-        // The wipe can't be proven here, but it must not pass as another stale read.
+        // The second `read null` may mean that the fault erased the data. That can't be proven, so it is
+        // reported as a missed write and not as another stale read.
         (
             "write 1, read null, read 1, pause, heal, read null, write 2, recover, read 2",
             "stale read, missed write",
@@ -161,7 +164,8 @@ fn initial_value_does_not_affect_names() {
 
 #[test]
 fn each_anomaly_has_its_own_operations_and_faults() {
-    // The newest lost write has timed out, so only the count of lost writes knows the acknowledged one.
+    // On key `b`, the newest lost write (6) has an unknown outcome. The figure must show the acknowledged
+    // write (5).
     let steps = "on a, write 1, read null, read 1, on b, write 5, info write 6, read 6, pause, heal, recover, read null";
     let found = diagnosis(&register::register(), &script(steps).history(), &Leadership::default());
     let [loss, stale] = found.synopses().collect::<Vec<_>>()[..] else { panic!("{found:?}") };
@@ -211,7 +215,7 @@ fn imported_history_proves_a_loss_only_if_it_ends_with_final_reads() {
         ("add 1, nemesis stop-node, nemesis start-node, read []", "lost write"),
         ("add 1, nemesis stop-node, read []", "missed write"),
         ("add 1, nemesis restart, read []", "lost write"),
-        // Without the names of nodes, the last read may just have gone to one that lags.
+        // The ops don't name their nodes, so the last read may just have gone to a lagging node.
         ("add 1, pause, heal, read [], read [1], read []", "stale read"),
         ("on a, add 1, on b, add 2, pause, heal, read []", "missed write"),
         ("at n1, add 1, pause, heal, at n2, read [], read []", "missed write"),
@@ -248,8 +252,8 @@ fn read_of_a_concurrent_write_is_stale_only_if_other_reads_have_ordered_the_writ
         ("read 2, read 1, recover, read 2", "stale read"),
         ("read 2, pause, heal, recover, read 1", "missed write"),
         ("read 1, read 2, recover, read 2", "missed write"),
-        // A stale read on another key accounts for the same node's reads, but not for what a fault may have
-        // erased.
+        // A proven stale read on key `b` also explains the same node's conflicting reads of key `a`, unless a
+        // fault between those reads may have erased a write.
         ("read 2, read 1, on b, write 3, read null, recover, read 3, on a, read 1", "stale read"),
         (
             "read 2, on b, write 3, read null, pause, heal, recover, read 3, on a, read 1",

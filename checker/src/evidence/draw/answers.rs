@@ -1,5 +1,4 @@
-//! The measurements of a history, and the answers that they give to two questions: was anything lost, and how
-//! long did writes stop?
+//! Computes the answers to two questions in the HTML report: was anything lost, and how long did writes stop?
 //!
 //! An answer claims no more than the history shows. A question that the workload can't answer is left out.
 
@@ -133,7 +132,8 @@ impl<'a> Answers<'a> {
             let detail = "A read missed a write. The history doesn't show whether the write was lost or the read was stale.";
             ("warning", "Possibly".to_owned(), detail.to_owned())
         } else if !self.is_valid || kept == 0 {
-            // A finding, such as a violated user invariant, may prove a loss that the reads don't show.
+            // Don't claim that nothing was lost if no write was confirmed or the run isn't valid. A finding,
+            // such as a violated user invariant, may prove a loss that the reads don't show.
             return None;
         } else if kept == acknowledged {
             ("good", "No".to_owned(), format!("The last reads confirm {} of {all}.", grouped(kept as u64)))
@@ -147,7 +147,8 @@ impl<'a> Answers<'a> {
 
     fn details_of_loss(&self) -> String {
         let Loss { acknowledged, lost, keys, .. } = self.loss;
-        let (all, missing) = (counted(acknowledged, "acknowledged write"), grouped(lost as u64));
+        let all = counted(acknowledged, "acknowledged write");
+        let missing = grouped(lost as u64);
         let (are, they_were) = if lost == 1 { ("is", "It was") } else { ("are", "They were") };
         let keys = if keys > 1 { format!(" of {}", counted(keys, "key")) } else { String::new() };
         let mut text = format!("Of {all}, {missing} {are} missing from the final reads{keys}.");
@@ -167,7 +168,8 @@ impl<'a> Answers<'a> {
 
     fn shared_locks(&self) -> Answer {
         let question = "Did two clients hold a lock at the same time?";
-        let (all, overlaps) = (counted(self.holds.0.len(), "hold"), self.holds.overlapping().count());
+        let all = counted(self.holds.0.len(), "hold");
+        let overlaps = self.holds.overlapping().count();
         if overlaps == 0 {
             return Answer {
                 question,
@@ -177,7 +179,8 @@ impl<'a> Answers<'a> {
             };
         }
         let locks: FxHashSet<_> = self.holds.overlapping().map(|hold| &hold.key).collect();
-        let (count, locks) = (grouped(overlaps as u64), counted(locks.len(), "lock"));
+        let count = grouped(overlaps as u64);
+        let locks = counted(locks.len(), "lock");
         let detail =
             format!("Of {all}, {count} began before the previous holder sent its release, on {locks}.");
         if self.is_held_twice() {
@@ -213,7 +216,7 @@ impl<'a> Answers<'a> {
         Answer { question: "How long did writes stop?", tone, short: duration(outage.duration()), detail }
     }
 
-    /// True if the contradiction is that two clients held one lock.
+    /// True if the witness shows two clients holding the same lock at the same time.
     pub(super) fn is_held_twice(&self) -> bool {
         let Some(witness) = self.witness else { return false };
         let is_about_holds = witness.ops.iter().all(|op| op.f == "acquire");
@@ -226,7 +229,8 @@ impl<'a> Answers<'a> {
         Some((self.loss.moments.first()?.time, self.loss.moments.last()?.time))
     }
 
-    /// Returns ", during kill n1 and pause n2" or ", during 5 faults". It is empty if no fault was active.
+    /// Describes the faults that were active between `from` and `to`, such as ", during kill n1 and pause n2"
+    /// or ", during 5 faults". Returns an empty string if there were none.
     fn during(&self, from: u64, to: u64) -> String {
         let is_active = |fault: &&Fault| fault.began <= to && fault.ended.is_none_or(|end| end >= from);
         let active = self.faults.iter().filter(|fault| !fault.awaits).filter(is_active);

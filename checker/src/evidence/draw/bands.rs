@@ -17,15 +17,15 @@ pub(crate) struct Fault {
     /// The description without the fault's parameters.
     pub(crate) label: String,
     tip: String,
-    /// The lines at which it begins and ends.
+    /// The indexes of the history lines at which the fault begins and ends.
     from: u64,
     to: Option<u64>,
-    /// The times of these lines.
+    /// The times at which the fault begins and ends, in nanoseconds.
     pub(crate) began: u64,
     pub(crate) ended: Option<u64>,
-    /// Whether the nemesis only waited.
+    /// True if this is a wait, such as `await-health`, and not a fault.
     pub(crate) awaits: bool,
-    /// The `f` and the value of its first line.
+    /// The `f` (`kind`) and the value (`on`) of the nemesis op that injected the fault.
     #[serde(skip)]
     pub(crate) kind: String,
     #[serde(skip)]
@@ -34,14 +34,15 @@ pub(crate) struct Fault {
     /// node.
     #[serde(skip)]
     pub(crate) confirmed: u64,
-    /// When its heal began. A killed node is restarted then, but the fault only ends when the node responds.
+    /// The time at which the heal began. For example, a killed node is restarted at this time, but the fault
+    /// only ends when the node responds.
     pub(crate) healing: Option<u64>,
 }
 
-/// The lines of one fault.
+/// The interval of one fault, assembled from the nemesis lines that inject and heal it.
 pub(super) struct Band<'a> {
     f: &'a str,
-    /// The nodes or links that it affects, and its other settings.
+    /// The nodes or links that the fault affects, and its parameters.
     on: Value,
     from: u64,
     began: u64,
@@ -50,8 +51,8 @@ pub(super) struct Band<'a> {
     healing: Option<u64>,
     ended: Option<u64>,
     pub(super) error: Option<&'a str>,
-    /// True if the history shows that the fault is over. A band can also end because we guess that it's
-    /// brief.
+    /// True if the history shows that the fault is over. An imported fault that we only assume to be brief
+    /// has an end, but isn't healed.
     pub(super) is_healed: bool,
 }
 
@@ -108,7 +109,7 @@ fn own_bands<'a>(lines: &[&'a NemesisOp]) -> Vec<Band<'a>> {
             Some(band) if band.confirmed.is_none() && band.to.is_none() => {
                 band.confirmed = Some(op.time);
                 band.error = op.error.as_deref();
-                // If the cluster didn't remove a member, there is nothing to heal.
+                // If the cluster rejected the removal of a member, there is nothing to heal.
                 let node = on["node"].as_str().unwrap_or_default();
                 band.is_healed = op.value["evidence"]["removals"][node]["refused"].is_string();
             }

@@ -13,13 +13,14 @@ use crate::evidence::proof::{CALLS, ROLES};
 const MIN_COLUMNS: usize = 40;
 pub(super) const MAX_COLUMNS: usize = 240;
 
-/// The average number of ops in a column, where the limits above allow it.
+/// The target number of ops per column. `MIN_COLUMNS` and `MAX_COLUMNS` take precedence.
 const OPS_PER_COLUMN: usize = 16;
 
 /// The approximate limit on markers for lost writes. More markers would overlap.
 const MAX_MARKS: u64 = 1_000;
 
-/// A nemesis line that seems to come more than a day before the first op has no timestamp of its own.
+/// The maximum time by which a nemesis line may precede the first op: one day, in nanoseconds. An earlier
+/// line is assumed to lack a real timestamp.
 const MAX_LEAD_TIME: u64 = 86_400 * 1_000_000_000;
 
 /// The ops that ended in one column.
@@ -100,7 +101,8 @@ fn series(mut latencies: Vec<u64>) -> Value {
 pub(crate) fn length<O: Operation>(history: &History<O, O::Ret>) -> Option<u64> {
     let end = history.attempts.iter().filter_map(|attempt| attempt.completed).map(|at| at.time).max()?;
     let length = end.saturating_sub(start(history));
-    // Parsers for formats without timestamps use line numbers as times.
+    // Parsers for formats without timestamps use line numbers as times, so a tiny length means that there are
+    // no timestamps.
     (length > history.lines.max(1_000_000)).then_some(length)
 }
 
@@ -142,7 +144,7 @@ mod tests {
         };
         assert_eq!((columns.len(), &drawn["last"]), (MIN_COLUMNS, &json!(80 * SECOND)));
         assert_eq!(counts(0), json!([1, 0, 0, 0]));
-        assert_eq!(counts(14), json!([0, 1, 1, 0]), "a refusal is no successful write");
+        assert_eq!(counts(14), json!([0, 1, 1, 0]), "a rejected cas is not a successful write");
         assert_eq!(counts(39), json!([0, 0, 0, 1]));
         assert_eq!(columns[14]["reads"]["p50"], 30_000_000);
         assert_eq!(columns[1]["reads"], json!({ "ok": 0, "p50": null, "p99": null }));

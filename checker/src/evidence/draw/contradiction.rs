@@ -11,7 +11,8 @@ use crate::evidence::names::Names;
 use crate::shared_sort::SharedSort as _;
 use crate::verdict::{Standing, WitnessOp};
 
-/// More ops would push the faults and log lines off the first screen.
+/// The maximum number of ops in the figure. More would push the faults and log lines off the report's first
+/// screen.
 const MAX_OPS: usize = 6;
 
 /// How many characters of a value are shown.

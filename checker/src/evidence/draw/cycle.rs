@@ -14,23 +14,24 @@ use crate::evidence::isolation::{Dependency, DependencyKind};
 use crate::evidence::names::Names;
 use crate::verdict::{Standing, Witness, WitnessOp};
 
-/// How many cases of a proof are drawn.
+/// The maximum number of cycles drawn for a proof by cases, which has one cycle per case.
 const MAX_CASES: usize = 4;
 
 /// How many steps of a transaction are shown, and how many characters of a key or value.
 const MAX_STEPS: usize = 6;
 const MAX_TEXT: usize = 24;
 
-/// One cycle, or one for each case of a proof.
+/// The data of the cycle figure: a single dependency cycle, or one cycle per case for a proof by cases.
 #[derive(Serialize)]
 pub(super) struct Figure {
     /// The name of the anomaly, such as `G2-item`.
     kind: String,
     /// The premise of a proof by cases.
     premise: Option<String>,
-    /// Each transaction comes before the next, and the last before the first.
+    /// The cycles to draw. In a cycle, each transaction must precede the next, and the last must precede the
+    /// first.
     cycles: Vec<Vec<Node>>,
-    /// How many more cases the proof has.
+    /// The number of cycles that were left out because of `MAX_CASES`.
     omitted: usize,
 }
 
@@ -43,7 +44,7 @@ struct Node {
     why: Why,
     /// The label of the arrow.
     because: String,
-    /// Whether the arrow is the assumption of a case.
+    /// True if the dependency is not observed, but assumed by one case of a proof by cases.
     is_assumed: bool,
 }
 
@@ -67,7 +68,7 @@ struct Step {
 }
 
 impl Figure {
-    /// `None` unless the checker has found a cycle of transactions.
+    /// Builds the figure. Returns `None` unless the checker has found a cycle of transactions.
     pub(super) fn of(assessment: &Assessment) -> Option<Figure> {
         let witness = assessment.witness()?;
         let anomaly = assessment.isolation_anomaly.as_ref()?;

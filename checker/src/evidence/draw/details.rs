@@ -9,7 +9,10 @@ use crate::evidence::diagnosis::Leadership;
 use crate::evidence::story::Story;
 use crate::evidence::synopsis::Synopsis;
 
-/// Details of a run. A report that has them uses the clock of the history, like all other output of the run.
+/// The findings, coverage, leaders and logs of a run.
+///
+/// With these details, the HTML report shows the history's timestamps unchanged, as all other output of the
+/// run does. Without them, its time axis starts at the first op or fault.
 #[derive(Clone, Debug, Default)]
 pub struct RunDetails {
     pub(super) findings: Vec<ReportedFinding>,
@@ -21,33 +24,36 @@ pub struct RunDetails {
 }
 
 impl RunDetails {
-    /// `coverage` has the lines that say what the run has and hasn't tested.
+    /// Creates details without findings or logs. Each line of `coverage` says what the run has or hasn't
+    /// tested.
     pub fn new(coverage: Vec<String>, leadership: Leadership) -> RunDetails {
         RunDetails { coverage, leadership, ..RunDetails::default() }
     }
 
-    /// Adds an excerpt of the logs, in the order of time, and notes on them. The report has all of it, so it
-    /// must be short.
+    /// Adds a chronological excerpt of the nodes' logs, and notes about the logs. Keep the excerpt short,
+    /// because the report embeds all of it.
     #[must_use]
     pub fn with_logs(self, logs: Vec<LogLine>, notes: Vec<String>) -> RunDetails {
         RunDetails { notes, logs, ..self }
     }
 
-    /// Adds the cells of the table of faults at requests. The first row has the column headings.
+    /// Adds the table that shows how often each fault was injected at each request. The first row has the
+    /// column headings.
     #[doc(hidden)]
     #[must_use]
     pub fn with_requests(self, requests: Vec<Vec<String>>) -> RunDetails {
         RunDetails { requests, ..self }
     }
 
-    /// Adds the findings and doubts of the run. The first one is the headline of the report.
+    /// Adds the run's findings, including any reasons for an `unknown` verdict. The first finding becomes the
+    /// headline of the report.
     #[must_use]
     pub fn with_findings(self, findings: Vec<ReportedFinding>) -> RunDetails {
         RunDetails { findings, ..self }
     }
 }
 
-/// A finding or a doubt, as a report shows it.
+/// A problem that the HTML report shows: a violation, or a reason why the run is inconclusive.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct ReportedFinding {
@@ -55,11 +61,12 @@ pub struct ReportedFinding {
     pub kind: FindingKind,
     /// The headline and the explanation.
     pub(crate) synopsis: Synopsis,
-    /// When the problem showed, on the clock of the history.
+    /// The time at which the problem was observed, on the history's clock.
     pub at: Option<Duration>,
     /// The IDs of the nodes involved. The report prefers their log lines.
     pub nodes: Vec<String>,
-    /// The events of an offending ID, which the report shows before any figure.
+    /// The events that involve one ID that violates an invariant, such as an order's ID. The report shows
+    /// them before any figure.
     pub story: Option<Box<Story>>,
 }
 
@@ -70,12 +77,12 @@ impl ReportedFinding {
     }
 }
 
-/// The relation of a finding to the witness of the history.
+/// The relation between a finding and the checker's witness, the set of ops that proves the history invalid.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub enum FindingKind {
-    /// The witness proves the finding, so the report draws the witness in place of the figure of the
-    /// synopsis.
+    /// The witness proves the finding, so the report draws the witness's ops instead of the finding's text
+    /// figure.
     Contradiction,
     /// An invariant of a system file is violated. The witness has the ops that the invariant names, if any.
     Invariant,
@@ -87,37 +94,38 @@ pub enum FindingKind {
 #[derive(Clone, PartialEq, Debug, Serialize)]
 #[non_exhaustive]
 pub struct LogLine {
-    /// The time of the history; negative while the nodes start.
+    /// The time in seconds on the history's clock. It is negative during startup, before the history begins.
     pub seconds: f64,
-    /// None for a mark that concerns the whole cluster.
+    /// The node's ID, or `None` for a harness event that concerns the whole cluster.
     pub node: Option<String>,
     /// Where the text is from.
     pub kind: LogKind,
-    /// One line.
+    /// The text of the line.
     pub text: String,
 }
 
 impl LogLine {
-    /// The text of the mark after which output is about the shutdown, and not about the test.
+    /// The text of the line that the harness inserts when the test ends. Any later output comes from shutting
+    /// the nodes down.
     pub const SHUTDOWN: &str = "the history ends, and the nodes are stopped";
 
-    /// A line of this node at this time.
+    /// Creates a log line.
     pub fn new(seconds: f64, node: Option<String>, kind: LogKind, text: String) -> LogLine {
         LogLine { seconds, node, kind, text }
     }
 }
 
-/// Where a line of the logs is from.
+/// The source of a log line.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
 #[serde(rename_all = "lowercase")]
 #[non_exhaustive]
 pub enum LogKind {
-    /// A node has printed it.
+    /// Ordinary output of a node.
     Output,
-    /// A node has printed it, and it is a finding or worth a note.
+    /// Output of a node that the run reports as a finding or a note.
     Reported,
-    /// The harness says what happened: a start, a kill, a fault.
+    /// An event that the harness inserted, such as a node start, a kill or a fault.
     Mark,
-    /// The harness says that output is omitted.
+    /// A placeholder for omitted output.
     Gap,
 }

@@ -37,7 +37,7 @@ const STYLE: &str = include_str!("assets/page.css");
 /// The maximum number of rows in the table of requests.
 const MAX_REQUESTS: usize = 1_000;
 
-/// The script that all figures use, and then one for each figure.
+/// The report's scripts: the shared helpers first, then one script per figure.
 const SCRIPTS: [&str; 9] = [
     include_str!("assets/common.js"),
     include_str!("assets/contradiction.js"),
@@ -91,8 +91,10 @@ pub fn run_page_with_details<O: Operation>(
     report(title, history, &assessment, run, more)
 }
 
-/// Renders the HTML report of a history from everything that its checker has found. Only this function can
-/// draw a cycle of transactions. The remarks come from `run`, not from the assessment.
+/// Renders the HTML report of a history from its checker's full assessment.
+///
+/// Unlike [`page`] and its variants, this can draw a cycle of transactions, because the assessment has the
+/// cycle's edges. The remarks come from `run`, not from the assessment.
 pub fn report<O: Operation>(
     title: &str,
     history: &History<O, O::Ret>,
@@ -129,10 +131,10 @@ pub fn report<O: Operation>(
         "logs": logs(more, answers.names),
     });
     make_printable(&mut scene);
-    // Without `<`, the data cannot begin any markup.
+    // Escape `<`, so that the embedded JSON can't close its `<script>` element or inject markup.
     let scene = scene.to_string().replace('<', r"\u003c");
 
-    // Without a violation, the most important fact is how hard the run has looked for one.
+    // If there is no violation, show the coverage at the top, because it tells how thorough the test was.
     let coverage = section("Coverage", &coverage(run, more));
     let has_violation = word == "invalid" || opening.time().is_some();
     let (top_coverage, lower_coverage) =
@@ -170,7 +172,8 @@ pub fn report<O: Operation>(
 /// in.
 fn figures(opening: &Opening, answers: &Answers<'_>, has_ops: bool, has_cycle: bool) -> (String, String) {
     let placeholder = |id: &str| format!("<figure id=\"{id}\" class=\"card\" hidden></figure>\n");
-    // A missed write also causes a cycle, but that is only a symptom.
+    // Put the cycle at the top only if the main anomaly has the checker's own witness. A missed write also
+    // causes a cycle, but that cycle is only a symptom.
     let is_about_witness =
         answers.diagnosis.reports().first().is_none_or(|main| Some(main.witness()) == answers.witness);
     let top = if opening.main.kind != FindingKind::Contradiction || !has_ops {
@@ -202,7 +205,8 @@ pub fn beginning(title: &str, verdict: &str, headline: &str, more_style: &str) -
     filled(BEGINNING, &parts)
 }
 
-/// Renders the table of faults at requests, unless it is empty. The first row has the column headings.
+/// Renders the table that shows how often each fault was injected at each request. The first row of `cells`
+/// has the column headings. Returns an empty string if there are no other rows.
 #[doc(hidden)]
 pub fn request_table(cells: &[Vec<String>]) -> String {
     let Some((headings, rows)) = cells.split_first().filter(|(_, rows)| !rows.is_empty()) else {
@@ -295,7 +299,7 @@ fn filled(template: &str, parts: &[(&str, String)]) -> String {
         out.push_str(&rest[..start]);
         rest = &rest[start..];
         let part = parts.iter().find(|(name, _)| rest.starts_with(name));
-        let (name, text) = part.expect("every part of the template has a name");
+        let (name, text) = part.expect("every placeholder in the template has a value");
         out.push_str(text);
         rest = &rest[name.len()..];
     }

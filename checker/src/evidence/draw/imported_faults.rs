@@ -12,8 +12,8 @@ use crate::evidence::proof;
 
 /// Verbs that end a fault with a matching subject: `reset-clock` ends `bump-clock`.
 const HEALS: [&str; 8] = ["stop", "heal", "recover", "end", "reset", "restore", "repair", "fix"];
-/// The verbs among [`HEALS`] that also end faults which have no end of their own: `heal` ends
-/// `isolate-leader`.
+/// The verbs among [`HEALS`] that can also end any fault that has no matching heal in the history. For
+/// example, `heal` ends `isolate-leader`.
 const HEALS_ALL: [&str; 3] = ["stop", "heal", "recover"];
 const KILLS: [&str; 4] = ["kill", "crash", "shutdown", "stop"];
 /// Verbs that end only certain faults, each with the verbs of those faults.
@@ -50,7 +50,7 @@ struct Name<'a> {
 
 impl<'a> Name<'a> {
     fn parse(f: &'a str) -> Name<'a> {
-        // `start2` and `stop2` belong together, so a number counts as a word.
+        // Split off numbers as separate words, so that `start2` and `stop2` have the same subject.
         let words = f.split(|letter: char| !letter.is_alphanumeric()).flat_map(|word| {
             <[&str; 2]>::from(word.split_at(word.find(|letter: char| letter.is_numeric()).unwrap_or(0)))
         });
@@ -66,7 +66,8 @@ impl<'a> Name<'a> {
         self.verb == word || self.subject.contains(&word)
     }
 
-    /// True if this heal names that fault.
+    /// True if `self` is the name of a heal that matches `fault`, as `stop-partition` matches
+    /// `start-partition`.
     fn ends(&self, fault: &Name<'_>) -> bool {
         let has_subject = self.subject.iter().all(|word| *word == "all" || fault.has_word(word));
         match OPPOSITES.iter().find(|(verb, _)| *verb == self.verb) {
@@ -122,7 +123,8 @@ impl<'a> Vocabulary<'a> {
         vocabulary
     }
 
-    /// True if this heal names that fault, or if neither has another counterpart in the history.
+    /// True if `heal` ends `fault`. Either their names match, or `heal` has a generic verb such as `recover`
+    /// and neither name matches any other name in the history.
     fn ends(&self, heal: &Name<'_>, fault: &Name<'_>) -> bool {
         let is_general =
             || HEALS_ALL.contains(&heal.verb) && !self.faults.iter().any(|other| heal.ends(other));
@@ -136,10 +138,10 @@ impl<'a> Vocabulary<'a> {
     }
 }
 
-/// Returns the faults in the order of their beginnings.
+/// Returns the faults, ordered by start.
 pub(super) fn bands<'a>(lines: &[&'a NemesisOp]) -> Vec<Band<'a>> {
     let mut actions = actions(lines);
-    // An op such as `check-clock-offsets` only observes.
+    // Drop ops such as `check-clock-offsets`, which inject no fault.
     actions.retain(|action| action.name.verb != "check");
     let vocabulary = Vocabulary::new(&actions);
 
@@ -147,7 +149,8 @@ pub(super) fn bands<'a>(lines: &[&'a NemesisOp]) -> Vec<Band<'a>> {
     let mut active: Vec<(usize, &Action<'_>)> = Vec::new();
     for action in &actions {
         if vocabulary.heals.contains(&action.name) {
-            // A heal that repeats the target of a fault, such as a node, leaves the other targets alone.
+            // If the heal has the same target as an active fault, it ends only the faults on that target. For
+            // example, restarting n1 doesn't end the kill of n2.
             let is_ended = |fault: &Action<'_>| vocabulary.ends(&action.name, &fault.name);
             let has_target =
                 |fault: &Action<'_>| !is_nil(&fault.first.value) && fault.first.value == action.first.value;
@@ -204,7 +207,7 @@ fn completes(completion: &Value, invocation: &Value) -> bool {
     }
 }
 
-/// The logs of 2014 have the values of nemesis ops as plain text.
+/// True if a nemesis op has no value. Jepsen's text logs from 2014 give that as the string `nil`.
 fn is_nil(value: &Value) -> bool {
     value.is_null() || value == "nil"
 }

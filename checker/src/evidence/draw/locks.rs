@@ -21,7 +21,8 @@ pub(super) fn figure(holds: &Holds, witness: Option<&Witness>, names: &Names) ->
     let of_lock: Vec<&Hold> = holds.0.iter().filter(|hold| hold.key == subject.key).collect();
     let place = of_lock.partition_point(|hold| hold.from < subject.from);
     let mut drawn = of_lock[place.saturating_sub(BEFORE)..of_lock.len().min(place + AFTER)].to_vec();
-    // Later holds would only stretch the time axis, and shrink the overlap.
+    // Drop the holds that begin after both overlapping holds have ended. They would stretch the time axis and
+    // make the overlap hard to see.
     if let Some(earlier) = subject.overlaps {
         let end = subject.end().max(holds.0[earlier].end());
         drawn.retain(|hold| hold.from.index < end);

@@ -60,7 +60,8 @@ impl Opening {
         sentences(&self.main.synopsis)
     }
 
-    /// Returns the story and the preformatted figure of the main finding as HTML, or an empty string.
+    /// Returns the event table and the preformatted figure of the main finding as HTML. The result is empty
+    /// if the finding has neither.
     pub(super) fn text_figure(&self) -> String {
         story_table(self.main.story.as_deref()) + &text_figure(&self.main.synopsis)
     }

@@ -71,7 +71,7 @@ pub struct Sent {
     pub requests: Vec<String>,
 }
 
-/// A fault that the verdict does not cover.
+/// A fault that was requested but not tested, so the verdict says nothing about it.
 #[derive(Clone, PartialEq, Debug, Default, Deserialize)]
 #[serde(default)]
 pub struct Untested {

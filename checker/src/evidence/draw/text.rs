@@ -23,15 +23,16 @@ use crate::verdict::{Standing, Witness, WitnessOp};
 /// The maximum width of a diagram, in characters.
 const WIDTH: usize = 100;
 
-/// The maximum number of rows. If there are more ops, needed ops are preferred, and then those that ended
-/// last.
+/// The maximum number of rows in a diagram. If there are more ops, the diagram prefers the ops that form the
+/// contradiction, and then the ops that ended last.
 const ROWS: usize = 16;
 
 /// The width and row limits in a summary, which indents the diagram and needs room for text.
 const SUMMARY_WIDTH: usize = 98;
 const SUMMARY_ROWS: usize = 5;
 
-/// The maximum characters for a value inside a bar, for a transaction, and for a value beside a bar.
+/// The maximum number of characters for a value drawn inside an op's bar. The next two constants are the
+/// limits for a transaction's steps and for a value drawn beside the bar.
 const IN_BAR: usize = 24;
 const OF_TRANSACTION: usize = 48;
 const BESIDE: usize = 10;
@@ -51,14 +52,15 @@ pub fn draw(witness: &Witness) -> String {
     draw_with(witness, &style)
 }
 
-/// Draws the timeline of a summary. `omitted` counts the ops that the witness lacks. `note` ends an op's row.
+/// Draws a compact diagram of a witness for a terminal summary. `omitted` is the number of ops that the
+/// caller has already left out. `note` returns the text at the end of an op's row.
 pub(crate) fn small_timeline(
     witness: &Witness,
     omitted: usize,
     names: &Names,
     note: &dyn Fn(&WitnessOp) -> String,
 ) -> String {
-    // Omit the `since` marker, which would need a caption.
+    // Omit the vertical line that marks `witness.since`, because a summary has no caption to explain it.
     let witness = Witness { since: None, ..witness.clone() };
     draw_with(&witness, &Style { names, note, omitted, max_rows: SUMMARY_ROWS, width: SUMMARY_WIDTH })
 }
@@ -132,8 +134,9 @@ enum Labels {
     Beside,
 }
 
-/// A column's key: a history line, and whether an op begins or ends there. The flag is false for the `since`
-/// marker, which therefore sorts before an op on the same line.
+/// Identifies a column of the diagram, as `(history line, is_op_event)`. The flag is true where an op begins
+/// or ends. It is false for the vertical line at [`Witness::since`], which therefore sorts before an op on
+/// the same line.
 type Line = (u64, bool);
 
 /// The layout of the diagram.
@@ -141,7 +144,7 @@ struct Rows {
     labels: Labels,
     /// The width of the text before the bars.
     before: usize,
-    /// The width of the text after them.
+    /// The width of the text after the bars.
     after: usize,
     columns: FxHashMap<Line, usize>,
     /// The width of all bars together.
@@ -243,8 +246,9 @@ fn in_bar(op: &WitnessOp) -> String {
     label(op, if op.f == "txn" { OF_TRANSACTION } else { IN_BAR })
 }
 
-/// The name of an op that is only known by a description. Its value and its result are strings that are shown
-/// without quotes. Anomalies are recognized by the names of ops, so none is ever claimed for such an op.
+/// The `f` of an op that has only a free-form description. The op's value and result are strings, which are
+/// shown without quotes. The diagnosis recognizes reads and writes by `f`, so it never names an anomaly for
+/// these ops.
 pub(crate) const UNNAMED: &str = "";
 
 /// Returns the name of an op, or its description if it is [`UNNAMED`].

@@ -56,8 +56,8 @@ pub(super) struct Drawn {
     keys: BTreeSet<Option<Key>>,
 }
 
-/// Chooses the ops around the witness. If that has no ops, chooses those around the `time` of the main
-/// finding.
+/// Chooses the ops to draw: those around the witness or, if there are no witness ops, those around `time`,
+/// the time of the main finding. With neither, chooses the first ops of the history.
 pub(super) fn choose<O: Operation>(
     history: &History<O, O::Ret>,
     witness: Option<&Witness>,

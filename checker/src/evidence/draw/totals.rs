@@ -1,7 +1,7 @@
-//! The figures of a history that is too long to keep in memory.
+//! Streaming statistics for a history that is too long to keep in memory.
 //!
-//! The report of such a history gets only the ops of a few keys. It takes its charts and counts from
-//! [`Totals`], which see every op once and have a bounded size.
+//! The HTML report of a long run receives the ops of only a few keys. It takes its charts and counts from
+//! [`Totals`], which sees every op once and has a bounded size.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use super::charts::MAX_COLUMNS;
 use super::impact::{Loss, Outage, succeeded};
 
-/// The number of leading bits that are kept of a latency, which makes it exact to 3 %.
+/// Latencies are rounded down to this many significant bits, which keeps them accurate to about 3%.
 const LATENCY_BITS: u32 = 6;
 
 /// The counts and charts of a whole history.
@@ -20,12 +20,13 @@ pub struct Totals {
     pub(super) ops: usize,
     /// The columns of the charts, by the time at which ops ended.
     columns: Bins<Column>,
-    /// The ops by the line that invoked them.
+    /// The counts of ops by outcome, binned by invocation line.
     density: Bins<Outcomes>,
     outages: Outages,
-    /// The number of keys whose ops the report doesn't get.
+    /// The number of keys whose ops were dropped from memory and aren't passed to the report.
     pub(super) omitted_keys: usize,
-    /// The acknowledged writes of those keys, and how many of them the last reads show.
+    /// The number of acknowledged writes to the omitted keys. `omitted_kept` counts those that the last reads
+    /// confirm.
     omitted_writes: usize,
     omitted_kept: usize,
 }
@@ -80,7 +81,8 @@ impl Totals {
         }
     }
 
-    /// Counts the writes of a key that the report won't get. `history` has all ops of that key.
+    /// Counts the writes of a key whose ops won't be passed to the report. `history` must contain all ops of
+    /// that key.
     pub fn omit_key<O: Operation>(&mut self, history: &History<O, O::Ret>) {
         let loss = Loss::of(history, false);
         self.omitted_keys += 1;
@@ -88,7 +90,8 @@ impl Totals {
         self.omitted_kept += loss.kept;
     }
 
-    /// Adds the writes of the omitted keys to those of the other keys.
+    /// Adds the write counts of the omitted keys to `loss`, which covers only the keys that were kept in
+    /// memory.
     pub(crate) fn complete(&self, loss: Loss) -> Loss {
         Loss {
             acknowledged: loss.acknowledged + self.omitted_writes,
@@ -114,7 +117,7 @@ impl Totals {
     }
 }
 
-/// A value that can absorb its neighbor.
+/// The contents of a bin, which can be merged with an adjacent bin when [`Bins`] doubles its width.
 trait Merge: Default {
     fn merge(&mut self, other: Self);
 }
@@ -211,7 +214,7 @@ impl Merge for Latencies {
 #[derive(Clone, Debug, Default)]
 struct Outages {
     longest: Option<Outage>,
-    /// The outage since the last success, once a write has ended without one.
+    /// The ongoing outage. `None` unless a write has failed or timed out since the last successful write.
     current: Option<Outage>,
     last_success: u64,
     /// The number of successful reads since the last successful write.

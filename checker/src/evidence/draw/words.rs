@@ -1,4 +1,4 @@
-//! The text of a report below its opening, and helpers for numbers, names and escaping.
+//! The HTML report's text about the timeline and the witness, and helpers for formatting and escaping.
 
 use std::fmt::Write as _;
 use std::time::Duration;
@@ -32,7 +32,7 @@ pub(super) fn sentence(message: &str) -> String {
     capitalized(message) + period
 }
 
-/// Returns `client 3 at db (n2)`.
+/// Formats a client and its node, such as `client 3 at db (n2)`.
 pub(super) fn client_at(names: &Names, process: Process, node: Option<NodeId>) -> String {
     match node {
         Some(node) => format!("{} at {}", names.client(process), names.node(node)),
@@ -106,8 +106,8 @@ pub(super) fn footer<O: Operation>(
     }
 }
 
-/// Returns the pairs of needed ops in which the first completed before the second was invoked. Omits pairs
-/// that follow by transitivity.
+/// Returns the real-time order of the ops that form the contradiction, as pairs in which the first op
+/// completed before the second was invoked. Omits pairs that follow by transitivity.
 pub(super) fn pairs(witness: &Witness) -> Vec<(&WitnessOp, &WitnessOp)> {
     // Skip transactions, because most isolation levels ignore real-time order.
     let ops: Vec<&WitnessOp> = witness.ops.iter().filter(|op| op.needed && op.f != "txn").collect();

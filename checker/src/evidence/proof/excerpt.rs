@@ -16,7 +16,8 @@ pub struct Excerpt<O: Operation> {
     keeps_all: bool,
     /// Each process's in-flight op, and the number of nemesis lines before its invocation.
     open: FxHashMap<Process, (Attempt<O, O::Ret>, usize)>,
-    /// The classes of the ops that have ended since the last line of the nemesis.
+    /// The [`Class`] of each op that has completed since the last nemesis line. Only the first op of a class
+    /// needs to be kept.
     classes: FxHashSet<Class>,
 }
 

@@ -1,6 +1,6 @@
-//! Compares the evidence with brute force when the budget runs out.
+//! Uses brute force to check that witnesses are still correct when the checker's budget runs out.
 //!
-//! A limit on steps stands in for the time limit, because it interrupts the same test on every machine.
+//! The tests limit steps instead of time, so that the checker stops at the same point on every machine.
 
 use std::collections::BTreeSet;
 
@@ -21,7 +21,8 @@ fn budget(searches: u64) -> Budget {
     Budget { steps: searches * u64::from(STRIDE), ..Budget::default() }
 }
 
-/// True if the op turns some set of the other responses into a contradiction.
+/// True if some subset of the other responses is linearizable by itself, but not together with the response
+/// of `op`.
 fn is_part_of_contradiction(history: &History<Op, Ret>, witness: &Witness, op: u64) -> bool {
     let invoked = history.attempts.iter().map(|attempt| attempt.invoked.index);
     let others: Vec<u64> =
@@ -51,8 +52,8 @@ fn assert_is_true(history: &History<Op, Ret>, witness: &Witness, seed: u64) {
         witness.culprit().unwrap_or_else(|| panic!("seed {seed}: the culprit is not needed in {witness:#?}"));
     let blamed = witness.sentence.split(", ").next().unwrap();
     assert!(blamed.contains(&format!("(index {})", witness.prefix_ends)), "seed {seed}: {witness:#?}");
-    // A rule or a precheck blames the response that it objects to, even if the other ops contradict each
-    // other too.
+    // Skip the next assertion for an unreduced witness from a rule or a precheck. It blames the response that
+    // failed that check, even if the other ops already contradict each other.
     let is_by_search = matches!(&*witness.by.engine, "frontier" | "wgl");
     if is_by_search || witness.shortest || witness.minimal {
         let is_guilty = is_part_of_contradiction(history, witness, culprit.invoked);
@@ -80,8 +81,8 @@ fn evidence_is_true_whenever_the_budget_runs_out() {
     );
 }
 
-/// The first probe of a bisection may use up its time, so the prefix can be much longer than the shortest
-/// one.
+/// A bisection may time out on its first probe, and leave a prefix that is much longer than the shortest
+/// invalid one. The reduction must still blame the right op.
 #[test]
 fn culprit_is_found_without_the_shortest_prefix() {
     let checker = cas_register();

@@ -100,8 +100,8 @@ fn losses_of_an_exited_process_may_be_uncounted() {
     let restart = |time, f| (time, "n1", f, json!({ "nodes": ["n1"] }));
     let ops =
         [restart(5, "restart"), add(10, 1), restart(20, "heal-restart"), read(900, &[]), losses(950, 0, 1)];
-    assert_eq!(sentence(&ops), "valid", "it still answers when it is asked to stop");
+    assert_eq!(sentence(&ops), "valid", "a node still responds during a graceful stop");
     let removal = (20, "n1", "membership", json!({ "node": "n1" }));
     let ops = [removal, add(30, 2), read(900, &[]), losses(950, 0, 1)];
-    assert_eq!(sentence(&ops), "valid", "a removed node ends when its data is elsewhere");
+    assert_eq!(sentence(&ops), "valid", "a removed node exits after handing off its data");
 }

@@ -35,7 +35,8 @@ fn other_total(refuted: &Refuted<'_, Bank>) -> Option<Explanation> {
         Some(Ret::Balances(balances)) => Some(sum(balances)),
         _ => None,
     };
-    let (culprit, here) = (refuted.culprit(), total(refuted.culprit())?);
+    let culprit = refuted.culprit();
+    let here = total(refuted.culprit())?;
     let other = refuted.last_before(|span| total(span).is_some_and(|there| there != here))?;
     let there = total(&refuted.spans[other])?;
     Some(Explanation {

@@ -302,8 +302,9 @@ impl Model for Bank {
         Some(match (state, *op, ret) {
             (_, Op::Read, None) => true,
             (Balances::Gained(gains), Op::Transfer { from, to, amount }, Some(Ret::Moved(false))) => {
-                // With overdrafts, a transfer is rejected only if an account doesn't exist, which reads can't
-                // verify.
+                // The rejection shows that the payer had less than `amount`, which bounds its opening
+                // balance. If overdrafts are allowed, it only means that an account doesn't exist, which
+                // reads can't verify.
                 if !self.overdraft {
                     extend(gains, usize::from(from.max(to)));
                     let gain = &mut Arc::make_mut(gains)[usize::from(from)];
@@ -338,8 +339,8 @@ impl Model for Bank {
         })
     }
 
-    /// In an unknown bank, the first read determines the balances and a rejected transfer bounds them, so
-    /// both change the model's state.
+    /// Reads and rejected transfers normally leave the state unchanged. But if the opening balances are
+    /// unknown, the first read determines them and a rejected transfer bounds them.
     fn only_looks(&self, op: &Op, ret: Option<&Ret>) -> bool {
         match *op {
             Op::Read => !self.is_unknown() || ret.is_none(),
@@ -386,7 +387,8 @@ static PRECHECK: Precheck<Bank> = Precheck {
     find,
 };
 
-/// Checks each read separately, and whether all reads have the same total.
+/// Finds the first read whose balances are impossible by themselves, or whose total differs from the first
+/// read's total.
 #[expect(
     clippy::trivially_copy_pass_by_ref,
     clippy::unnecessary_wraps,
@@ -402,7 +404,8 @@ fn find(
         Some(Ret::Balances(balances)) => Some((span.to()?, number, balances)),
         _ => None,
     });
-    // The model's total says nothing about a bank that starts from other balances.
+    // Compare reads with the model's total only if the initial balances weren't overridden, because other
+    // balances may have a different total.
     let is_impossible = |balances: &[i64]| *initial == bank.init() && bank.impossibility(balances).is_some();
     let impossible = reads.clone().filter(|(_, _, balances)| is_impossible(balances));
     let impossible = impossible.map(|(end, read, _)| (end, read, Vec::new())).min();

@@ -109,7 +109,7 @@ fn unknown_bank_learns_balances_from_first_read() {
         "process 2 read [10, 10, 0, 10] (index 5), but process 1 read [7, 13, 0, 10] (index 3), and no order \
          explains both"
     );
-    // Account 0 would have opened with a negative balance.
+    // The read implies that account 0 opened with 3, so the first transfer of 5 would have overdrawn it.
     let poor = check_lines(
         "0 transfer {\"from\":0,\"to\":1,\"amount\":5}\n0 ! null\n0 transfer \
                      {\"from\":1,\"to\":0,\"amount\":5}\n0 ! null\n1 read\n1 ! [3,9]",

@@ -48,8 +48,9 @@ impl OutOfBounds {
     fn violation(&self, spans: &[Span<'_, Op>]) -> Violation {
         let began = spans[self.read as usize].from();
         let earlier = self.earlier.map(|earlier| &spans[earlier as usize]);
-        // The response of an add matters if the add would come closer to the sum by taking effect at another
-        // time.
+        // Include an add in the violation only if its acknowledgement tightens the violated bound. For
+        // example, if the sum is too low, include the positive adds that must have taken effect between the
+        // baseline and the read.
         let matters = |span: &Span<'_, Op>| {
             let Op::Add(delta) = span.attempt.op else { return false };
             if (delta > 0) == self.is_too_low {
@@ -81,7 +82,7 @@ impl Sums {
 #[derive(Clone, Copy)]
 struct Baseline {
     sum: i128,
-    /// The read, and the line at which it ended.
+    /// The index and the completion line of the read that returned `sum`. `None` for the initial value.
     read: Option<(u32, u64)>,
     /// The adds that the sum definitely includes.
     before: Sums,
@@ -90,17 +91,20 @@ struct Baseline {
 }
 
 impl Baseline {
-    /// The least sum that is possible once these adds have been invoked.
+    /// Returns the lowest sum that a later read may return. `invoked` has the totals of all adds invoked so
+    /// far.
     fn least(&self, invoked: Sums) -> i128 {
         self.sum + self.after.positive + invoked.negative - self.before.negative
     }
 
-    /// The greatest sum that is possible once these adds have been invoked.
+    /// Returns the highest sum that a later read may return. `invoked` has the totals of all adds invoked so
+    /// far.
     fn greatest(&self, invoked: Sums) -> i128 {
         self.sum + self.after.negative + invoked.positive - self.before.positive
     }
 
-    /// Checks a read that ends when these adds have been invoked.
+    /// Checks a read's `sum` against the bounds from this baseline. `invoked` has the totals of all adds
+    /// invoked before the read completed.
     fn check(&self, read: u32, sum: i128, invoked: Sums) -> Option<OutOfBounds> {
         let least = self.least(invoked);
         let greatest = self.greatest(invoked);
@@ -115,10 +119,11 @@ impl Baseline {
     }
 }
 
-/// The first read to end that is out of bounds. The spans may include failed ops.
+/// Returns the first read, in completion order, whose sum is out of bounds. The spans may include failed ops.
 pub(super) fn first_out_of_bounds(initial: i64, spans: &[Span<'_, Op>]) -> Option<OutOfBounds> {
     let start = Baseline { sum: initial.into(), read: None, before: Sums::default(), after: Sums::default() };
-    // The initial value, and the baselines that give the best lower and upper bound.
+    // Compare each read with three known sums: the initial value, the earlier read that gives the tightest
+    // lower bound, and the earlier read that gives the tightest upper bound.
     let mut baselines = [start; 3];
     let mut invoked = Sums::default();
     // For each read in flight, the baselines when it began.

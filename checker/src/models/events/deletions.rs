@@ -5,8 +5,8 @@
 //! streams. As in [`order`](super::order), each op is assigned the earliest state that is consistent with its
 //! response.
 //!
-//! A response may reflect a state beyond that read, if it arrived after the read began and a client had
-//! started another change to the stream. The correct response is then unknown. In a complete run, the read of
+//! A response may reflect a newer state than that read shows, if it arrived after the read began and a client
+//! had started another change to the stream. Such a response can't be checked. In a complete run, the read of
 //! `$all` is the last op. If the history has no such read, responses for these streams are not checked (see
 //! [`proof`](crate::proof)).
 
@@ -62,9 +62,11 @@ impl<'a> Deletions<'a> {
         Ok(Deletions { whole: Some((by, last)), streams: states(spans, facts, events, by)?, later })
     }
 
-    /// Returns the earliest state, at or after `began`, that is consistent with the op's response. Returns
-    /// `None` if the stream has no deletions or metadata, or if the response is `Appended`, which includes
-    /// its position.
+    /// Returns the position of the earliest state, at or after `began`, that is consistent with the op's
+    /// response.
+    ///
+    /// Returns `None` if the caller can determine the position itself: either the stream has no deletions or
+    /// metadata, or the response is `Appended`, which includes its position.
     pub(super) fn first_state(
         &self,
         spans: &[Span<'_, Op>],
@@ -80,14 +82,18 @@ impl<'a> Deletions<'a> {
         }
         // Reads of the metadata itself are not checked.
         let Some((by, last)) = self.whole.filter(|_| !name.is_metadata) else { return Ok(Some(began.value)) };
-        let (mut from, mut most, mut is_possible) = (began.value, usize::MAX, true);
+        let mut from = began.value;
+        let mut most = usize::MAX;
+        let mut is_possible = true;
         if let Ret::Changed { position } = ret {
             let own = span.attempt.op.events().first();
             if own.and_then(|own| facts.position.get(own)).is_some_and(|own| own.value == *position) {
                 return Ok(Some(from.max(*position)));
             }
-            // Otherwise the stream was deleted already, and this is the last position of the store.
-            (from, most) = (from.max(last.min(*position)), 1);
+            // The delete wrote no event at this position, so the stream must already have been deleted. The
+            // response then gives the store's last position, so check only the state at that position.
+            from = from.max(last.min(*position));
+            most = 1;
             is_possible = began.value <= *position
                 && own.is_none_or(|own| !facts.position.contains_key(own) || facts.attempts(*own) > 1);
         }
@@ -120,7 +126,8 @@ impl<'a> Deletions<'a> {
 
 /// True if `op` can return `ret` in `state`. `Facts` has already checked each event's revision.
 fn explains(facts: &Facts<'_>, state: &State, op: &Op, ret: &Ret) -> bool {
-    // A soft delete is only a `$tb` in the metadata. Stores differ in whether later metadata can lower it.
+    // A soft delete only sets `$tb` (truncate before) in the stream's metadata. Stores differ in whether
+    // later metadata can make the deleted events visible again, so accept both behaviors.
     explains_exactly(facts, state, op, ret) || explains_exactly(facts, &state.with_lasting_delete(), op, ret)
 }
 
@@ -144,7 +151,7 @@ fn explains_exactly(facts: &Facts<'_>, state: &State, op: &Op, ret: &Ret) -> boo
         (Op::Follow { after, .. }, Ret::Followed { events, upto, caught_up }) => {
             let visible = state.visible(true);
             let first = visible.start.max(after.map_or(0, |after| after.saturating_add(1)));
-            // Everything from `first` up to this revision was sent.
+            // The subscription's response covers the revisions `first..end`.
             let end = if upto == after { first } else { upto.map_or(0, |upto| upto.saturating_add(1)) };
             let is_in_time =
                 if *caught_up { end == visible.end.max(first) } else { end <= visible.end.max(first) };
@@ -251,7 +258,7 @@ mod tests {
             ("k", (delete(3), Ret::Changed { position: 3 })),
             ("k", read(&[])),
             ("k", (append(9, Expected::Exists), Ret::Gone)),
-            // An append from before the deletion is repeated.
+            // A retry of an append from before the deletion returns its original position.
             ("k", (append(2, Expected::Any), appended(1, 2))),
             ("k", (append(4, Expected::NoStream), appended(2, 5))),
             ("k", (append(5, Expected::Exactly(2)), appended(3, 6))),

@@ -51,7 +51,9 @@ pub(super) struct Facts<'a> {
     positions: FxHashMap<u64, Known<u64>>,
     pub(super) position: FxHashMap<u64, Known<u64>>,
     /// The highest position that a full read of `$all` returned. An event that no read returned must come
-    /// after it. `unseen` is the first rejected op whose response implies such an event.
+    /// after this position.
+    ///
+    /// `unseen` is the first rejected op that reported a last revision whose event appears in no response.
     pub(super) shown: u64,
     pub(super) unseen: Option<usize>,
 }
@@ -121,8 +123,10 @@ impl<'a> Facts<'a> {
             let Some(key) = &span.attempt.key else { continue };
             match (&span.attempt.op, span.ret()) {
                 (op, Some(Ret::Appended { revision, position })) => {
-                    let (events, stream) = (op.events(), Name::changed_by(op, key));
-                    let (event, count) = (events[events.len() - 1], events.len() as u64);
+                    let events = op.events();
+                    let stream = Name::changed_by(op, key);
+                    let event = events[events.len() - 1];
+                    let count = events.len() as u64;
                     if revision + 1 < count {
                         let sentence = format!(
                             "{count} events were appended to {stream}, but the last one has the revision {revision} (index {})",

@@ -17,7 +17,8 @@ use super::facts::{Facts, Known, Name, index, is_of_all};
 use super::{ALL, Clash, Op, Ret, Seen};
 use crate::span::Span;
 
-/// The range of states in which a response is possible, and the ops that establish its bounds.
+/// The inclusive range of store positions at which a response is possible, and the ops that establish its
+/// bounds.
 pub(super) struct States {
     from: Known<u64>,
     to: Option<Known<u64>>,
@@ -43,7 +44,8 @@ fn explain(spans: &[Span<'_, Op>]) -> Result<(), Clash> {
         lines.extend(span.to().map(|to| (to, op)));
     }
     lines.sort_unstable();
-    // `seen` is the latest state that any op has observed so far. `began` records it at each invocation.
+    // `seen` is the highest store position that any completed op has observed. `began[op]` is the value of
+    // `seen` when `op` was invoked, so `op` must not observe an older state.
     let mut seen = Known { value: 0, by: usize::MAX };
     let mut began = vec![seen; spans.len()];
     for (line, op) in lines {
@@ -155,7 +157,8 @@ fn appended_in_time(
     let asked = &facts.appends[append];
     // Use the first event whose position is known.
     let Some(first) = asked.events.iter().find_map(|event| facts.position.get(event)) else { return Ok(()) };
-    // Before the first response, no op has observed a position, not even 0.
+    // The events must come after the position `seen`. An out-of-range `seen.by` means that no op has observed
+    // a position yet, so even position 0 is allowed.
     if first.value > seen.value || seen.by >= spans.len() {
         return Ok(());
     }
@@ -256,7 +259,9 @@ fn states(
                 match (caught_up, events.is_empty()) {
                     (false, _) => any,
                     (true, false) => between(spans, facts, span, op, upto)?,
-                    // No event follows the starting revision, but that revision itself may not exist.
+                    // The subscription caught up without receiving an event, so it ran before revision
+                    // `first` became visible. There is no lower bound, because the starting revision itself
+                    // need not exist.
                     (true, true) => {
                         let next =
                             facts.at(Name::of(stream), first).and_then(|event| facts.visible_from(event));
@@ -287,7 +292,8 @@ fn subscription(
     let (after, upto) = (after.unwrap_or(0), upto.unwrap_or(0));
     let first = positions.partition_point(|(position, _)| *position <= after);
     let behind = positions.partition_point(|(position, _)| *position <= upto).max(first);
-    // Clients may ask for deletions and metadata, or leave them out.
+    // A subscription may filter out metadata streams, which also record deletions. So expect their events
+    // only if the response contains at least one.
     let mut streams = events.iter().filter_map(|event| event.stream.as_ref());
     let has_metadata = streams.any(|stream| Name::of(stream).is_metadata);
     let is_wanted = |(position, known): &&(u64, Known<u64>)| {
@@ -326,7 +332,7 @@ fn subscription(
     Ok(States { from: Known { value: from, by: op }, to: next })
 }
 
-/// The states in which a stream has this last revision.
+/// Returns the range of store positions at which the op's stream has the last revision `last`.
 fn between(
     spans: &[Span<'_, Op>],
     facts: &Facts<'_>,

@@ -101,8 +101,9 @@ impl Store {
                         && prefix.as_ref().is_none_or(|prefix| name.starts_with(&prefix[..]))
                 };
                 let events: Vec<Seen> = all.iter().filter(is_wanted).cloned().collect();
-                // A real server may report a later position because of its internal events. That reveals
-                // nothing about the clients' events.
+                // Report the last event sent as the subscription's progress. A real server may report a later
+                // position because of its internal events, but that reveals nothing about the clients'
+                // events.
                 let upto = events.last().map(place).max(*after);
                 Ret::Followed { events: Arc::new(events), upto, caught_up: true }
             }
@@ -216,7 +217,8 @@ fn history(steps: &[((usize, u64), u8, u8)], lie: Option<(usize, u64)>) -> Histo
                     Ret::Appended { revision: revision + 1, position }
                 }
                 Ret::Appended { revision, position } => Ret::Appended { revision, position: position + 1 },
-                // Decrement the position, because a later one could belong to a store-generated event.
+                // Corrupt the position by decrementing it. A higher position could be valid, because it could
+                // belong to a store-generated event.
                 Ret::Changed { position } => Ret::Changed { position: position - 1 },
                 Ret::Refused { last } => {
                     Ret::Refused { last: last.map_or(Some(0), |last| last.checked_sub(1)) }

@@ -108,9 +108,9 @@ fn swapped(refuted: Prefix<'_, '_>, text: &str, puts: &Puts) -> Option<Explanati
 struct Place<'s, 'a> {
     number: usize,
     span: &'s Span<'a, Op>,
-    /// The end of its first occurrence.
+    /// The byte offset at which the string's first occurrence ends.
     first_end: usize,
-    /// The start of its last occurrence.
+    /// The byte offset at which the string's last occurrence starts.
     last_start: usize,
 }
 
@@ -156,7 +156,7 @@ impl Puts {
         let mut last = [None; 2];
         for span in refuted.spans.iter().filter(|span| !span.attempt.failed()) {
             let begins = matches!(&span.attempt.op, Op::Put(put) if text.starts_with(&**put));
-            let put = Some((span.end(), span.from())).filter(|_| begins);
+            let put = begins.then(|| (span.end(), span.from()));
             if put > last[0] {
                 last = [put, last[0]];
             } else if put > last[1] {

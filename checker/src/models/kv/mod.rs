@@ -172,7 +172,8 @@ impl Kv {
     }
 }
 
-/// The maximum number of gets for which `thin` compares indeterminate writes with their results.
+/// The maximum number of gets for which `thin` searches their results for the strings of indeterminate
+/// writes. With more gets, it keeps all writes.
 const MAX_GETS_TO_COMPARE: usize = 16;
 
 impl Model for Kv {
@@ -180,7 +181,7 @@ impl Model for Kv {
     type State = Text;
 
     fn init(&self) -> Text {
-        // The empty string is a prefix of every result.
+        // Start with `Text::Known`, because the empty string is a prefix of every get's result.
         Text::Known(Arc::default())
     }
 
@@ -195,7 +196,8 @@ impl Model for Kv {
         next.push(after);
     }
 
-    /// Keeps the exact string, because replaying a single order doesn't need to merge states.
+    /// Applies an op in place. Unlike `step`, this never collapses a string to [`Text::Unseen`], because
+    /// replaying a single order doesn't need to merge states.
     fn advance(&self, state: &mut Text, op: &Op, ret: Option<&Ret>, _: Interval) -> Option<bool> {
         let Text::Known(text) = state else { return None };
         match (op, ret) {
@@ -212,8 +214,8 @@ impl Model for Kv {
     }
 
     /// Drops indeterminate writes whose string appears in no get's result. Had such a write taken effect,
-    /// every get until the next put would include it. With many gets, the comparisons aren't worth their
-    /// cost.
+    /// every get until the next put would include it. With more than `MAX_GETS_TO_COMPARE` gets, all writes
+    /// are kept, because comparing would cost too much.
     fn thin(&self, ops: &mut Vec<Span<'_, Op>>) {
         let got: Vec<&str> = ops
             .iter()
@@ -277,7 +279,8 @@ impl Checker<Op, Ret> for KvChecker {
         "kv"
     }
 
-    /// Distinguishes all strings, because the results of future gets aren't known yet.
+    /// Checks a history while it is being written. Uses [`Kv::plain`], because the faster [`Kv::of`] needs
+    /// the results of all gets in advance.
     fn watch(
         &self,
         lines: &mut dyn Iterator<Item = Line<Op, Ret>>,

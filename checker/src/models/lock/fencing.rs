@@ -43,7 +43,8 @@ impl Model for Fencing {
             }
             (Op::Write(number), _) => {
                 let is_accepted = number >= *seen;
-                (*seen, *is_known) = (number, true);
+                *seen = number;
+                *is_known = true;
                 is_accepted
             }
             _ => true,

@@ -59,7 +59,8 @@ pub enum Op {
 pub enum Ret {
     /// The op succeeded.
     Done,
-    /// Another client held the lock, or this one no longer held it.
+    /// The op was rejected. For an acquire, another client held the lock. For a release, this client no
+    /// longer held it. For a write, the fencing token was stale.
     Refused,
     /// The client acquired the lock with this fencing token, which must exceed all earlier tokens.
     Token(u64),
@@ -130,7 +131,8 @@ impl Operation for Op {
         }
     }
 
-    /// Only acquires count, because releases and writes prove nothing unless a client acquired the lock.
+    /// Counts only acquires as writes. A history needs a successful write to be conclusive, and releases and
+    /// fenced writes prove nothing unless a client acquired the lock.
     fn is_write(&self) -> bool {
         matches!(self, Op::Acquire(_))
     }
@@ -225,8 +227,9 @@ fn check_holders(history: &History<Op, Ret>, fenced: &HashSet<Option<&Key>>, mos
         return ordered::check(history, SINCE, |spans| held_twice(spans, fenced, most, order));
     }
 
-    // Don't search for the shortest prefix. One that ends among equal timestamps may lack a release that came
-    // in time.
+    // Lines with equal timestamps may be out of order, so check the whole history instead of bisecting for
+    // the shortest invalid prefix. A prefix could omit a release that really came before an acquire with the
+    // same timestamp.
     let spans: Vec<_> = history.attempts.iter().map(|attempt| span_at(attempt, u64::MAX)).collect();
     let Some(Clash { sentence, ops }) = held_twice(&spans, fenced, most, order) else {
         return Verdict::Valid { linearization: None };
@@ -375,7 +378,8 @@ mod tests {
         assert_eq!(read(7.into(), None), Ok(Ret::Done));
         assert_eq!(read(false.into(), None), Ok(Ret::Refused));
         assert_eq!(read(Value::Null, Some(false.into())), Ok(Ret::Refused));
-        // Python clients may record `None` when the lock is already held.
+        // Reject `null` too, because a Python client may record `None` to mean that the lock was already
+        // held.
         for unclear in [0.into(), "refused".into(), Value::Null] {
             assert!(read(Value::Null, Some(unclear)).is_err());
         }

@@ -25,7 +25,8 @@ pub(super) enum Order {
 }
 
 impl Order {
-    /// A client's own ops overlap only in a history that was merged by timestamp.
+    /// Detects how a history is ordered. If one client's ops overlap, the history must have been merged from
+    /// several files by timestamp.
     pub(super) fn from_history(history: &History<Op, Ret>) -> Order {
         let mut last_ends = FxHashMap::default();
         let has_overlap = history.attempts.iter().any(|attempt| {
@@ -36,7 +37,7 @@ impl Order {
     }
 }
 
-/// Returns all turns in order, each with the index of its span.
+/// Returns all acquires, releases and client crashes in order, each with the index of its span.
 pub(super) fn turns(spans: &[Span<'_, Op>], order: Order) -> Vec<(Turn, usize)> {
     let mut turns: Vec<(Moment, Turn, usize)> = Vec::new();
     for (number, span) in spans.iter().enumerate() {
@@ -63,7 +64,7 @@ pub(super) fn turns(spans: &[Span<'_, Op>], order: Order) -> Vec<(Turn, usize)> 
     }
 }
 
-/// Orders turns with equal timestamps so that holders overlap only if that is unavoidable.
+/// Orders lock events with equal timestamps so that holders overlap only if that is unavoidable.
 ///
 /// Locks that were acquired earlier are released first. Next, one client at a time, come the locks that are
 /// both acquired and released at this timestamp. Locks that are still held afterwards are acquired last.
@@ -71,7 +72,8 @@ fn untangle(spans: &[Span<'_, Op>], mut tick: Vec<(Turn, usize)>) -> Vec<(Turn, 
     tick.shared_sort_by_key(|&(turn, number)| (spans[number].attempt.process, number, turn));
     let endings = tick.iter().copied().filter(|&(turn, _)| turn != Turn::Acquired);
 
-    // Iterate backwards, so that we know at each acquire whether the lock is released in the same tick.
+    // Iterate backwards, so that we know at each acquire whether the lock is released again at the same
+    // timestamp.
     let mut released = FxHashSet::default();
     let mut gone = FxHashSet::default();
     let mut brief = Vec::new();

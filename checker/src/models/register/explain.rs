@@ -19,7 +19,7 @@ type Prefix<'r, 'a> = &'r Refuted<'a, Register>;
 pub(crate) fn explain(refuted: Prefix<'_, '_>) -> Explanation {
     let special = match seen(refuted.culprit()) {
         Some(Content::Nothing) => emptied(refuted),
-        // The register held this value from the beginning, so only the value that replaced it matters.
+        // The initial value needs no write, so skip the explanations that look for its writer.
         Some(Content::Value(value)) if refuted.initial == Some(value) => overwritten(refuted, value),
         Some(Content::Value(value)) => never_written(refuted, value)
             .or_else(|| out_of_order(refuted, value))
@@ -85,7 +85,7 @@ fn failed(span: &Span<'_, Op>) -> bool {
     span.attempt.failed()
 }
 
-/// The ops, other than the culprit, that may have written this value.
+/// Returns the ops that may have written `value`, excluding the op whose result is being explained.
 fn producers(refuted: Prefix<'_, '_>, value: u64) -> Vec<usize> {
     let produces = |&number: &usize| {
         let span = &refuted.spans[number];
@@ -190,7 +190,8 @@ impl Cluster {
 fn out_of_order(refuted: Prefix<'_, '_>, value: u64) -> Option<Explanation> {
     let spans = &refuted.spans;
     let culprit = refuted.culprit();
-    // Finding all clusters takes a while in a long history, and is of no use if this value has none.
+    // Return early if the value has several possible writers, because it then has no `Cluster`. Computing all
+    // clusters is slow in a long history.
     let found_it = |op: &usize| seen(&spans[*op]) == Some(Content::Value(value));
     if producers(refuted, value).iter().filter(|op| !found_it(op)).count() > 1 {
         return None;
@@ -319,8 +320,11 @@ fn not_put_back(refuted: Prefix<'_, '_>) -> Option<Explanation> {
     })
 }
 
-/// The last op that shows a `wanted` content, ended before the culprit began, and began after every op that
-/// `changes` the content had ended.
+/// Finds the last op that proves what the register held when the culprit (the op with the impossible result)
+/// began.
+///
+/// The op must leave a `wanted` content, complete before the culprit began, and begin after every op that
+/// matches `changes` had completed.
 fn settled(
     refuted: Prefix<'_, '_>,
     changes: impl Fn(&Span<'_, Op>) -> bool,

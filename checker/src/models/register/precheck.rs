@@ -95,12 +95,13 @@ impl Need {
     }
 }
 
-/// True for a cas that found another value.
+/// True for a compare-and-set that reported a mismatch.
 fn is_rejected(span: &Span<'_, Op>) -> bool {
     span.ret() == Some(&Ret::Swapped(false))
 }
 
-/// The facts about one content, from the lines so far. Ops are numbered in the order of their invocations.
+/// The facts collected so far about one value of the register, or about its empty state. Ops are identified
+/// by their index in invocation order.
 #[derive(Clone, Copy, Default)]
 struct Facts {
     /// The last line at which an op may have written this content, or 0 if no op may have.
@@ -108,15 +109,16 @@ struct Facts {
     /// The last line at which a cas may have replaced this content, or 0.
     replaced_until: u64,
     has_several_writers: bool,
-    /// The first op that found this content.
+    /// The first read or successful cas that observed this content.
     first_found_by: Option<u32>,
-    /// The latest acknowledged op that shows this content.
+    /// The last-invoked acknowledged op that read or wrote this content.
     shown_by: Option<u32>,
-    /// The latest cas that expected this content and found another one.
+    /// The last-invoked cas that expected this content and reported a mismatch.
     missed_by: Option<u32>,
 }
 
-/// Tracks the greatest number for each content, well enough to tell the greatest one of all *other* contents.
+/// A running maximum over `(number, content)` pairs, which can return the greatest number for any content
+/// *except* a given one. It only needs to store the top two numbers with different contents.
 #[derive(Default)]
 struct Greatest<T> {
     first: Option<(T, Content)>,
@@ -146,12 +148,15 @@ struct Pass<'s, 'a> {
     spans: &'s [Span<'a, Op>],
     initial: Content,
     contents: FxHashMap<Content, Facts>,
-    /// The acknowledged ops, by the content that they show.
+    /// The indexes of acknowledged ops, each paired with the content that the op read or wrote. Used to find
+    /// the latest op that saw a different content.
     shown: Greatest<u32>,
-    /// The lines at which the invoked writes end, by their values. This doesn't include cas ops.
+    /// The completion lines of the writes invoked so far, each paired with the written value. This doesn't
+    /// include cas ops.
     writes: Greatest<u64>,
-    /// The *rival* of each op in flight: the latest op that ended before it began, and shows that its need
-    /// wasn't met.
+    /// Maps each in-flight op to its *rival*: the latest op that completed before it began and conflicts with
+    /// its result. For example, the rival of a read of 4 may be a write of 2. Some write must take effect
+    /// between the two ops.
     rivals: FxHashMap<u32, u32>,
     reserved: Reserved<'s>,
 }
@@ -165,7 +170,7 @@ impl Pass<'_, '_> {
         match self.contents.entry(content) {
             Entry::Occupied(known) => Ok(known.into_mut()),
             Entry::Vacant(new) => {
-                // A hash table may be less than half full.
+                // Charge three times the entry's size, because a hash table may be less than half full.
                 self.reserved.charge(3 * size_of::<(Content, Facts)>())?;
                 Ok(new.insert(Facts::default()))
             }
@@ -183,7 +188,7 @@ impl Pass<'_, '_> {
             self.rivals.insert(op, rival);
         }
 
-        // From now on, the op may take effect.
+        // If the op writes a value, record that the write may take effect at any time until the op completes.
         let written = match span.attempt.op {
             Op::Write(value) => {
                 self.writes.insert(span.end(), Some(value));
@@ -220,7 +225,7 @@ impl Pass<'_, '_> {
         if is_possible { None } else { Some(self.violation(op, need, rival)) }
     }
 
-    /// Records what a response shows.
+    /// Records the values that an acknowledged op observed or wrote, for checking later responses.
     fn acknowledge(&mut self, op: u32) -> Result<(), Stop> {
         let span = self.spans[op as usize];
         let found = match Need::from_span(&span) {
@@ -255,11 +260,11 @@ impl Pass<'_, '_> {
         Ok(())
     }
 
-    /// Collects the responses that contradict the culprit.
+    /// Collects the responses that contradict `culprit`, the op with the impossible result.
     ///
-    /// Evidence ignores all other responses, so any other op may take effect late, or succeed although it was
-    /// rejected. So the evidence needs the response of each op that could then meet the culprit's need,
-    /// unless it ignores the part of the history in which that op ended.
+    /// A witness treats every op that it doesn't list as indeterminate, so an unlisted op could take effect
+    /// late, or succeed although it was rejected. The violation must therefore list each *helper*: an op that
+    /// could then satisfy `need`. Helpers that ended before the line `since` can be left out.
     fn violation(&self, culprit: u32, need: Need, rival: Option<u32>) -> Violation {
         let span = |op: u32| &self.spans[op as usize];
         let in_time = (0..).zip(self.spans).take_while(|(_, other)| other.from() < span(culprit).end());
@@ -268,8 +273,9 @@ impl Pass<'_, '_> {
         let Some(rival) = rival else { return Violation { culprit, others: helpers, since: None } };
         let mut since = span(rival).from();
 
-        // A write can outlast the start of the rival only if a response has shown that it took effect
-        // earlier.
+        // A matching write that was still open when `rival` began would normally explain the result. It was
+        // ruled out only because an earlier response had already observed its value, so list that response
+        // instead of the write.
         let outlasts = |&op: &u32| span(op).end() > since && !is_rejected(span(op));
         if let (Some(position), Need::Holds(content)) = (helpers.iter().position(outlasts), need) {
             helpers.remove(position);
@@ -278,7 +284,8 @@ impl Pass<'_, '_> {
             return Violation { culprit, others: helpers, since: None };
         }
 
-        // Go back to a line at which no helper is in flight.
+        // Move `since` back until none of the `helpers` is in flight at that line. The helpers that ended
+        // before it can then be left out.
         helpers.shared_sort_by_key(|&op| Reverse(span(op).end()));
         let mut others = vec![rival];
         for op in helpers {
@@ -308,7 +315,8 @@ mod tests {
         }
     }
 
-    /// The number of the op that the precheck objects to. Commas separate the lines of the history.
+    /// Returns the index of the op whose result the precheck finds impossible. Commas separate the lines of
+    /// the history.
     fn culprit(lines: &str) -> Option<u32> {
         let history = history::<Op>(&lines.replace(", ", "\n"));
         let spans = spans(&by_key(&history)[0].1, u64::MAX, Mutant::None);

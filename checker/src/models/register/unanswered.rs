@@ -17,7 +17,8 @@ use rustc_hash::{FxHashMap, FxHashSet};
 use crate::register::{Op, Ret};
 use crate::span::Span;
 
-/// The values that the results of a set of ops distinguish.
+/// The values that can affect the results of a set of ops: the values that reads returned or that
+/// compare-and-sets expected. All other values are interchangeable.
 struct Distinguished {
     values: FxHashSet<u64>,
     /// True if any compare-and-set reported a mismatch.
@@ -90,7 +91,8 @@ pub(crate) fn left_by(earlier: &[Span<'_, Op>], later: &[Span<'_, Op>]) -> Vec<O
     let mut states = vec![None];
     for op in earlier.iter().filter(|op| !op.attempt.failed()) {
         let (Op::Write(value) | Op::Cas { to: value, .. }) = op.attempt.op else { continue };
-        // One undistinguished value represents all of them.
+        // Keep only one of the values that the later ops can't tell apart. `content` maps all of them to
+        // `None`.
         if seen.insert(distinguished.content(value)) {
             states.push(Some(value));
         }

@@ -175,7 +175,7 @@ impl Model for Set {
     }
 
     fn heap(&self, state: &Arc<BTreeSet<u64>>) -> usize {
-        // The nodes of a B-tree are between half full and full.
+        // Count each element twice, because the nodes of a B-tree may be only half full.
         2 * size_of::<u64>() * state.len()
     }
 
@@ -200,7 +200,7 @@ pub fn set() -> Linearizable<Set> {
 
 static RULES: [Rule<Set>; 1] = [Rule { name: "inclusion", assumes: "every value is added once", decide }];
 
-/// The rule's memory use per op, in bytes.
+/// The estimated memory that [`decide`] uses per op, in bytes.
 const BYTES: usize = 64;
 
 /// Orders the reads by inclusion, which also determines where the adds go.
@@ -211,7 +211,7 @@ const BYTES: usize = 64;
 ///
 /// Only the order of the adds between two consecutive reads, and of equal reads, remains free, and invocation
 /// order works for both. The last step checks that the result respects real-time order.
-#[expect(clippy::trivially_copy_pass_by_ref, reason = "a rule is given a model, however small")]
+#[expect(clippy::trivially_copy_pass_by_ref, reason = "all rules have this signature")]
 fn decide(_: &Set, spans: &[Span<'_, Op>], meter: &Meter, _: Mutant) -> Result<Ruling, Stop> {
     meter.check(0)?;
     let _reserved = Reserved::new(meter, spans.len(), BYTES)?;
@@ -241,7 +241,8 @@ struct Item {
 }
 
 impl<'s, 'a> Inclusion<'s, 'a> {
-    /// `None` if the rule does not apply.
+    /// Indexes the adds and reads. Returns `None` if a value is added more than once or a result has the
+    /// wrong type for its op, in which case the general search must decide.
     fn new(spans: &'s [Span<'a, Op>]) -> Option<Inclusion<'s, 'a>> {
         let mut adds = FxHashMap::default();
         let mut reads: Vec<(u32, &BTreeSet<u64>)> = Vec::new();
@@ -301,7 +302,7 @@ impl<'s, 'a> Inclusion<'s, 'a> {
                 && self.span(item.span).end() < began(before)
             {
                 let neither_reads = [before.span, item.span].iter().all(|&span| self.adds_value(span));
-                let between = before.shown_by.filter(|_| neither_reads);
+                let between = if neither_reads { before.shown_by } else { None };
                 return Err([before.span, item.span].into_iter().chain(between).collect());
             }
             if latest.is_none_or(|before| began(before) < began(*item)) {

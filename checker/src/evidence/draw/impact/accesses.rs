@@ -9,7 +9,7 @@ use super::{MAX_UNNAMED_FINAL_READS, succeeded};
 /// The location that is read or written: the op's key and, in a transaction, the step's key.
 pub(crate) type Place = (Option<Key>, Option<Value>);
 
-/// The innermost key of a place.
+/// Returns the key of the transaction step if there is one, and otherwise the key of the op.
 pub(crate) fn key_of((of_op, of_step): &Place) -> Option<Key> {
     match of_step {
         Some(Value::String(name)) => Some(Key::new(name.as_str())),
@@ -55,8 +55,8 @@ pub(crate) fn changes<O: Operation>(attempt: &Attempt<O, O::Ret>) -> Vec<(Place,
     }
 }
 
-/// The combined results of a place's last read, the reads concurrent with it, and each node's last final
-/// read.
+/// The last observed state of a [`Place`]. It merges the results of the last read, the reads concurrent with
+/// that read, and each node's last [final read](super::final_reads).
 #[derive(Default)]
 pub(super) struct LastRead {
     /// The line on which the last read was invoked.
@@ -88,8 +88,8 @@ impl LastRead {
     }
 }
 
-/// The last successful read of each place that was read as a whole. The final reads begin after the line
-/// `final_start`.
+/// Returns the last observed state of each [`Place`], ignoring partial reads. Reads invoked after line
+/// `final_start` count as final reads.
 pub(super) fn last_reads<O: Operation>(
     history: &History<O, O::Ret>,
     final_start: Option<u64>,
@@ -124,7 +124,8 @@ pub(super) fn last_reads<O: Operation>(
     reads
 }
 
-/// The places that an op reads as a whole. A log is read as a whole from offset 0.
+/// Returns the places whose entire contents an op reads. A read of a log counts only if it starts at
+/// offset 0.
 pub(crate) fn places_read<O: Operation>(attempt: &Attempt<O, O::Ret>) -> Vec<Place> {
     let Asked { f, value } = attempt.op.ask();
     match f.as_str() {

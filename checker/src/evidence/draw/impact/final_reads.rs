@@ -23,8 +23,8 @@ use crate::evidence::proof::{CALLS, INTERRUPTED, INVARIANTS, ROLES};
 /// The nemesis line with which a run records whether the healed cluster has recovered.
 const AWAIT_HEALTH: &str = "await-health";
 
-/// If a history doesn't name its nodes, each final read may come from another one. So the last ones all
-/// count, up to this many for each key.
+/// The number of final reads to consider per key if the history doesn't name its nodes. The last read alone
+/// isn't enough, because each read may have gone to a different node.
 pub(crate) const MAX_UNNAMED_FINAL_READS: usize = 64;
 
 /// The line after which every read is a final read. `None` if the history has no such phase.

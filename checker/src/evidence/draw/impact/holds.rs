@@ -15,14 +15,14 @@ pub(crate) struct Hold {
     /// The line that invokes the `acquire`.
     pub(crate) asked: u64,
     pub(crate) from: Moment,
-    /// `None` if it lasts to the end of the history.
+    /// The end of the hold, or `None` if the lock is still held at the end of the history.
     pub(crate) to: Option<Moment>,
     /// The index of another hold of the same lock that was still active when this hold began.
     pub(crate) overlaps: Option<usize>,
 }
 
 impl Hold {
-    /// The line at which it ends.
+    /// Returns the index of the line at which the hold ends, or `u64::MAX` if it never ends.
     pub(crate) fn end(&self) -> u64 {
         self.to.map_or(u64::MAX, |to| to.index)
     }
@@ -33,7 +33,8 @@ impl Hold {
 pub(crate) struct Holds(pub(crate) Vec<Hold>);
 
 impl Holds {
-    /// Collects the holds. Returns none for other data types, or if clients release a mutex for each other.
+    /// Collects the holds. The result is empty if this is not a lock history, or if one client releases
+    /// another client's mutex.
     pub(crate) fn of<O: Operation>(history: &History<O, O::Ret>) -> Holds {
         let mut holds: Vec<Hold> = Vec::new();
         // The holds of each process that have not ended. A process runs one op at a time.

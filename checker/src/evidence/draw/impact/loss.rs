@@ -42,7 +42,8 @@ pub(crate) struct Loss {
     pub(crate) lacks_final_reads: bool,
 }
 
-/// An acknowledged write, and a final read that misses it. Both are given by the lines that invoke them.
+/// An acknowledged write and a final read that misses it. `write` and `read` are the indexes of their
+/// invocation lines.
 pub(crate) struct LostWrite {
     pub(crate) place: Place,
     pub(crate) write: u64,
@@ -50,7 +51,7 @@ pub(crate) struct LostWrite {
     pub(crate) read: u64,
 }
 
-/// Returns one lost write for each key of an invalid history that has any.
+/// Returns one example of a lost write for each key that lost writes. Assumes that the history is invalid.
 pub(crate) fn lost_writes<O: Operation>(history: &History<O, O::Ret>, initial: &Value) -> Vec<LostWrite> {
     Loss::count(history, true, initial).1
 }
@@ -85,8 +86,8 @@ impl Loss {
         Loss::count(history, is_invalid, &Value::Null).0
     }
 
-    /// Counts the writes of keys that began as `initial`. Also returns one lost write for each key that has
-    /// any.
+    /// Counts the writes by outcome, given that every key starts with the value `initial`. Also returns one
+    /// example of a lost write for each key that lost writes.
     fn count<O: Operation>(
         history: &History<O, O::Ret>,
         is_invalid: bool,
@@ -122,9 +123,10 @@ impl Loss {
             }
         }
         loss.moments.sort_unstable();
-        (loss.lost, loss.keys) = (loss.moments.len(), lossy.len());
+        loss.lost = loss.moments.len();
+        loss.keys = lossy.len();
 
-        // Counters are judged by their sums.
+        // A read of a counter doesn't show individual adds, so compare its sum with the expected sum.
         for (place, counter) in &end.counters {
             let read = &end.reads[place];
             let missing = counter.fewest_missing(read);
@@ -184,7 +186,7 @@ struct End {
     all_streams: Place,
     is_invalid: bool,
     initial: Value,
-    /// The streams in which clients have hidden events.
+    /// The streams whose events may have been hidden by a `delete` or `set-metadata` op.
     hidden: FxHashSet<Place>,
     /// For each register, the last line at which the value of its last read may have been written.
     written_until: FxHashMap<Place, u64>,
@@ -219,7 +221,7 @@ impl End {
         end
     }
 
-    /// Notes a change that took effect, or may have if it was not acknowledged.
+    /// Records a change that took effect or, if `acknowledged` is `None`, may have taken effect.
     fn note(&mut self, place: Place, change: &Change, invoked: u64, acknowledged: Option<u64>) {
         match (change, self.reads.get(&place)) {
             (Change::Hide, _) => {
@@ -244,7 +246,8 @@ impl End {
         reads.max_by_key(|read| read.began)
     }
 
-    /// The fate of a change whose op was invoked and acknowledged at these lines.
+    /// Decides whether a change was kept or lost. `invoked` and `acknowledged` are the line indexes of its
+    /// op.
     fn fate(&self, place: &Place, change: &Change, invoked: u64, acknowledged: u64) -> Fate {
         let Some(read) = self.last_read(place) else { return Fate::Unchecked };
         let is_missing = match change {

@@ -14,9 +14,10 @@ use crate::shared_sort::SharedSort as _;
 pub(crate) struct Outage {
     pub(crate) from: u64,
     pub(crate) to: u64,
-    /// Whether a successful write ended it. If not, it lasted until clients stopped trying.
+    /// True if a successful write ended the outage. Otherwise, the outage lasted until clients stopped
+    /// trying.
     pub(crate) is_over: bool,
-    /// How many reads succeeded meanwhile.
+    /// The number of reads that succeeded during the outage.
     pub(crate) reads: usize,
 }
 
@@ -33,11 +34,14 @@ impl Outage {
         // previous success.
         let mut gaps = Vec::new();
         let last = writes.last()?;
-        let (mut to, mut is_over, mut first_try) = (last.ended, last.is_success, last.began);
+        let mut to = last.ended;
+        let mut is_over = last.is_success;
+        let mut first_try = last.began;
         for write in writes.iter().rev().skip(1) {
             if write.is_success {
                 gaps.push(Outage { from: write.ended.max(first_try), to, is_over, reads: 0 });
-                (to, is_over) = (write.ended, true);
+                to = write.ended;
+                is_over = true;
             }
             first_try = first_try.min(write.began);
         }

@@ -99,12 +99,15 @@ const OUT: usize = 1;
 
 /// The state of the search.
 pub(super) struct Choice<'a> {
-    /// The transfer classes. Ties between classes go to the earlier one.
+    /// The classes of identical transfers. If two classes get equally close to the targets, the earlier one
+    /// is tried first.
     classes: &'a [Class],
     /// How many transfers of each class can still be chosen.
     left: Vec<u32>,
-    /// The remaining target of each account. `passing` lists the account's classes, and `supply` sums its
-    /// remaining transfers, both by direction.
+    /// The net gain that each account still needs.
+    ///
+    /// The next two fields are indexed by account and then by `IN` or `OUT`. `passing` lists the classes of
+    /// the account's transfers, and `supply` sums the transfers that can still be chosen.
     wanted: Vec<Wanted>,
     passing: Vec<[Vec<usize>; 2]>,
     supply: Vec<[i128; 2]>,
@@ -160,7 +163,8 @@ impl<'a> Choice<'a> {
                 ControlFlow::Continue(())
             });
         };
-        // A transfer settles two accounts at most.
+        // Backtrack if the account can't reach its target, or if a solution would need more than `size`
+        // transfers. One transfer can bring at most two accounts to their targets.
         if self.spare(account) < 0 || self.chosen.len() + unsettled.count().div_ceil(2) > size {
             return Ok(ControlFlow::Continue(()));
         }
@@ -195,12 +199,14 @@ impl<'a> Choice<'a> {
         if self.wanted[account].least > 0 { IN } else { OUT }
     }
 
-    /// Returns an account's slack: the amount by which its remaining transfers exceed its gap.
+    /// Returns an account's slack: the total of its unused transfers in the needed direction, minus its
+    /// distance from its target. A negative slack means that the target is unreachable.
     fn spare(&self, account: usize) -> i128 {
         self.supply[account][self.direction(account)] - self.wanted[account].gap()
     }
 
-    /// Returns the change in the two accounts' gaps after a transfer of this class. Negative means closer.
+    /// Returns how much a transfer of this class would change its two accounts' total distance from their
+    /// targets. A negative result means that they get closer.
     fn widening(&self, class: usize) -> i128 {
         let Class { from, to, amount } = self.classes[class];
         let (from, to) = (self.wanted[from], self.wanted[to]);

@@ -27,7 +27,8 @@ use crate::evidence::explain::Refuted;
 use crate::interface::Budget;
 use crate::span::Span;
 
-/// With fewer unanswered transfers, the general search is fast enough.
+/// The minimum number of unanswered transfers for which this module's searches run. With fewer, the general
+/// search is fast enough.
 const MANY: usize = 10;
 
 /// The number of steps that each search may take without progress, per round. Repeating a limit is useful
@@ -37,7 +38,7 @@ const EFFORTS: [u64; 9] =
 
 /// Runs both searches with half of the remaining budget. Declines if few transfers are unanswered, or if
 /// neither search succeeds.
-#[expect(clippy::trivially_copy_pass_by_ref, reason = "a search is given a model, however small")]
+#[expect(clippy::trivially_copy_pass_by_ref, reason = "all specialized searches have this signature")]
 pub(super) fn decide(bank: &Bank, initial: &Balances, spans: &[Span<'_, Op>], meter: &Meter) -> Ruling {
     if !has_many_unanswered(spans) {
         return Ruling::Declined;

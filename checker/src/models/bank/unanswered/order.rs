@@ -35,14 +35,19 @@ pub(super) enum Searched {
     Stuck(u64),
 }
 
-/// The priority penalty per repair level, measured in placed ops.
+/// The amount by which a node's priority drops for each level of repair (see [`LEVELS`]). Placing one op
+/// raises the priority by 1.
 const PENALTY: usize = 6;
-/// The searches to try in order at each repair level. `(latest, size)` chooses up to `size` of the `latest`
-/// most recent unanswered transfers. A transfer that takes effect usually does so soon after its invocation.
+/// The subset searches to try at each repair level, from cheap to expensive. A *repair* inserts unanswered
+/// transfers to make an op's result possible.
+///
+/// `(latest, size)` chooses up to `size` of the `latest` most recent unanswered transfers. Recent transfers
+/// are tried first, because a transfer that takes effect usually does so soon after its invocation.
 const LEVELS: [&[(usize, usize)]; 4] =
     [&[(ALL, 1)], &[(ALL, 2)], &[(12, ALL), (ALL, 3)], &[(24, 6), (ALL, ALL)]];
 const ALL: usize = usize::MAX;
-/// The number of alternative repairs to try for a transfer's result. Only a later read shows which is right.
+/// The number of different sets of unanswered transfers to try in order to explain a transfer's result. Only
+/// a later read shows which set is right.
 const ALTERNATIVES: usize = 32;
 /// The approximate size of a node in bytes, excluding its balances.
 const NODE_BYTES: usize = 400;
@@ -62,14 +67,16 @@ struct Node {
     place: Place,
     /// The number of unanswered transfers used from each class.
     used: Rc<Vec<u32>>,
-    /// The sum of the repair levels since the penalty was last reset.
+    /// The penalty for inserting unanswered transfers: the sum of the repair levels (see [`LEVELS`]) since
+    /// this path last got further than all others.
     debt: usize,
     /// The node that this node extends with the ops in `added`.
     parent: Option<usize>,
     added: SmallVec<[u32; 2]>,
 }
 
-/// A queue entry: `(priority, node, repair level)`. Level 0 places ops without a repair.
+/// An entry in the priority queue: `(priority, node index, repair level)`. Level 0 places an op without
+/// inserting unanswered transfers. For the higher levels, see [`LEVELS`].
 type Task = (i64, usize, usize);
 
 struct Search<'s, 'a> {
@@ -107,7 +114,9 @@ pub(super) fn search(
     lost.sort_unstable();
     let answered = (0..spans.len()).filter(|op| !spans[*op].is_open()).map(small).collect();
     let (nodes, seen, tasks) = Default::default();
-    let (best, steps, memory) = ((0, 0), Steps::new(meter), Reserved::none(meter));
+    let best = (0, 0);
+    let steps = Steps::new(meter);
+    let memory = Reserved::none(meter);
     let search = Search {
         bank,
         spans,
@@ -126,7 +135,8 @@ pub(super) fn search(
     search.run(initial)
 }
 
-/// The unanswered transfers by class, in the order of preference.
+/// Groups the unanswered transfers into classes of identical transfers, and returns the classes and the ops
+/// of each. Round 0 puts the newest classes first, and later rounds shuffle them.
 fn classes(
     bank: Bank,
     initial: &Balances,
@@ -230,7 +240,8 @@ impl<'a> Search<'_, 'a> {
         self.tasks.push((priority, number, level));
     }
 
-    /// Expands a node with each ready op, using repairs of this level.
+    /// Expands a node. Level 0 places each ready op whose result matches the balances. Higher levels insert
+    /// unanswered transfers before each ready op whose result doesn't match.
     fn work(&mut self, number: usize, level: usize) -> Result<(), Stop> {
         let place = &self.nodes[number].place;
         let (mut fitting, unfit): (Vec<u32>, Vec<u32>) =
@@ -247,7 +258,8 @@ impl<'a> Search<'_, 'a> {
             {
                 return self.extend(number, op, &[], 0);
             }
-            // Ties go to the newest node, so add the op that completes first as the last node.
+            // Try the op that completes first before the others. The queue breaks ties in favor of the newest
+            // node, so that op's node must be added last.
             fitting.sort_by_key(|op| Reverse(self.span(*op).end()));
             for op in fitting {
                 self.extend(number, op, &[], 0)?;
@@ -269,7 +281,9 @@ impl<'a> Search<'_, 'a> {
     /// possible.
     fn extend(&mut self, number: usize, op: u32, repair: &[usize], level: usize) -> Result<(), Stop> {
         let Node { place, used, debt, .. } = &self.nodes[number];
-        let (mut place, mut used, debt) = (place.clone(), Rc::clone(used), debt + level);
+        let mut place = place.clone();
+        let mut used = Rc::clone(used);
+        let debt = debt + level;
         let mut added: SmallVec<[u32; 2]> = SmallVec::new();
         for &class in repair {
             let count = &mut Rc::make_mut(&mut used)[class];
@@ -296,7 +310,7 @@ impl<'a> Search<'_, 'a> {
             let effort = self.effort / if (latest, size) == (ALL, ALL) { 2 } else { 16 };
             let choice = Choice::new(&self.classes, self.available(node, latest), goal.wanted.clone());
             choice.search(size, effort, &mut self.steps, &mut |chosen| {
-                // Smaller repairs were tried at lower levels.
+                // Skip sets of fewer than `level` transfers, which were tried at lower levels.
                 if chosen.len() >= level {
                     repairs.extend(goal.in_order(&self.classes, chosen));
                 }
@@ -323,7 +337,8 @@ impl<'a> Search<'_, 'a> {
     }
 }
 
-/// The balance changes that a repair must produce, and the funds that it can use.
+/// The balance changes that inserted unanswered transfers (a *repair*) must produce, and the funds that they
+/// can use.
 struct Goal {
     wanted: Vec<Wanted>,
     funds: Funds,
@@ -385,8 +400,9 @@ impl Goal {
         Some(wanted)
     }
 
-    /// Returns the targets for an unknown bank's first read. The opening balances that the read implies must
-    /// be consistent with the successful and rejected transfers so far.
+    /// Returns the range of net gains that unanswered transfers may give each account before the first read,
+    /// if the opening balances are unknown. The opening balances that the read then implies must be
+    /// consistent with the successful and rejected transfers so far.
     fn before_first_read(gains: &[Gain], shown: &[i128]) -> Vec<Wanted> {
         let wanted = |(account, shown): (usize, &i128)| {
             let Gain { now, least, below } = gains.get(account).copied().unwrap_or_default();
@@ -413,7 +429,8 @@ impl Goal {
                 funds[to] -= amount;
             }
         }
-        let (mut rest, mut order) = (chosen.to_vec(), Vec::new());
+        let mut rest = chosen.to_vec();
+        let mut order = Vec::new();
         while !rest.is_empty() {
             // Prefer a payer that can afford all of its transfers, which is always safe. Then prefer a
             // recipient that needs the money for its own transfers.

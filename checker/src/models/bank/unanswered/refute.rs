@@ -20,7 +20,8 @@ const MIN_EFFORT: u64 = 1000;
 /// to be conclusive.
 const LAST_READS: usize = 4;
 
-/// Tests the reads that complete at or after `line`. The n-th such read gets `effort / n` steps.
+/// Looks for a read with unreachable balances, among the reads that complete at or after `line`. The search
+/// for the n-th of these reads may take `effort / n` steps.
 pub(super) fn first_after(
     line: u64,
     initial: &Balances,
@@ -41,8 +42,9 @@ pub(super) fn first_after(
     Ok(None)
 }
 
-/// Compares a read with the preceding reads and with the first known balances. The latter comparison catches
-/// histories that would need the same transfer to take effect twice.
+/// Returns a contradiction if no subset of the transfers leads to the balances of read `op`, starting from a
+/// recent read or from the first known balances. Starting from the first balances catches histories that
+/// would need the same transfer to take effect twice.
 pub(super) fn read(
     op: usize,
     initial: &Balances,

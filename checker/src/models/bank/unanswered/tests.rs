@@ -46,7 +46,8 @@ impl Shape {
     fn play(self, rng: &mut ChaCha8Rng) -> History<Op, Ret> {
         let mut balances = vec![i64::from(self.opening); self.accounts.into()];
         let mut text = String::new();
-        // The process of each client, its transfer or read, and its last line once the op has taken effect.
+        // Each client's in-flight op, as `(process, transfer, completion line)`. The transfer is `None` for a
+        // read, and the completion line is `None` until the op has been executed.
         let mut clients = vec![None; self.clients];
         let (mut begun, mut delayed) = (0, Vec::new());
         while begun < self.ops || clients.iter().any(Option::is_some) {
@@ -167,7 +168,7 @@ fn searches_agree_with_brute_force() {
     assert!(valid > 2000 && invalid > 1000 && declined < 600, "{valid}, {invalid}, {declined}");
 }
 
-/// A budget that is the same on every machine.
+/// Returns a budget that limits steps instead of time, so that verdicts are the same on every machine.
 fn steps() -> Budget {
     Budget { time: Duration::MAX, steps: 20_000_000, ..Budget::default() }
 }

@@ -10,7 +10,7 @@
 //! goes back further with a wider beam.
 //!
 //! The search is incomplete, so it never reports a contradiction. If it gives up, the general search decides.
-//! Like every order, its result is verified.
+//! The caller verifies any linearization that it finds.
 
 mod ops;
 mod steps;
@@ -27,20 +27,20 @@ use crate::engine::meter::{Meter, Reserved, STRIDE, Stop};
 use crate::engine::rules::Ruling;
 use crate::span::Span;
 
-/// How hard the search tries.
+/// The parameters of one beam search.
 #[derive(Clone, Copy)]
 struct Effort {
-    /// The number of reads to go back.
+    /// The number of reads to backtrack before searching forward again.
     back: usize,
-    /// The number of steps to keep for each read.
+    /// The beam width: the number of candidate states to keep after each read.
     width: usize,
-    /// The number of subsets to try when extending a step by one read.
+    /// The number of subsets of adds to try when extending a candidate by one read.
     subsets: usize,
 }
 
 const GREEDY: Effort = Effort { back: 0, width: 1, subsets: 1 };
 
-/// The efforts to try in turn when the search is stuck.
+/// The beam searches to try, in order, when the greedy search is stuck.
 const REPAIRS: [Effort; 7] = [
     Effort { back: 4, width: 8, subsets: 4 },
     Effort { back: 12, width: 32, subsets: 6 },
@@ -55,7 +55,7 @@ const REPAIRS: [Effort; 7] = [
 const BYTES: usize = 96;
 
 /// Searches for a linearization, using at most half of the remaining budget.
-#[expect(clippy::trivially_copy_pass_by_ref, reason = "a search is given a model and a state, however small")]
+#[expect(clippy::trivially_copy_pass_by_ref, reason = "all specialized searches have this signature")]
 pub(super) fn decide(_: &Counter, initial: &i64, spans: &[Span<'_, Op>], meter: &Meter) -> Ruling {
     let order = meter.lend(2).and_then(|lent| find_order(*initial, spans, lent.meter()));
     order.ok().flatten().map_or(Ruling::Declined, Ruling::Order)
@@ -64,7 +64,8 @@ pub(super) fn decide(_: &Counter, initial: &i64, spans: &[Span<'_, Op>], meter: 
 fn find_order(initial: i64, spans: &[Span<'_, Op>], meter: &Meter) -> Result<Option<Vec<u32>>, Stop> {
     let mut reserved = Reserved::new(meter, spans.len(), BYTES)?;
     let Some(ops) = Ops::new(initial, spans) else { return Ok(None) };
-    // Each step that uses a timed-out add has its own count for every class.
+    // Charge for `Applied::timeouts`, an array with one count per distinct delta. Every step that uses a
+    // timed-out add makes its own copy.
     let timeouts: usize = ops.timeouts.iter().map(|class| class.ops.len()).sum();
     reserved.charge(timeouts.min(ops.reads.len()) * ops.timeouts.len() * size_of::<u32>())?;
 
@@ -93,11 +94,13 @@ struct Search<'a> {
 }
 
 impl Search<'_> {
-    /// Explains at least one more read. Returns false if no effort is enough.
+    /// Extends the linearization by at least one read. Returns false if the greedy step and all beam searches
+    /// fail.
     fn advance(&mut self) -> Result<bool, Stop> {
         let used_before = self.timeouts_used();
         if self.extend(GREEDY)? {
-            // A timed-out add can be used only once, so check whether other choices would have saved it.
+            // If the greedy step used a timed-out add, run a small beam search that may avoid it. Each
+            // timed-out add can be used only once, and a later read may need it.
             if self.timeouts_used() > used_before {
                 self.extend(REPAIRS[0])?;
             }
@@ -115,8 +118,8 @@ impl Search<'_> {
         self.path.last().map_or(0, Step::timeouts_used)
     }
 
-    /// Repeats the end of the path as a beam search. If that explains more reads, it replaces the end of the
-    /// path.
+    /// Backtracks by `effort.back` reads, and runs a beam search from there. If the search gets past more
+    /// reads than the current path, replaces the end of the path and returns true.
     fn extend(&mut self, effort: Effort) -> Result<bool, Stop> {
         let explained = self.path.len() - 1;
         let start = explained.saturating_sub(effort.back);
@@ -143,7 +146,8 @@ impl Search<'_> {
         Ok(true)
     }
 
-    /// The cheapest steps that explain one more read, with the cheapest first.
+    /// Extends each candidate in `beam` by one read, and returns the `effort.width` cheapest distinct
+    /// results, cheapest first.
     fn next_beam(&mut self, beam: &[Rc<Trail>], effort: Effort) -> Result<Vec<Rc<Trail>>, Stop> {
         let mut candidates = Vec::new();
         for previous in beam {

@@ -31,7 +31,7 @@ pub(super) struct Entry {
     pub value: i64,
 }
 
-/// The timed-out adds of one number, in the order of their invocations.
+/// The timed-out adds that have the same delta, in invocation order.
 pub(super) struct Class {
     pub delta: i64,
     pub ops: Vec<Entry>,
@@ -72,7 +72,8 @@ impl Ops {
 /// Acknowledged ops in the order in which they ended.
 pub(super) struct ByEnd {
     entries: Vec<Entry>,
-    /// For each position, the next position whose op began earlier. This skips the ops that began even later.
+    /// For each position, the next position whose op was invoked earlier than this position's op.
+    /// `begun_before` uses it to skip ops that were invoked too late.
     next_earlier: Vec<usize>,
 }
 

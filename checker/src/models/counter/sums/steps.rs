@@ -1,8 +1,8 @@
-//! The steps of the search. A step applies some adds, and then one read.
+//! The steps of the counter's linearization search. A step applies some adds, and then one read.
 //!
-//! An op may be applied if it began before the end of every op that is still waiting. So a step first chooses
-//! how many adds to apply in the order in which they ended, and then a subset of the adds that are in flight
-//! at that point or have timed out.
+//! An op may be applied only if it was invoked before every unapplied op completed. So a step first applies
+//! some number of adds in completion order. It then chooses a subset of the adds that are in flight at that
+//! point or have timed out.
 
 use std::rc::Rc;
 
@@ -11,10 +11,12 @@ use smallvec::SmallVec;
 use super::ops::{ByEnd, Ops};
 use super::subsets::{Group, Subset, subsets};
 
-/// The limits on timed-out adds in one step. The search tries them in turn.
+/// The limits on the number of timed-out adds that one step may apply. The search tries the lowest limit
+/// first.
 const TIMEOUT_LIMITS: [u32; 5] = [0, 1, 2, 4, u32::MAX];
 
-/// A search that wants this many subsets tries all limits, even if a lower one has steps.
+/// If a search asks for at least this many subsets of adds, it tries all [`TIMEOUT_LIMITS`], even after a
+/// lower limit has produced results.
 const THOROUGH: usize = 8;
 
 /// A set of positions in a [`ByEnd`].
@@ -31,7 +33,7 @@ impl Positions {
         position < self.first_missing || self.later.binary_search(&position).is_ok()
     }
 
-    /// Inserts all positions before `end`, and these later ones.
+    /// Returns a copy of the set that also contains all positions before `end`, and the positions in `more`.
     fn with(&self, end: usize, more: impl Iterator<Item = usize>) -> Positions {
         let mut first_missing = end.max(self.first_missing);
         let mut later: SmallVec<[usize; 2]> = self.later.iter().copied().chain(more).collect();
@@ -43,13 +45,14 @@ impl Positions {
         Positions { first_missing, later }
     }
 
-    /// The positions that are not in an `earlier` subset.
+    /// Returns the positions in this set that are not in `earlier`, which must be a subset of it.
     fn since(&self, earlier: &Positions) -> impl Iterator<Item = usize> {
         let all = (earlier.first_missing..self.first_missing).chain(self.later.iter().copied());
         all.filter(|&position| !earlier.contains(position))
     }
 
-    /// For how many lines after `now` these ops could still have waited, in total.
+    /// Measures how early the ops in this set were applied: sums the distance, in history lines, from `now`
+    /// to each completion that comes after `now`.
     fn lines_early(&self, ops: &ByEnd, now: u64) -> u64 {
         let latest_first = self.later.iter().rev().copied().chain((0..self.first_missing).rev());
         latest_first.map_while(|position| ops.end(position).checked_sub(now)).sum()
@@ -61,7 +64,7 @@ impl Positions {
 pub(super) struct Applied {
     adds: Positions,
     reads: Positions,
-    /// The number of timed-out adds of each class.
+    /// The number of timed-out adds applied so far, for each entry of `Ops::timeouts`.
     timeouts: Rc<[u32]>,
 }
 
@@ -76,9 +79,11 @@ pub(super) struct Step {
 /// A point in the history at which a read may take effect.
 struct Point {
     read: usize,
-    /// The position of the first add that is still waiting. All earlier adds take effect before the read.
+    /// The position of the first unapplied add, in completion order. All earlier adds take effect before the
+    /// read.
     first_waiting: usize,
-    /// The difference between the read's sum and the sum after those adds.
+    /// The read's result minus the sum after the adds before `first_waiting`. In-flight and timed-out adds
+    /// must make up this difference.
     missing: i64,
 }
 
@@ -97,14 +102,17 @@ impl Step {
         self.timeouts_used
     }
 
-    /// Estimates how many choices this step has used up, compared with other steps after equally many reads.
+    /// Returns the key for ranking steps that have applied equally many reads: the number of timed-out adds
+    /// used, and then how early the acknowledged adds were applied. A lower cost leaves more choices for
+    /// later reads.
     pub(super) fn cost(&self, ops: &Ops) -> (u32, u64) {
         let Applied { adds, reads, .. } = &self.applied;
         let now = ops.reads[reads.first_missing + reads.later.len() - 1].from;
         (self.timeouts_used, adds.lines_early(&ops.adds, now))
     }
 
-    /// The steps that explain one more read. For each read, about `count` subsets of adds are tried.
+    /// Returns the steps that can follow this step, each of which applies one more read. Tries about `count`
+    /// subsets of adds per read.
     pub(super) fn successors(&self, ops: &Ops, count: usize) -> Vec<Step> {
         let reads = self.next_reads(ops);
         let points: Vec<Vec<Point>> = reads.into_iter().map(|read| self.points(ops, read)).collect();
@@ -120,7 +128,9 @@ impl Step {
                     }
                 }
             }
-            // The cheapest steps may be dead ends, so a beam also gets steps with the next limit.
+            // A greedy search (`count == 1`) stops at the first limit that yields a step. Those steps may be
+            // dead ends, so a beam search tries one more limit, or all limits if `count` is at least
+            // `THOROUGH`.
             if (had_steps && count < THOROUGH) || ops.timeouts.is_empty() || (count == 1 && !steps.is_empty())
             {
                 break;
@@ -140,20 +150,22 @@ impl Step {
         let begun = ops.reads.begun_before(done.first_missing, self.deadline(ops));
         let waiting = begun.filter(|&read| !done.contains(read));
         if ops.direction == 0 {
-            // If a read fits without any add, applying it now leaves all choices for the others.
+            // If a read matches the current sum and no add must precede it, try only that read. It uses no
+            // adds, so it can't rule out any other read.
             let waiting: Vec<usize> = waiting.collect();
             let next_add_ends = ops.adds.end(self.applied.adds.first_missing);
             let fits =
                 |&&read: &&usize| ops.reads[read].value == self.sum && ops.reads[read].from < next_add_ends;
             return waiting.iter().find(fits).map_or_else(|| waiting.clone(), |&read| vec![read]);
         }
-        // If the sum moves in only one direction, the results of the reads tell their order.
+        // The sum is monotonic, so the reads must take effect in the order of their results.
         Vec::from_iter(
             waiting.min_by_key(|&read| (ops.reads[read].value * ops.direction, ops.reads[read].from)),
         )
     }
 
-    /// The points at which a read may take effect, with those that come closest to its sum first.
+    /// Returns the points in the sequence of acknowledged adds at which `read` may take effect. Points whose
+    /// sum is closest to the read's result come first.
     fn points(&self, ops: &Ops, read: usize) -> Vec<Point> {
         let deadline = self.deadline(ops);
         let mut missing = ops.reads[read].value - self.sum;
@@ -175,13 +187,14 @@ impl Step {
         points
     }
 
-    /// At most `count` steps in which a read takes effect at this point, after at most `limit` timed-out
-    /// adds.
+    /// Returns up to `count` steps that apply the read at `point`. Each step reaches the read's sum with
+    /// in-flight adds and at most `limit` timed-out adds.
     fn steps_at(&self, ops: &Ops, point: &Point, limit: u32, count: usize) -> Vec<Step> {
         let line = ops.adds.end(point.first_waiting).min(self.deadline(ops));
         let begun = ops.adds.begun_before(point.first_waiting, line);
         let mut in_flight: Vec<usize> = begun.filter(|&add| !self.applied.adds.contains(add)).collect();
-        // The subsets with the first waiting add belong to the next point, if there is one.
+        // Exclude the add `first_waiting` if the read can also take effect after that add completes. The next
+        // `Point` covers that case, so including the add here would duplicate steps.
         if line < self.deadline(ops) {
             in_flight.retain(|&add| add != point.first_waiting);
         }
@@ -199,8 +212,8 @@ impl Step {
         found.iter().map(|subset| self.after(ops, point, &in_flight, subset)).collect()
     }
 
-    /// Applies a subset and the read. The groups of the subset are the adds `in_flight`, and then the
-    /// classes.
+    /// Returns the step that applies the adds in `subset` and then the read at `point`. A group index in
+    /// `subset` refers to `in_flight` or, past its end, to `ops.timeouts`.
     fn after(&self, ops: &Ops, point: &Point, in_flight: &[usize], subset: &Subset) -> Step {
         let adds = subset.iter().filter_map(|&(group, _)| in_flight.get(group).copied());
         let mut applied = Applied {
@@ -219,7 +232,7 @@ impl Step {
     }
 }
 
-/// The order of the spans along a path that explains all reads.
+/// Converts a path that has applied all reads to a linearization, as indexes into the spans.
 pub(super) fn order(ops: &Ops, path: &[Step]) -> Vec<u32> {
     // Spans are numbered by their invocations, so sorting the adds between two reads respects real time.
     let mut order = Vec::new();

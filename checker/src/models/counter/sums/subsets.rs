@@ -11,7 +11,7 @@ const TRIES_PER_SUBSET: usize = 200;
 /// The greatest number of groups in a subset. This bounds the recursion.
 const MAX_GROUPS: usize = 256;
 
-/// Adds of the same number.
+/// A group of `size` interchangeable adds with the same delta.
 #[derive(Clone, Copy)]
 pub(super) struct Group {
     pub delta: i64,
@@ -36,7 +36,8 @@ pub(super) fn subsets(groups: &[Group], sum: i64, max_timeouts: u32, count: usiz
     search.found
 }
 
-/// The sums that some groups can make in one direction, as absolute values.
+/// Bounds on how far a set of adds can move the sum in one direction, as absolute values. The search uses
+/// them for pruning.
 #[derive(Clone, Copy, Default)]
 struct Reach {
     in_flight: u64,
@@ -50,7 +51,7 @@ impl Reach {
     }
 }
 
-/// For each group, the reach of that group and all later ones: first downward, then upward.
+/// Returns, for each index, how far `groups[index..]` can move the sum, as `[downward, upward]`.
 fn reach(groups: &[Group]) -> Vec<[Reach; 2]> {
     let mut all = vec![[Reach::default(); 2]; groups.len()];
     let mut both = [Reach::default(); 2];
@@ -106,7 +107,8 @@ impl Search<'_> {
         let Group { delta, size, has_timed_out } = self.groups[index];
         let available = if has_timed_out { size.min(timeouts) } else { size };
         let fitting = u32::try_from((missing / delta).max(0)).map_or(available, |count| count.min(available));
-        // More adds than that overshoot, and later groups have to make up for it.
+        // Taking more than `fitting` adds overshoots the target. Try that only as far as later groups with
+        // the opposite sign can compensate.
         let back = self.reach.get(index + 1).map(|reach| reach[usize::from(delta < 0)]).unwrap_or_default();
         let can_return = |&count: &u32| {
             (missing - delta * i64::from(count)).unsigned_abs() <= back.with_timeouts(timeouts)
@@ -123,8 +125,8 @@ impl Search<'_> {
         }
     }
 
-    /// True if an earlier add in flight has the same number and was not chosen. Choosing that add is always
-    /// better.
+    /// True if an earlier in-flight add has the same delta as group `index` and was not chosen. The earlier
+    /// add must take effect sooner, so it is always the better choice.
     fn has_unused_twin(&self, index: usize) -> bool {
         let mut in_flight =
             self.groups[..index].iter().enumerate().take_while(|(_, group)| !group.has_timed_out);

@@ -98,7 +98,7 @@ fn counter_loses_the_fewest_adds_that_explain_its_sum() {
     };
     assert_eq!(after("fail", 9), [3, 3, 0, 0]);
     assert_eq!(after("fail", 2), [3, 0, 0, 2]);
-    assert_eq!(after("info", 9), [3, 0, 0, 0], "the unanswered add may stand in for a lost one");
+    assert_eq!(after("info", 9), [3, 0, 0, 0], "the unanswered add may mask a lost add");
 }
 
 #[test]
