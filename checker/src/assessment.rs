@@ -21,7 +21,8 @@ pub struct Assessment {
     pub remarks: Vec<String>,
     /// A limitation that weakens the verdict.
     pub caveat: Option<Caveat>,
-    /// Counts of the surviving and lost writes, if only this checker can determine them.
+    /// Counts of the surviving and lost writes. Set by checkers whose workload needs its own way of counting
+    /// them.
     pub fates: Option<Fates>,
     /// Statistics for the whole history, if the checker received only some of its keys.
     pub totals: Option<Box<Totals>>,
@@ -29,20 +30,23 @@ pub struct Assessment {
     pub isolation_anomaly: Option<IsolationAnomaly>,
     /// The weaker properties that hold although the verdict is *unknown*. The `remarks` describe them too.
     pub verified: Vec<Property>,
-    /// The names of the clients and nodes. Checkers leave the default, and a run fills them in.
+    /// The display names of the clients and nodes. Checkers leave the default, and the test runner sets the
+    /// names afterwards.
     pub names: Names,
-    /// The name and the witness of each violated rule, the most harmful first. Empty if the checker names no
-    /// rules.
+    /// The name and witness of each violated rule, most severe first. Empty unless the checker reports its
+    /// rules separately, through [`Assessment::with_violation`].
     pub(crate) violations: Vec<(String, Witness)>,
-    /// The result of a read before the first write, if the checker knows it. Null stands for an empty key.
+    /// The result of a read before the first write. Null if keys start empty or the checker doesn't specify a
+    /// value.
     pub initial: Value,
-    /// True if the keys are linearizable registers, sets, logs or counters. The diagnosis then knows what the
-    /// ops mean, so it can prove anomalies that no witness shows.
+    /// True if the keys are linearizable registers, sets, logs or counters. The diagnosis understands these
+    /// ops, so it can search the history for anomalies beyond those that the checker reported.
     pub(crate) has_standard_model: bool,
-    /// The last line that was checked. A run doesn't check the part of a history in which the system may lose
-    /// data.
+    /// The index of the last line that was checked, or `u64::MAX` for all lines. A run skips the part of a
+    /// history in which the system is allowed to lose data.
     pub(crate) checked_until: u64,
-    /// The contradictions besides the witness of the verdict, if the checker names no rules.
+    /// Further contradictions besides the verdict's witness, each with its isolation anomaly, if any. Used by
+    /// checkers that don't fill `violations`.
     pub(crate) other_witnesses: Vec<(Witness, Option<IsolationAnomaly>)>,
 }
 
@@ -66,7 +70,8 @@ impl Assessment {
         }
     }
 
-    /// Adds a contradiction that is independent of those so far, and less harmful.
+    /// Adds the witness of a further, independent contradiction. Add witnesses in order of decreasing
+    /// severity.
     pub fn add_witness(&mut self, witness: Witness, anomaly: Option<IsolationAnomaly>) {
         self.other_witnesses.push((witness, anomaly));
     }
@@ -94,7 +99,8 @@ impl Assessment {
 
     /// Combines the verdicts of rules that were checked separately, the most harmful rule first.
     pub(crate) fn from_rules(verdicts: Vec<(&str, Verdict)>) -> Assessment {
-        // The history is only valid up to the earliest violation of any rule.
+        // Find the earliest violation of any rule. Only its witness may claim to be the shortest invalid
+        // prefix.
         let end = |(_, verdict): &(&str, Verdict)| match verdict {
             Verdict::Invalid { witness } => Some(witness.prefix_ends),
             Verdict::Valid { .. } | Verdict::Unknown { .. } => None,
@@ -109,7 +115,7 @@ impl Assessment {
                     assessment = assessment.with_violation(rule, *witness);
                 }
                 Verdict::Unknown { .. } => assessment.verdict = assessment.verdict.and(verdict),
-                // A linearization that satisfies one rule proves nothing about the others.
+                // Drop the linearization, because an order that satisfies one rule may violate the others.
                 Verdict::Valid { .. } => {}
             }
         }
@@ -157,7 +163,11 @@ impl Witness {
         ops.dedup_by_key(|op| op.invoked);
         let answered = ops.iter().filter(|op| op.standing != Standing::Open).filter_map(|op| op.completed);
         let prefix_ends = answered.chain(ops.iter().map(|op| op.invoked)).max().unwrap_or_default();
-        let (shortest, minimal, since, others, states) = (false, true, None, 0, Vec::new());
+        let shortest = false;
+        let minimal = true;
+        let since = None;
+        let others = 0;
+        let states = Vec::new();
         Witness { sentence, key, by, prefix_ends, shortest, ops, minimal, since, others, states }
     }
 }

@@ -3,7 +3,7 @@
 
 use history::{Format, MutexOp, Opening, Operation, Plain, ReadError, Reader, Reading, Txn, Writer};
 
-/// Checks the properties for these bytes, in this format or in the detected one.
+/// Reads `bytes` as a history and panics if a property is violated. Detects the format if `format` is `None`.
 pub(crate) fn check(format: Option<Format>, bytes: &[u8]) {
     match format {
         Some(format) => check_format(format, bytes),
@@ -13,18 +13,19 @@ pub(crate) fn check(format: Option<Format>, bytes: &[u8]) {
 
 fn check_detected(bytes: &[u8]) {
     let opening = Opening::read(bytes, None).expect("bytes in memory can be read");
-    let (format, first_f) = (opening.format(), opening.first_f().map(str::to_owned));
+    let format = opening.format();
+    let first_f = opening.first_f().map(str::to_owned);
     check_untimed(bytes);
     let Some(format) = format else { return };
     let ahead: Vec<_> = opening.into_reader::<Plain>(format).ahead().collect();
     let straight: Vec<_> = Reader::<_, Plain>::of(format, bytes).collect();
-    // Reading ahead loses nothing.
+    // Format detection and read-ahead must yield the same lines as a plain reader.
     assert_eq!(format!("{ahead:?}"), format!("{straight:?}"));
     assert!(first_f.is_none() || !straight.is_empty());
     check_format(format, bytes);
 }
 
-/// In a file without real time, no transaction ends before another one begins.
+/// Checks that all transactions are concurrent if the file has no real-time order.
 fn check_untimed(bytes: &[u8]) {
     let opening = Opening::read(bytes, None).expect("bytes in memory can be read");
     let history = match (opening.untimed(), opening.format()) {
@@ -37,7 +38,8 @@ fn check_untimed(bytes: &[u8]) {
     assert!(attempts.iter().all(|attempt| attempt.completed > last));
 }
 
-/// Reading does not panic, errors have a valid position, and what was read can be written.
+/// Checks that reading does not panic, that errors have valid positions, and that the parsed lines can be
+/// exported.
 fn check_format(format: Format, bytes: &[u8]) {
     for reading in [Reading::Literal, Reading::Knossos] {
         check_positions::<Plain>(format, reading, bytes);
@@ -67,13 +69,13 @@ fn check_positions<O: Operation>(format: Format, reading: Reading, bytes: &[u8])
     }
 }
 
-/// Export as JSON lines and as EDN preserves the number of lines.
+/// Checks that exporting as JSON lines or EDN, then reading the export, preserves the number of lines.
 fn check_exports(format: Format, reading: Reading, bytes: &[u8]) {
     let (mut ours, mut edn) = (Writer::<_, Plain>::new(Vec::new()), Writer::<_, Plain>::edn(Vec::new()));
     let mut lines = 0;
     for line in Reader::<_, Plain>::of(format, bytes).by(reading).map_while(Result::ok) {
-        ours.line(line.clone()).expect("readers keep the rules of writers");
-        edn.line(line).expect("readers keep the rules of writers");
+        ours.line(line.clone()).expect("the writer accepts every line that a reader returns");
+        edn.line(line).expect("the writer accepts every line that a reader returns");
         lines += 1;
     }
     for (format, written) in [(Format::JsonLines, ours.into_inner()), (Format::JepsenEdn, edn.into_inner())] {

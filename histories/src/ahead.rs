@@ -17,7 +17,8 @@ use crate::records::decode_json;
 /// The chunk size in bytes. The lines of a larger chunk would not fit in the CPU cache.
 const PIECE: usize = 64 << 10;
 
-/// The result of parsing a line. `Ok(None)` means that the line is blank.
+/// The result of parsing a line. `Ok(None)` means that the line is blank. An error includes its column, if
+/// known.
 pub(crate) type Parsed = Result<Option<JsonLine>, (Option<u64>, Flaw)>;
 
 /// A buffer of lines that have been read but not yet consumed.
@@ -30,7 +31,8 @@ pub(crate) struct Ahead {
     idle: Vec<Worker>,
     /// The chunk that the caller is consuming.
     current: Piece,
-    /// Chunks kept for reuse, because repeated large allocations slow down the many small ones in between.
+    /// Consumed chunks whose buffers can be reused. Allocating a large buffer for each chunk would slow down
+    /// the parser's many small allocations.
     spare: Vec<Piece>,
     /// The incomplete line that follows the last chunk.
     pub(crate) rest: Vec<u8>,
@@ -55,7 +57,7 @@ impl Ahead {
                 && let Some(piece) = self.read(from)
             {
                 let worker = self.idle.pop().unwrap_or_else(|| Worker::start(parser.cloned()));
-                worker.input.send(piece).expect("an idle worker waits for a piece");
+                worker.input.send(piece).expect("an idle worker waits for a chunk");
                 self.busy.push_back(worker);
             }
             let worker = self.busy.pop_front()?;
@@ -85,7 +87,7 @@ impl Ahead {
 #[derive(Debug)]
 struct Worker {
     input: Sender<Piece>,
-    /// The mutex only keeps readers `Sync`, which is part of their public API.
+    /// Receives the parsed chunks. The mutex is only there to keep the public `Reader` type `Sync`.
     output: Mutex<Receiver<Piece>>,
 }
 

@@ -28,14 +28,15 @@ impl<Op: Clone, Ret: Clone> History<Op, Ret> {
     /// Returns the prefix of the history before index `line`.
     #[must_use]
     pub fn before(&self, line: u64) -> History<Op, Ret> {
-        // Iterator adapters would be compiled again for each workload.
+        // Use plain loops, because iterator adapters would be monomorphized for each workload's op type.
         let mut earlier = History { lines: self.lines.min(line), ..History::default() };
         for attempt in &self.attempts {
             if attempt.invoked.index >= line {
                 continue;
             }
             let mut attempt = attempt.clone();
-            // A failed op never took effect, so its outcome also holds before it was known.
+            // An op that completes after the prefix is still open within it. Failed ops keep their outcome,
+            // because they never took effect.
             if !attempt.failed() && attempt.completed.is_some_and(|end| end.index >= line) {
                 attempt.completed = None;
                 attempt.outcome = Outcome::Info("no response yet".to_owned());
@@ -78,9 +79,9 @@ pub struct History<Op, Ret> {
     pub attempts: Vec<Attempt<Op, Ret>>,
     /// Nemesis operations, in line order.
     pub nemesis: Vec<NemesisOp>,
-    /// One more than the highest index. Lines that were filtered out count.
+    /// One more than the highest line index. This exceeds the number of lines if the indexes have gaps.
     pub lines: u64,
-    /// The last line, if it is incomplete. It is not among the ops.
+    /// The position and length of a truncated last line, which the reader ignored.
     pub torn: Option<Torn>,
 }
 
@@ -133,7 +134,7 @@ impl<Op, Ret> Pairing<Op, Ret> {
         let outcome = match kind {
             Kind::Invoke(op) => {
                 self.open.insert(process, self.history.attempts.len());
-                // Set when the op ends, or in `finish`.
+                // A placeholder. The op's completion or `finish` sets the real outcome.
                 let outcome = Outcome::Info(String::new());
                 let attempt = Attempt { process, node, key, op, invoked: at, completed: None, outcome };
                 return self.history.attempts.push(attempt);
@@ -143,11 +144,11 @@ impl<Op, Ret> Pairing<Op, Ret> {
             Kind::Info(why) => Outcome::Info(why),
         };
         let open =
-            self.open.remove(&process).expect("writers and readers refuse to end an op that is not open");
+            self.open.remove(&process).expect("writers and readers reject unmatched completions");
         let attempt = &mut self.history.attempts[open];
         attempt.completed = Some(at);
         attempt.outcome = outcome;
-        // Jepsen clients record the node on the completion.
+        // Fall back to the completion's node, because Jepsen clients record the node there.
         attempt.node = attempt.node.or(node);
     }
 

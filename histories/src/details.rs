@@ -16,16 +16,17 @@ use crate::printable::printable;
 /// The result fields that may appear at the top level of a line.
 pub const DETAILS: &[&str] = &["offset", "redelivered", "confirmed"];
 
-/// The details of one line.
+/// The names and values of the [`DETAILS`] fields that a line has.
 pub(crate) type Details = Vec<(&'static str, Value)>;
 
 /// Fields that are not part of a line's op, but that a converted history must preserve for checkers.
 #[derive(Clone, Debug, Default)]
 pub struct Extras {
     pub(crate) details: Details,
-    /// The names of the enabled modifiers.
+    /// The names of the line's [modifiers](crate::modifiers) that are set to true, such as `final?`.
     pub(crate) modifiers: Vec<String>,
-    /// The original timestamp, if the reader raised it to match the previous line and a copy must restore it.
+    /// The line's original timestamp, if it was earlier than the previous line's. The reader clamps such
+    /// timestamps, and a converted history needs the original.
     pub(crate) time: Option<u64>,
 }
 

@@ -19,7 +19,8 @@ pub(crate) fn read(line: &[u8], mut parser: Option<&mut StepParser>) -> Option<J
     let mut rest = Rest(str::from_utf8(line).ok()?);
     let (mut index, mut time, mut process, mut kind, mut f) = (None, None, None, None, None);
     let (mut key, mut value, mut result, mut error, mut node) = (None, None, None, None, None);
-    let (mut has_steps, mut details) = (false, Vec::new());
+    let mut has_steps = false;
+    let mut details = Vec::new();
     rest.take(b'{')?;
     loop {
         let name = rest.text()?;
@@ -74,7 +75,8 @@ pub(crate) fn read(line: &[u8], mut parser: Option<&mut StepParser>) -> Option<J
     Some(JsonLine { index, rest })
 }
 
-/// Avoids allocating common op names. Allocating on one thread and freeing on another is expensive.
+/// Returns an owned op name, using a static string for common names. A `String` would be allocated on a
+/// read-ahead thread and freed on another thread, which is slow.
 fn name_of_op(name: &str) -> Cow<'static, str> {
     const USUAL: [&str; 8] = ["txn", "read", "write", "cas", "add", "enqueue", "dequeue", "ack"];
     USUAL.into_iter().find(|usual| *usual == name).map_or_else(|| name.to_owned().into(), Cow::Borrowed)

@@ -9,7 +9,8 @@ use crate::keys::Keys;
 use crate::names::Key;
 use crate::ops::txn::{MicroOp, Seen, Steps, Txn, TxnRead};
 
-/// Integers with at most this many digits fit in an `i64` and need no [interning](crate::value_number).
+/// The maximum number of digits in an integer on the fast path. Longer integers may overflow an `i64` or need
+/// [interning](crate::value_number).
 const MAX_DIGITS: usize = 18;
 
 /// A parser for transaction steps that reuses its buffers across lines.
@@ -148,7 +149,7 @@ impl<'a, const EDN: bool> Cursor<'a, EDN> {
         }
     }
 
-    /// Succeeds if a word or a number ends here.
+    /// Returns `Some` if the next byte is a delimiter that ends a word or number.
     fn end_of_word(&self) -> Option<()> {
         matches!(self.byte()?, b' ' | b',' | b']' | b'}').then_some(())
     }
@@ -177,7 +178,8 @@ impl<'a, const EDN: bool> Cursor<'a, EDN> {
     /// Parses an integer in canonical form, so not `07` or `-0`.
     pub(crate) fn number(&mut self) -> Option<i64> {
         let is_negative = self.take(b'-').is_some();
-        let (start, mut number) = (self.at, 0_i64);
+        let start = self.at;
+        let mut number = 0_i64;
         while let Some(digit @ b'0'..=b'9') = self.byte() {
             number = number.wrapping_mul(10).wrapping_add((digit - b'0').into());
             self.at += 1;

@@ -27,7 +27,7 @@ pub(crate) struct Input<R> {
     from: R,
     /// None until the first bytes have been read.
     encoding: Option<Encoding>,
-    /// Decoded text, and how much of it has been consumed.
+    /// The decoded text. Its first `taken` bytes have been consumed.
     ready: Vec<u8>,
     taken: usize,
     /// Undecoded bytes: either a partial character, or the start of the file during encoding detection.
@@ -131,7 +131,7 @@ fn normalize_line_ends(text: &[u8], after_return: &mut bool, into: &mut Vec<u8>)
 /// Appends all complete characters as UTF-8, and returns the number of input bytes consumed.
 fn decode_utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16, ended: bool, into: &mut Vec<u8>) -> usize {
     let mut units: Vec<u16> = bytes.as_chunks().0.iter().map(|&pair| unit(pair)).collect();
-    // The other half of a surrogate pair may follow.
+    // Leave a trailing high surrogate for the next call, which may bring the rest of the pair.
     if !ended && units.last().is_some_and(|last| (0xD800..0xDC00).contains(last)) {
         units.pop();
     }

@@ -34,7 +34,8 @@ impl Interner {
         if let Some(&number) = all.numbers.get(text) {
             return number;
         }
-        let (number, text) = (all.texts.len(), Arc::<str>::from(text));
+        let number = all.texts.len();
+        let text = Arc::<str>::from(text);
         all.texts.push(Arc::clone(&text));
         all.numbers.insert(text, number);
         number

@@ -48,7 +48,8 @@ pub(crate) struct RawLine {
     /// The transaction steps, if a fast-path parser read them. In that case `value` is null.
     #[serde(skip)]
     pub(crate) steps: Option<Steps>,
-    /// True if the line's meaning depends on the [reading](crate::Reading).
+    /// True if the line's meaning depends on the chosen [`Reading`](crate::Reading), as for a failed
+    /// compare-and-set or a read of nil.
     #[serde(skip)]
     pub(crate) is_ambiguous: bool,
 }
@@ -107,7 +108,7 @@ pub(crate) struct JsonLine {
 }
 
 impl JsonLine {
-    /// A missing index becomes `next`.
+    /// Returns the line with its index set, using `next` if the file gave none.
     pub(crate) fn with_index(mut self, next: u64) -> RawLine {
         self.rest.index = self.index.unwrap_or(next);
         self.rest
@@ -161,7 +162,8 @@ impl<'de> Visitor<'de> for LineVisitor {
     fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<JsonLine, A::Error> {
         let (mut index, mut time, mut process, mut kind, mut f) = (None, None, None, None, None);
         let (mut key, mut value, mut result, mut error, mut node) = (None, None, None, None, None);
-        let (mut unknown, mut extras) = (Vec::new(), Extras::default());
+        let mut unknown = Vec::new();
+        let mut extras = Extras::default();
         while let Some(name) = map.next_key::<Field>()? {
             match name {
                 Field::Index => read_once(&mut map, &mut index, "index")?,
@@ -412,8 +414,9 @@ pub(crate) fn inexact_number(value: &Value) -> Option<f64> {
     }
 }
 
-/// True if `repeated` conflicts with the `original` that it should echo. Parts that appear in only one of
-/// them are ignored. So is a top-level string, because Jepsen clients put errors there.
+/// True if a completion's value, `repeated`, conflicts with the invocation's value, `original`. Fields and
+/// elements that only one side has are ignored. So is a top-level string, because Jepsen clients put errors
+/// there.
 pub(crate) fn contradicts(repeated: &Value, original: &Value) -> bool {
     let differs = |one: &Value, other: &Value| match (one, other) {
         (Value::String(one), Value::String(other)) => one != other,

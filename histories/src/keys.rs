@@ -21,7 +21,7 @@ impl Keys {
         Keys { all: Arc::default(), recent: vec![None; RECENT] }
     }
 
-    /// The key with this name.
+    /// Returns the key with this name, interning it on first use.
     pub(crate) fn named(&mut self, name: &str) -> Key {
         let hash = name.bytes().fold(0_usize, |hash, byte| hash.wrapping_mul(11).wrapping_add(byte.into()));
         let recent = &mut self.recent[hash % RECENT];

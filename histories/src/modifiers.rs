@@ -1,8 +1,9 @@
-//! Modifiers: fields whose name ends with `?`, such as Jepsen's `:final? true`. They change what was asked.
+//! Modifiers: boolean fields that change the meaning of an op, such as Jepsen's `:final? true`. Their names
+//! end with `?`.
 //!
-//! An op [reads](crate::Operation::modified) those that it knows, from either of its lines. Any other one on
-//! an invocation is [reported](crate::Reader::unread_modifiers), since a contradiction may exist only without
-//! it.
+//! An op [applies](crate::Operation::modified) the modifiers that it supports, from its invocation or its
+//! completion. Unsupported modifiers on an invocation are [reported](crate::Reader::unread_modifiers),
+//! because ignoring them could make a valid history look invalid.
 
 /// The field that marks a read after the system has had time to converge.
 pub const FINAL_READ: &str = "final?";
@@ -10,26 +11,27 @@ pub const FINAL_READ: &str = "final?";
 /// The field that marks an `assign` that also moves to the start of each log.
 pub const SEEK_TO_BEGINNING: &str = "seek-to-beginning?";
 
-/// The modifiers that some op knows.
+/// The modifiers that at least one op supports.
 pub(crate) const KNOWN: [&str; 2] = [FINAL_READ, SEEK_TO_BEGINNING];
 
-/// A converted line whose time was taken for seconds, without the user saying so.
+/// In a converted history, marks a line whose original timestamp the reader guessed to be in seconds.
 pub(crate) const GUESSED_SECONDS: &str = "guessed-seconds?";
 
-/// A converted line that had no time, although earlier lines had one.
+/// In a converted history, marks a line that originally had no timestamp, although earlier lines did.
 pub(crate) const UNTIMED: &str = "untimed?";
 
-/// The first converted line that had a time, if earlier lines had none.
+/// In a converted history, marks the first line that originally had a timestamp, if earlier lines had none.
 pub(crate) const AFTER_UNTIMED: &str = "after-untimed?";
 
-/// A converted line whose time decreases, although its format promised exact times.
+/// In a converted history, marks a line whose timestamp goes backwards although the original format requires
+/// exact timestamps.
 pub(crate) const TIME_DECREASES: &str = "time-decreases?";
 
-/// The fields by which a converted line says what was known of its time.
+/// The markers that format conversion adds to a line to record problems with its original timestamp.
 pub(crate) const ABOUT_TIME: [&str; 4] = [GUESSED_SECONDS, UNTIMED, AFTER_UNTIMED, TIME_DECREASES];
 
-/// The name of the modifier that this field is. Recorders in other languages often leave out the question
-/// mark.
+/// Returns the canonical modifier name for `field`, or `None` if it is not a modifier. Supported modifiers
+/// may omit the question mark and use underscores, as in `seek_to_beginning`.
 pub(crate) fn named(field: &str) -> Option<&str> {
     let spelling = field.trim_end_matches('?').replace('_', "-");
     let known = KNOWN.into_iter().find(|known| known.trim_end_matches('?') == spelling);

@@ -25,7 +25,7 @@ const FIRST_NAMED: u16 = 60_000;
 impl NodeId {
     /// Returns the ID for a node name, or `None` if the limit of about 5,500 custom names is exceeded.
     pub fn named(name: &str) -> Option<NodeId> {
-        // `n01` and `n1` are different nodes.
+        // Treat a name with a leading zero as a custom name, so that `n01` and `n1` stay distinct.
         let is_usual = !name.starts_with("n0") || name == "n0";
         if let Ok(node) = name.parse::<NodeId>()
             && node.0 < FIRST_NAMED

@@ -49,16 +49,17 @@ pub struct Reader<R, O> {
     /// The interned keys.
     keys: Keys,
     unknown: BTreeSet<String>,
-    /// For each unsupported modifier, the index of the first op that used it.
+    /// For each [modifier](crate::modifiers) that an op did not support, the index of the first such op.
     unread_modifiers: BTreeMap<String, u64>,
-    /// Ops changed by a modifier on their completion, with their invocation indexes.
+    /// The invocation index and updated op for each op whose completion added a modifier, such as `final?`.
+    /// [`Reader::finish`] applies these updates.
     revised: Vec<(u64, O)>,
     /// The extra fields of the last line. `Some` only if the history is being copied.
     extras: Option<Extras>,
     takes_impossible_answers: bool,
     impossible_answer: Option<Attempt<Plain, Answered>>,
     has_ambiguous_lines: bool,
-    /// True if an ambiguous line was treated as a failure, which checkers ignore.
+    /// True if a read of nil or a failed compare-and-set was treated as a `fail`, which checkers ignore.
     has_skipped_ambiguous_lines: bool,
     cas_errors: CasErrors,
     nil_reads: NilReads,
@@ -150,7 +151,8 @@ impl<R: BufRead, O: Operation> Reader<R, O> {
 
     /// Reads a file in this format.
     pub fn of(format: Format, from: R) -> Reader<R, O> {
-        let (mut records, keys) = (Records::of(format, from), Keys::new());
+        let mut records = Records::of(format, from);
+        let keys = Keys::new();
         records.parser = O::TXN.map(|_| StepParser::new(keys.clone()));
         Reader {
             records,
@@ -215,14 +217,15 @@ impl<R: BufRead, O: Operation> Reader<R, O> {
         Reader { any_order: true, ..self }
     }
 
-    /// Continues after a read whose elements, balances or records include a null, which no correct system
-    /// returns. The read is yielded as failed, so the caller must check [`Reader::impossible_answer`].
+    /// Keeps reading after a read result with a misplaced null, such as a null set element or balance, which
+    /// no correct system returns. The read is yielded as failed, so the caller must check
+    /// [`Reader::impossible_answer`].
     #[must_use]
     pub fn with_impossible_answers(self) -> Reader<R, O> {
         Reader { takes_impossible_answers: true, ..self }
     }
 
-    /// The first read with an impossible result, if any.
+    /// The first read whose result had a misplaced null. See [`Reader::with_impossible_answers`].
     pub fn impossible_answer(&self) -> Option<&Attempt<Plain, Answered>> {
         self.impossible_answer.as_ref()
     }
@@ -238,7 +241,8 @@ impl<R: BufRead, O: Operation> Reader<R, O> {
         self.extras.as_mut().map(std::mem::take).unwrap_or_default()
     }
 
-    /// The modifiers that ops did not support, each with the index of the first op that used it.
+    /// The modifier fields, such as `final?`, that were ignored because an op does not support them. Each
+    /// comes with the index of the first such op.
     pub fn unread_modifiers(&self) -> impl Iterator<Item = (&str, u64)> {
         self.unread_modifiers.iter().map(|(name, index)| (name.as_str(), *index))
     }
@@ -285,8 +289,8 @@ impl<R: BufRead, O: Operation> Reader<R, O> {
         remarks
     }
 
-    /// Returns a string that `acquire` and `release` ignored as their value, if it looks like the name of one
-    /// of several locks.
+    /// Returns an ignored `value` of `acquire` or `release` that looks like a lock name. The history may then
+    /// mix several locks that the checker treats as one.
     pub fn possible_lock_name(&self) -> Option<&str> {
         self.lock_labels.possible_name()
     }
@@ -364,13 +368,14 @@ impl<R: BufRead, O: Operation> Reader<R, O> {
                 return Err(Flaw::Malformed("it has no time, so it cannot be ordered".to_owned()));
             }
             Some(time) if has_exact_time && !O::TIMES_MAY_DECREASE => time,
-            // Without a time, the order of the lines is all that is known.
+            // Use the index in place of a missing timestamp, and clamp so that time never decreases.
             _ => given.unwrap_or(raw.index).max(self.rules.time()),
         };
         if !self.any_order {
             self.rules.check_time(raw.time)?;
         }
-        // Most models reject a decreasing timestamp. Preserve it so that they also reject the copy.
+        // When converting a history, keep the original of a clamped timestamp. Most models reject decreasing
+        // timestamps, and they must reject the converted history too.
         if let Some(extras) = &mut self.extras
             && has_exact_time
             && given != Some(raw.time)
@@ -402,8 +407,11 @@ impl<R: BufRead, O: Operation> Reader<R, O> {
         was_whole && (self.records.has_exact_times() || has(TIME_DECREASES))
     }
 
-    /// Returns the line's time in nanoseconds. Converted histories always use nanoseconds, so they carry
-    /// modifiers that record missing timestamps and guessed units. This reads and sets those modifiers.
+    /// Returns the line's time in nanoseconds, if it has a timestamp.
+    ///
+    /// Converting a history gives every line a time in nanoseconds, so marker fields record which times were
+    /// missing or had a guessed unit. This method applies the markers on the input line and, when converting,
+    /// sets them for the output line.
     fn time_of(&mut self, raw: &mut RawLine) -> Result<Option<u64>, String> {
         let mut follows_untimed = self.times.has_untimed_lines && !self.times.has_any;
         for modifier in raw.extras.modifiers.extract_if(.., |name| ABOUT_TIME.contains(&name.as_str())) {
@@ -503,7 +511,8 @@ impl<R: BufRead, O: Operation> Reader<R, O> {
             }
         }
         let key = raw.key.as_ref().map(|key| self.keys.named(key.as_str()));
-        // When copying, the workload is unknown, so we can't tell which ops need a key.
+        // Track ops with and without keys for `mixed_keys`. Skip this when converting a history, because the
+        // workload is unknown and we can't tell which ops need a key.
         if !op.is_about_all_keys() && self.extras.is_none() {
             let first = if key.is_some() { &mut self.keyed } else { &mut self.keyless };
             first.get_or_insert(self.records.line);
@@ -527,7 +536,8 @@ impl<R: BufRead, O: Operation> Reader<R, O> {
             } else if modifiers::KNOWN.contains(&modifier.as_str()) {
                 self.unread_modifiers.entry(modifier).or_insert(index);
             } else {
-                // An unknown flag on a completion most likely describes the result.
+                // Treat it as an ordinary unknown field, because a flag on a completion most likely describes
+                // the result and doesn't change the op.
                 self.unknown.insert(modifier);
             }
         }

@@ -110,7 +110,7 @@ impl<R: BufRead> Records<R> {
         matches!(self.format, Format::JepsenEdn | Format::JepsenLog) && self.reading() == Reading::Literal
     }
 
-    /// Whether the last line does not name its process.
+    /// True if the line just read is an EDN map without a `:process`.
     pub(crate) fn lacks_process(&self) -> bool {
         matches!(&self.from, Source::Edn { decoder, .. } if decoder.lacks_process)
     }
@@ -120,7 +120,7 @@ impl<R: BufRead> Records<R> {
         self.format == Format::JepsenEdn
     }
 
-    /// The fields of the next line. If it has no index, it gets `next`.
+    /// Reads the fields of the next line, using `next` as the index if the line has none.
     pub(crate) fn next(&mut self, next: u64) -> Result<Option<RawLine>, Flaw> {
         self.column = None;
         let mut found = match &self.from {
@@ -177,7 +177,8 @@ impl<R: BufRead> Records<R> {
         }
     }
 
-    /// The fields of the line that was just read. None if it is not part of the history, or incomplete.
+    /// Decodes the line that was just read. Returns `None` for a log line without an op, or for a truncated
+    /// last line.
     fn decode_line(&mut self, next: u64) -> Result<Option<RawLine>, Flaw> {
         let (format, reading) = (self.format, self.reading);
         let Source::Lines { bytes, log, .. } = &mut self.from else { return Ok(None) };
@@ -192,7 +193,7 @@ impl<R: BufRead> Records<R> {
             Format::PorcupineKv => {
                 text().and_then(porcupine_kv::read).map(|found| Some(found.at(next))).map_err(foreign)
             }
-            // EDN is read as a stream of maps: see `next_map`.
+            // `JepsenEdn` never gets here, because `next_map` reads it as a stream of maps.
             Format::JepsenLog | Format::JepsenEdn => {
                 text().and_then(|line| log.read(line, next, reading)).map_err(foreign)
             }
@@ -222,7 +223,8 @@ impl<R: BufRead> Records<R> {
 
     fn next_object(&mut self, next: u64) -> Result<Option<RawLine>, Flaw> {
         let Source::Json(from) = &mut self.from else { return Ok(None) };
-        let (found, torn) = (from.next_with(parse_json), from.torn());
+        let found = from.next_with(parse_json);
+        let torn = from.torn();
         let line = self.locate(found, torn)?;
         Ok(line.map(|line| line.with_index(next)))
     }
@@ -241,7 +243,8 @@ impl<R: BufRead> Records<R> {
         self.locate(found, torn)?.transpose().map_err(|why| Flaw::Foreign { format: self.format, why })
     }
 
-    /// Stores the position of a datum or of an error.
+    /// Records the line and column of a stream result for error messages, then returns the datum or converts
+    /// the error.
     fn locate<T>(
         &mut self,
         found: Result<Option<(Place, T)>, (Place, StreamError)>,
@@ -254,12 +257,14 @@ impl<R: BufRead> Records<R> {
             }
             Ok(Some((place, datum))) => {
                 self.line = place.line;
-                // The column matters only if the datum is not the first on its line.
+                // Report a column only if the datum isn't the first on its line. Column 2 still counts as
+                // first, as in `[{…}`.
                 self.column = Some(place.column).filter(|&column| column > 2);
                 Ok(Some(datum))
             }
             Err((place, stopped)) => {
-                (self.line, self.column) = (place.line, Some(place.column));
+                self.line = place.line;
+                self.column = Some(place.column);
                 Err(match stopped {
                     StreamError::Io(error) => Flaw::Io(error),
                     StreamError::NotJson(why) => Flaw::Malformed(why),

@@ -44,14 +44,15 @@ pub(crate) enum Written {
 /// The shortest plausible op duration in nanoseconds. Shorter ops suggest that the unit is wrong.
 const SHORTEST: u64 = 5_000;
 
-/// Ops rarely take fewer nanoseconds than this, so shorter durations may really be in microseconds.
+/// A duration in nanoseconds. If most ops appear shorter than this, the timestamps may really be in
+/// microseconds.
 const QUICK: u64 = 50_000;
 
 /// The years 2001 to 2096, in nanoseconds since 1970.
 const THIS_CENTURY: Range<u64> = 1_000_000_000_000_000_000..4_000_000_000_000_000_000;
 
-/// The thresholds for counting short ops. The last two are the shortest plausible duration when milliseconds
-/// or microseconds have been misread as seconds.
+/// Op durations in nanoseconds, used to judge which time units are plausible. The last two entries are how
+/// long an op of `MIN_OP_DURATION` appears if milliseconds or microseconds are misread as seconds.
 const LIMITS: [u64; 4] = [SHORTEST, QUICK, SHORTEST * 1_000, SHORTEST * 1_000_000];
 
 /// Statistics about the timestamps read so far.
@@ -71,7 +72,8 @@ pub(crate) struct Times {
     has_whole: bool,
     /// The latest invocation among the ops that have succeeded.
     latest: Option<Begin>,
-    /// Counts of successful ops: in total, shorter than each of the [`LIMITS`], and without timestamps.
+    /// The number of successful ops. Among them, `shorter` counts those below each of the [`LIMITS`], and
+    /// `timeless` counts those without timestamps.
     ended: u64,
     shorter: [u64; LIMITS.len()],
     timeless: u64,
@@ -119,7 +121,7 @@ impl Times {
                 #[expect(
                     clippy::cast_possible_truncation,
                     clippy::cast_sign_loss,
-                    reason = "it was compared"
+                    reason = "the range is checked"
                 )]
                 (time < 1.8e19).then_some(time.round() as u64)
             }
@@ -133,11 +135,12 @@ impl Times {
         })
     }
 
-    /// Recovers the original timestamp of a converted line whose unit was guessed to be seconds.
+    /// Converts nanoseconds back to fractional seconds, for a converted history whose original unit was only
+    /// guessed to be seconds. The unit is then inferred again, as for the original file.
     pub(crate) fn before_conversion(&mut self, written: Written) -> Written {
         self.has_fractions = true;
         match written {
-            #[expect(clippy::cast_precision_loss, reason = "it was made of a float")]
+            #[expect(clippy::cast_precision_loss, reason = "the value was originally a float")]
             Written::Whole(nanoseconds) => Written::Float(nanoseconds as f64 / 1e9),
             Written::Float(_) => written,
         }
@@ -152,14 +155,15 @@ impl Times {
         }
     }
 
-    /// The plausible unit that differs most from the guessed one, if there is one.
+    /// Returns another unit that would also give plausible op durations. If several would, returns the unit
+    /// furthest from the guessed unit.
     pub(crate) fn other_unit(&self) -> Option<TimeUnit> {
         let [too_short, are_quick, too_short_in_milliseconds, too_short_in_microseconds] =
             self.mostly_shorter();
         match self.guessed()? {
             TimeUnit::Nanoseconds => are_quick.then_some(TimeUnit::Microseconds),
             _ if THIS_CENTURY.contains(&self.last) => None,
-            // Durations that are implausibly short in every unit don't help to choose between units.
+            // The ops are implausibly short even in seconds, so their durations can't rule out milliseconds.
             _ if too_short => Some(TimeUnit::Milliseconds),
             _ if too_short_in_milliseconds => None,
             _ if too_short_in_microseconds => Some(TimeUnit::Milliseconds),

@@ -24,7 +24,8 @@ pub enum Untimed {
     Steps,
 }
 
-/// The checker stores indexes in 32 bits, and this limit leaves room for the synthetic completions.
+/// The maximum number of lines. The checker stores indexes in 32 bits, and [`overlap`] needs room for the
+/// completions that it adds.
 const MAX_LINES: u64 = 1_000_000_000;
 
 /// Makes all transactions concurrent. Each completes at its invocation index plus a power of ten, so either

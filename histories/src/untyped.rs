@@ -19,7 +19,7 @@ impl<O: Operation> AnyAttempt for Attempt<O, O::Ret> {
     }
 
     fn answer(&self) -> Answered {
-        self.op.answer(self.ret().expect("only an op that happened is asked for its answer"))
+        self.op.answer(self.ret().expect("`answer` is only called for successful ops"))
     }
 
     fn is_write(&self) -> bool {

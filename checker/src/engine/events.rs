@@ -20,7 +20,8 @@ pub(crate) fn events(
     mutant: Mutant,
 ) -> Vec<Event> {
     let mut events = Vec::with_capacity(2 * ops.len());
-    // Sorted in descending order, so that the earliest acknowledgement can be popped.
+    // The (acknowledgement line, op number) of each in-flight op, latest first, so that the earliest can be
+    // popped.
     let mut ends: Vec<(u64, u32)> = Vec::new();
     for (number, (from, to)) in ops.enumerate() {
         let number = small(number);
@@ -37,7 +38,7 @@ pub(crate) fn events(
     events
 }
 
-/// An op that ended before another one began also takes effect before it.
+/// True if an op acknowledged at line `end` must take effect before an op invoked at line `from`.
 fn ended_before(end: u64, from: u64, mutant: Mutant) -> bool {
     end < from && !mutant.is(Mutant::DropsRealTime)
 }

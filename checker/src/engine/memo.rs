@@ -124,7 +124,7 @@ impl Memo<'_> {
 
 fn pack(low: usize, high: usize) -> u64 {
     let half =
-        |number| u64::from(u32::try_from(number).expect("a history in memory has fewer ops than that"));
+        |number| u64::from(u32::try_from(number).expect("IDs and lengths fit in 32 bits"));
     half(high) << 32 | half(low)
 }
 
@@ -210,6 +210,6 @@ mod tests {
         });
         assert!(stopped.is_some_and(|places| places > 20_000));
         drop(memo);
-        assert_eq!(meter.charge(memory), Ok(()), "all of it came back");
+        assert_eq!(meter.charge(memory), Ok(()), "all memory was released");
     }
 }

@@ -12,7 +12,7 @@ use crate::verdict::Why;
 pub(crate) enum Stop {
     /// The budget ran out.
     Budget(Why),
-    /// A key with an earlier turn was found invalid, so this one no longer matters.
+    /// A key earlier in the checking order is invalid, so this key's result is no longer needed.
     Cancelled,
 }
 
@@ -37,7 +37,7 @@ pub(crate) struct Meter {
     most_steps: u64,
     memory: usize,
     used: AtomicUsize,
-    /// The earliest turn of the keys found invalid so far.
+    /// The position in the checking order of the first key found invalid, or [`NONE`].
     invalid: Arc<AtomicUsize>,
 }
 
@@ -141,7 +141,8 @@ impl Meter {
         self.used.fetch_sub(bytes, Ordering::Relaxed);
     }
 
-    /// Counts [`STRIDE`] steps. Fails if the budget is exceeded, or the key with this turn no longer matters.
+    /// Counts [`STRIDE`] steps, and fails if the time or steps have run out. Also fails if a key before
+    /// position `turn` in the checking order is invalid.
     pub(crate) fn check(&self, turn: usize) -> Result<(), Stop> {
         if self.is_cancelled(turn) {
             return Err(Stop::Cancelled);
@@ -155,7 +156,7 @@ impl Meter {
         Ok(())
     }
 
-    /// True if a key with an earlier turn was found invalid.
+    /// True if a key before position `turn` in the checking order was found invalid.
     pub(crate) fn is_cancelled(&self, turn: usize) -> bool {
         self.invalid.load(Ordering::Relaxed) < turn
     }
@@ -189,7 +190,8 @@ impl Meter {
         self.deadline.map_or(Duration::MAX, |deadline| deadline.saturating_duration_since(Instant::now()))
     }
 
-    /// Records that the key with this turn is invalid, which cancels the searches of later keys.
+    /// Records that the key at position `turn` in the checking order is invalid, which cancels the searches
+    /// of later keys.
     pub(crate) fn found_invalid(&self, turn: usize) {
         self.invalid.fetch_min(turn, Ordering::Relaxed);
     }

@@ -40,7 +40,7 @@ pub(crate) enum Found<S> {
     },
 }
 
-/// How many states are shown as evidence.
+/// The maximum number of model states to include in the report of a violation.
 pub(crate) const MOST_STATES: usize = 8;
 
 /// The input of a search.

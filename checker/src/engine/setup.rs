@@ -29,10 +29,10 @@ impl Setup {
 /// Which engine checks a key.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum Choice {
-    /// The first rule of the data type whose assumptions hold, or else the frontier.
+    /// Uses a specialized algorithm if the history meets its assumptions, and otherwise the frontier search.
     #[default]
     Auto,
-    /// The frontier, even where a rule would apply.
+    /// Always uses the frontier search, which tracks all possible states in one pass over the history.
     Frontier,
     /// The Wing-Gong-Lowe search, which the other engines are tested against.
     Wgl,
@@ -50,7 +50,7 @@ impl Choice {
 }
 
 /// The reductions of the frontier engine. All are on by default; benchmarks switch them off.
-#[expect(clippy::struct_excessive_bools, reason = "each is a switch of its own")]
+#[expect(clippy::struct_excessive_bools, reason = "the flags are independent")]
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Reductions {
     /// Unanswered ops with the same arguments are interchangeable, so only their count is tracked.

@@ -1,4 +1,4 @@
-//! Reads any input as `edn`.
+//! Fuzzes the reader for Jepsen's EDN histories.
 #![no_main]
 
 #[path = "../properties.rs"]

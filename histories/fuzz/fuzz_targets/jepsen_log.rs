@@ -1,4 +1,4 @@
-//! Reads any input as `jepsen-log`.
+//! Fuzzes the reader for Jepsen's logs.
 #![no_main]
 
 #[path = "../properties.rs"]

@@ -1,4 +1,4 @@
-//! Reads any input as `jsonl`.
+//! Fuzzes the reader for JSON lines.
 #![no_main]
 
 #[path = "../properties.rs"]

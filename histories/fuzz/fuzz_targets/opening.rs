@@ -1,4 +1,4 @@
-//! Detects the format of any input, and reads it.
+//! Fuzzes format detection, followed by the reader for the detected format.
 #![no_main]
 
 #[path = "../properties.rs"]

@@ -1,4 +1,4 @@
-//! Reads any input as `porcupine-kv`.
+//! Fuzzes the reader for Porcupine's key-value histories.
 #![no_main]
 
 #[path = "../properties.rs"]

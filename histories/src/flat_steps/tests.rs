@@ -88,8 +88,8 @@ fn step_keys_are_interned() {
     assert!(std::ptr::eq(first.as_str(), last.as_str()));
 }
 
-/// Inserts each piece, or replaces one byte with it. CI edits every third position after the first line, and
-/// nightly CI edits every position after that line.
+/// Inserts each of `PIECES` into a valid history, or replaces one byte with it. The first line stays intact.
+/// CI edits every third position, and nightly CI edits every position.
 #[test]
 fn parsers_agree_after_single_edit() {
     let step = if std::env::var_os("HARNESS_NIGHT").is_some() { 1 } else { 3 };

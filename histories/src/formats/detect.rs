@@ -165,7 +165,8 @@ impl<R: BufRead> Opening<R> {
                     untimed = Some(Untimed::Completions);
                 }
                 first_f.get_or_insert_with(|| raw.f.to_string());
-                let (answered, result) = (raw.kind == Type::Ok, raw.result.as_ref());
+                let answered = raw.kind == Type::Ok;
+                let result = raw.result.as_ref();
                 if enough(Glimpse { f: &raw.f, value: &raw.value, answered, result }) {
                     break;
                 }
@@ -208,7 +209,8 @@ impl<R: BufRead> Opening<R> {
     /// True if any read is marked as final. Final reads come last, so this buffers the whole file.
     pub fn has_final_reads(&mut self) -> io::Result<bool> {
         self.rest.read_to_end(&mut self.bytes)?;
-        // Skip parsing if the word "final" is absent. That test fails for UTF-16, which has zero bytes.
+        // Skip parsing if the word "final" is absent. The search can't see the word in UTF-16, so always
+        // parse a file that contains zero bytes.
         let has_word = self.bytes.utf8_chunks().any(|chunk| chunk.valid().contains("final"));
         let Some(format) = self.format.filter(|_| has_word || self.bytes.contains(&0)) else {
             return Ok(false);

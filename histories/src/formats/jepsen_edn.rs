@@ -51,7 +51,7 @@ use crate::times::Written;
 /// Decodes maps into lines, tracking open ops and the last index.
 #[derive(Debug, Default)]
 pub(crate) struct Decoder {
-    /// The index of the last map, if it had one.
+    /// The most recent `:index` in the file.
     index: Option<i128>,
     /// The open op of each process.
     open: BTreeMap<Process, Begun>,
@@ -63,9 +63,9 @@ pub(crate) struct Decoder {
 #[derive(Debug)]
 struct Begun {
     f: String,
-    /// Whether its value includes the key.
+    /// True if the invocation's value is a `[key value]` tuple.
     tuple: bool,
-    /// Whether its value includes the version of the register.
+    /// True if the invocation's value is a `[version value]` pair.
     versioned: bool,
     /// The result that was already filled in on a read's invocation, as Knossos does.
     announced: Option<Value>,
@@ -143,7 +143,7 @@ impl Decoder {
         let f = fields.take("f")?;
         let error = fields.error()?;
         let Some(process) = process else {
-            // Faults have names of many kinds: `:start`, `[:partition :heal]`, nil.
+            // This is a nemesis line, so accept any `:f`, such as `:start`, `[:partition :heal]` or nil.
             return Ok(LineFields {
                 error,
                 ..LineFields::of_nemesis(kind, fault_name(f.as_ref()), value.into_json())
@@ -194,8 +194,8 @@ impl Decoder {
     }
 }
 
-/// Replaces the value of a read's invocation with its `:asked` argument. Returns the old value unless it is a
-/// placeholder.
+/// Takes the result that Knossos copies into a read's invocation, and puts the read's `:asked` argument in
+/// its place. Returns `None` for other ops, or if the value holds only nils.
 fn take_announced(found: &mut LineFields, fields: &mut Fields) -> Result<Option<Value>, NotALine> {
     if found.f != "read" || txn::is_txn(&found.f, &found.value) {
         return Ok(None);
@@ -234,7 +234,7 @@ fn set_in_steps(value: &Edn) -> Option<&Edn> {
     })
 }
 
-/// The checker stores indexes in 32 bits.
+/// The exclusive upper bound on `:index`. The checker stores indexes in 32 bits.
 const INDEX_LIMIT: u32 = u32::MAX;
 
 fn fault_name(f: Option<&Edn>) -> String {
@@ -253,7 +253,8 @@ fn split_tuple(value: Edn) -> (Option<Key>, Edn) {
     }
 }
 
-/// Resolves the meaning of a completion, using our export markers and the chosen `reading`.
+/// Decides what a compare-and-set's completion or a nil read means. The fields that our exporter adds
+/// (`:result`, `:absent` and `:refused`) take precedence over `reading`.
 fn interpret(found: LineFields, fields: &mut Fields, reading: Reading) -> Result<LineFields, NotALine> {
     let absent = fields.take("absent")? == Some(Edn::Bool(true));
     let may_be_refusal = fields.take("refused")? != Some(Edn::Bool(false));
@@ -270,7 +271,8 @@ fn interpret(found: LineFields, fields: &mut Fields, reading: Reading) -> Result
     })
 }
 
-/// True if the op returned *false*. Transactions never do.
+/// True if the op returned `false`, like a compare-and-set that found a different value. Transactions are
+/// excluded.
 fn is_refusal(f: &str, result: Option<&Value>) -> bool {
     f != "txn" && result == Some(&Value::Bool(false))
 }
@@ -303,7 +305,7 @@ fn without_version(value: Edn) -> Edn {
     }
 }
 
-/// Some tools write `"ok"` instead of `:ok`.
+/// Converts a string to a keyword, because some tools write `"ok"` instead of `:ok`.
 fn as_keyword(datum: Edn) -> Edn {
     match datum {
         Edn::Text(name) => Edn::Keyword(name),
@@ -344,8 +346,8 @@ fn has_key_tuple(f: &str, value: &Edn) -> bool {
 /// Writes lines as maps.
 #[derive(Debug, Default)]
 pub(crate) struct Encoder {
-    /// Log keys that appeared as strings in sends. Poll results are JSON objects, whose keys are always
-    /// strings, so this is the only way to distinguish `"1"` from `1` there.
+    /// The keys that `send` ops gave as strings. A `poll` result is a JSON object, where all keys are
+    /// strings, so the encoder uses this set to choose between `"1"` and `1`.
     text_keys: BTreeSet<String>,
 }
 
@@ -395,8 +397,10 @@ fn number_named(name: &str) -> Option<Edn> {
     Some(Edn::Integer(number.into()))
 }
 
-/// Encodes a line with its already converted `value`, which is ignored for transactions and for a client's
-/// read lines other than `ok`.
+/// Encodes a line as an EDN map followed by a newline.
+///
+/// `value` is `raw.value` converted to EDN. It is not used for transactions, which need their own conversion,
+/// or for client reads without a result, whose value is nil.
 fn write(raw: &RawLine, value: Edn) -> Vec<u8> {
     let refused = raw.kind == Type::Ok && is_refusal(&raw.f, raw.result.as_ref());
     let kind = if refused { Type::Fail } else { raw.kind };
@@ -414,7 +418,7 @@ fn write(raw: &RawLine, value: Edn) -> Vec<u8> {
         Actor::Client(process) => Edn::Integer(process.0.into()),
         Actor::Nemesis => Edn::Keyword("nemesis".to_owned()),
     };
-    // A successful compare-and-set needs no result.
+    // Omit `:result true` from a compare-and-set, because `:ok` implies it.
     let result = raw.result.as_ref().filter(|result| raw.f != "cas" || **result != Value::Bool(true));
     let key = match &raw.key {
         Some(key) => Some(Edn::Text(key.as_str().to_owned())),

@@ -40,10 +40,10 @@ use crate::json::{RawLine, Type};
 /// The first three columns of every line in a 2014 log.
 const LOGGER: [&str; 3] = ["INFO", "jepsen.util", "-"];
 
-/// The logger of ops, in current and in older versions of Jepsen.
+/// The names of the logger that prints ops, in current and in older versions of Jepsen.
 const OP_LOGGERS: [&str; 2] = ["jepsen.print", "jepsen.util"];
 
-/// A parser for all three kinds of log. It detects the kind from the first line.
+/// A parser for Jepsen's logs. It detects the [`Kind`] of log from the first line.
 #[derive(Debug, Default)]
 pub(crate) struct Log {
     kind: Option<Kind>,
@@ -54,7 +54,7 @@ pub(crate) struct Log {
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Kind {
-    /// The logs of 2014.
+    /// A log of Jepsen's 2014 etcd test.
     Log2014,
     /// A `jepsen.log`.
     JepsenLog,
@@ -84,7 +84,7 @@ fn is_date(word: &str) -> bool {
         })
 }
 
-/// Whether a file with this first line is one of these logs.
+/// True if `line` looks like the first line of a Jepsen log or a `history.txt`.
 pub(crate) fn matches(line: &[u8]) -> bool {
     str::from_utf8(line).is_ok_and(|line| Kind::of(line).is_some())
 }
@@ -115,7 +115,8 @@ impl Log {
                 None => return Err(NotALine::Columns { found: line.split_whitespace().count() }),
             },
             Kind::JepsenLog => {
-                // An op's error message may mention the other logger, so split at the earliest match.
+                // The op follows the logger's name. Split at the earliest name, because the op's error
+                // message may also mention a logger.
                 let splits = OP_LOGGERS.iter().filter_map(|logger| line.split_once(logger));
                 let Some((_, op)) = splits.min_by_key(|(before, _)| before.len()) else { return Ok(None) };
                 let op = op.trim_start_matches([' ', '-', ':']);
@@ -154,14 +155,16 @@ fn columns(line: &str) -> Result<Option<Vec<(Edn, Edn)>>, NotALine> {
         return Ok(None);
     }
     let rest = rest.trim();
-    let (mut data, mut error) = (Vec::new(), None);
-    // Tabs separate columns, and an error may be any text.
+    let mut data = Vec::new();
+    let mut error = None;
+    // Split at the first two tabs only, because the third column is an error message in free text.
     let mut parts = rest.splitn(3, '\t');
     if let (Some(f), Some(value)) = (parts.next(), parts.next()) {
         data.extend(Edn::read_all(f).map_err(|error| error.why)?);
         match Edn::read_all(value) {
             Ok(value) => data.extend(value),
-            // A nemesis may return any Clojure object, and no checker reads it.
+            // Keep an unparsable nemesis value as a string. It may be any Clojure object, and no checker
+            // reads it.
             Err(_) if process == ":nemesis" => data.push(Edn::Text(value.to_owned())),
             Err(error) => return Err(error.why.into()),
         }

@@ -22,14 +22,16 @@ pub(crate) struct LineFields {
     pub(crate) error: Option<String>,
     /// The names of unknown fields.
     pub(crate) unknown: Vec<String>,
-    /// True if the line's meaning depends on the [reading](crate::Reading).
+    /// True if the line's meaning depends on the chosen [`Reading`](crate::Reading), as for a failed
+    /// compare-and-set or a read of nil.
     pub(crate) is_ambiguous: bool,
 }
 
 impl LineFields {
     pub(crate) fn of_client(process: Process, kind: Type, f: String) -> LineFields {
         let process = Actor::Client(process);
-        let (value, unknown) = (Value::Null, Vec::new());
+        let value = Value::Null;
+        let unknown = Vec::new();
         LineFields {
             process,
             kind,
@@ -47,7 +49,7 @@ impl LineFields {
         LineFields { process: Actor::Nemesis, value, ..LineFields::of_client(Process(0), kind, f) }
     }
 
-    /// Adds the index.
+    /// Converts the fields to a line with the given index and no timestamp.
     pub(crate) fn at(self, index: u64) -> RawLine {
         let LineFields { process, kind, f, key, value, result, error, unknown, is_ambiguous } = self;
         let (node, written, steps) = (None, None, None);

@@ -50,6 +50,7 @@ pub(crate) fn read(line: &str) -> Result<LineFields, NotALine> {
     };
     let error = fields.error()?;
     let result = fields.take_data("result")?.map(Edn::into_json);
-    let (value, unknown) = (value.into_json(), fields.unknown());
+    let value = value.into_json();
+    let unknown = fields.unknown();
     Ok(LineFields { key, value, result, error, unknown, ..LineFields::of_client(process, kind, f) })
 }

@@ -101,12 +101,14 @@ pub(crate) fn read_nil(found: LineFields, reading: Reading) -> LineFields {
     }
 }
 
-/// Restores the reads of `nil` in models other than registers. Knossos ignores those reads only for
-/// registers, and a Clojure client naturally returns `nil` for a set or counter that is gone.
+/// Turns reads of `nil` back into successful reads if the model is not a register.
+///
+/// [`Reading::Knossos`] marks all such reads as failed, but Knossos ignores them only for registers. For a
+/// set or counter, `nil` may mean that the data was lost.
 #[derive(Debug, Default)]
 pub(crate) struct NilReads {
-    /// True once a non-register op has been seen. Probing the model is not enough, because some models accept
-    /// any op.
+    /// True once the history has an op other than `read`, `write`, `cas` or `txn`. A model that accepts
+    /// `write` isn't necessarily a register, because some models accept any op.
     has_other_ops: bool,
 }
 
@@ -124,7 +126,8 @@ impl NilReads {
         raw.kind = Type::Ok;
         raw.error = None;
 
-        // Use the model's own form of an empty result. If it has none, the reader rejects the line.
+        // Use the first of null, `[]` and 0 that the model accepts as a read result. If it accepts none, the
+        // reader rejects the line.
         let Ok(read) = op("read", Value::Null) else { return };
         let is_accepted = |value: &Value| {
             read.read_answer(&Answered { value: value.clone(), result: raw.result.clone() }).is_ok()
@@ -136,11 +139,11 @@ impl NilReads {
     }
 }
 
-/// The maximum number of distinct errors listed in a remark.
+/// The maximum number of distinct errors that `CasErrors` lists in each category.
 const MOST_NAMED: usize = 8;
 
-/// Collects compare-and-set errors under the [literal](Reading::Literal) reading. Mismatches are told from
-/// other failures only by the error text, so we show the user how each error was classified.
+/// Collects compare-and-set errors under the [literal](Reading::Literal) reading. Only the error message
+/// distinguishes a value mismatch from other failures, so we show the user how each error was classified.
 #[derive(Debug, Default)]
 pub(crate) struct CasErrors {
     refusals: BTreeSet<String>,

@@ -59,7 +59,8 @@ impl Step {
         if numbers.next().is_some() || !matches!(name, "r" | "w") || txn < ABORTED {
             return None;
         }
-        let (value, session) = (value_number(&value.into())?, Process(session.try_into().ok()?));
+        let value = value_number(&value.into())?;
+        let session = Process(session.try_into().ok()?);
         Some(Step { is_write: name == "w", key, value, session, txn })
     }
 }
@@ -75,7 +76,9 @@ struct Transactions {
 /// Reads the whole file. Each transaction's invocation index is the number of its first line.
 pub(crate) fn read(from: impl BufRead) -> Result<History<Txn, TxnRead>, ReadError> {
     let mut all = Transactions { attempts: Vec::new(), places: HashMap::new(), keys: Keys::new() };
-    let (mut from, mut bytes, mut line) = (Input::new(from), Vec::new(), 0);
+    let mut from = Input::new(from);
+    let mut bytes = Vec::new();
+    let mut line = 0;
     let error = |line, what| ReadError { line, column: None, what };
     loop {
         bytes.clear();
@@ -102,7 +105,8 @@ pub(crate) fn read(from: impl BufRead) -> Result<History<Txn, TxnRead>, ReadErro
 /// has no meaning here, but it is the first order that the search tries.
 fn interleave_completions(attempts: &mut [Attempt<Txn, TxnRead>]) {
     let mut committed: Vec<_> = attempts.iter_mut().filter(|attempt| !attempt.failed()).collect();
-    let (mut sessions, mut progress) = (HashSet::new(), Vec::with_capacity(committed.len()));
+    let mut sessions = HashSet::new();
+    let mut progress = Vec::with_capacity(committed.len());
     for session in committed.chunk_by(|one, next| one.process == next.process) {
         if !sessions.insert(session[0].process) {
             return;
@@ -127,7 +131,8 @@ impl Transactions {
         if txn == ABORTED {
             // The initial value explains any read of 0, so an aborted write of 0 is irrelevant.
             if is_write && value != 0 {
-                let (op, outcome) = (MicroOp::Write(key, value), Outcome::Fail("aborted".to_owned()));
+                let op = MicroOp::Write(key, value);
+                let outcome = Outcome::Fail("aborted".to_owned());
                 self.attempts.push(Attempt { op: Txn(vec![op]), outcome, ..empty(session, line) });
             }
             return Ok(());
@@ -166,7 +171,8 @@ impl Transactions {
 
 /// Creates an empty committed transaction that is invoked at `line`.
 fn empty(process: Process, line: u64) -> Attempt<Txn, TxnRead> {
-    let (op, outcome) = (Txn(Vec::new()), Outcome::Ok(TxnRead(Vec::new())));
+    let op = Txn(Vec::new());
+    let outcome = Outcome::Ok(TxnRead(Vec::new()));
     let invoked = Moment { index: line, time: line };
     Attempt { process, node: None, key: None, op, invoked, completed: None, outcome }
 }

@@ -5,7 +5,7 @@
 
 use serde_json::Value;
 
-/// A non-empty field reports a failure if its name contains one of these strings.
+/// Substrings of field names that indicate a failure, unless the field's value is empty.
 const FAILURES: &[&str] =
     &["abort", "conflict", "denied", "err", "exception", "fail", "refus", "reject", "timeout"];
 
@@ -51,7 +51,8 @@ fn is_descriptive(name: &str, value: &Value) -> bool {
         return false;
     }
     match value {
-        // As in `"applied": false` or `"modified": 0`.
+        // Fields like `"applied": false` or `"modified": 0` may mean that the op had no effect, and an array
+        // may hold returned data.
         Value::Bool(false) | Value::Array(_) => false,
         Value::Number(number) => number.as_f64().is_some_and(|number| number > 0.0),
         Value::String(word) => !["false", "no"].iter().any(|denial| word.eq_ignore_ascii_case(denial)),

@@ -23,7 +23,8 @@ pub trait Operation: Sized + Clone {
     #[doc(hidden)]
     const TXN: Option<AsTxn<Self>> = None;
 
-    /// Whether the [details](crate::DETAILS) of an `ok` line belong to its `result`.
+    /// True if the reader should move the top-level fields listed in [`DETAILS`](crate::DETAILS), such as
+    /// `offset`, into the `result` of an `ok` line.
     const HAS_DETAILS: bool = false;
 
     /// Whether timestamps in a JSON history may decrease, as when several threads write to one file.
@@ -62,8 +63,9 @@ pub trait Operation: Sized + Clone {
         false
     }
 
-    /// Converts an [impossible](Operation::is_impossible) result in a file to one that the checker will flag.
-    /// Returns `None` if the recorder could equally be at fault, in which case the file is rejected.
+    /// Maps an [impossible](Operation::is_impossible) result to a representable result that the checker will
+    /// report as a violation. Returns `None` if the recorder could be at fault instead of the system, and the
+    /// reader then rejects the file.
     fn read_impossible(&self, _: &Answered) -> Option<Self::Ret> {
         None
     }

@@ -45,7 +45,8 @@ impl Operation for MutexOp {
             "release" => MutexOp::Release,
             other => return Err(Unreadable::UnknownF { f: other.to_owned(), known: "acquire, release" }),
         };
-        // Reject lists, which could contain a key that selects one of several mutexes.
+        // The value is ignored, so reject types that could carry meaning. For example, `["door", 1]` might
+        // select one of several mutexes.
         if asked.value.is_array() || asked.value.is_object() || asked.value.is_boolean() {
             let expected = "null, a number or a string (the name of a mutex has a field of its own: \"key\")";
             return Err(op.bad("value", expected, &asked.value));

@@ -8,7 +8,7 @@
 //! | append to a list | `["append",9,1]` | the same |
 //! | write a register | `["w",9,1]` | the same |
 //! | delete a register | `["w",9,null]` | the same |
-//! | read either | `["r",9,null]` | `["r",9,[1,2]]` of a list, `["r",9,1]` of a register, `["r",9,null]` if the key is absent |
+//! | read either | `["r",9,null]` | `["r",9,[1,2]]` (list), `["r",9,1]` (register), `["r",9,null]` (absent) |
 //!
 //! As JSON: `"f":"txn","value":[["append",9,1],["r",9,null]]`.
 //!
@@ -266,7 +266,7 @@ fn seen(value: &Value) -> Option<Seen> {
         Value::Array(all) => {
             let mut elements = Vec::with_capacity(all.len());
             for element in all {
-                // Null cannot be appended, so the checker will report it as a garbage read.
+                // Keep a null element. No op can append null, so the checker will report a garbage read.
                 elements.push(if element.is_null() { values::null_number() } else { value_number(element)? });
             }
             Some(Seen::List(elements))
@@ -275,7 +275,7 @@ fn seen(value: &Value) -> Option<Seen> {
     }
 }
 
-/// Keys that are numbers are written as numbers.
+/// Encodes a key as a JSON number if it is an integer in canonical form, and otherwise as a string.
 fn key_as_json(key: &Key) -> Value {
     let number = key.as_str().parse::<i64>().ok().filter(|number| number.to_string() == key.as_str());
     number.map_or_else(|| json!(key.as_str()), Value::from)

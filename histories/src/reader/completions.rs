@@ -15,7 +15,9 @@ impl<R: BufRead> Reader<R, Txn> {
     /// Reads a whole history that has [no invocations](crate::Untimed::Completions). All transactions are
     /// treated as concurrent, and each is invoked at its line's index. Timestamps are ignored.
     pub fn read_completions(&mut self) -> Result<History<Txn, TxnRead>, ReadError> {
-        let (mut pairing, mut first, mut lacks_processes) = (Pairing::default(), None, false);
+        let mut pairing = Pairing::default();
+        let mut first = None;
+        let mut lacks_processes = false;
         while let Some(raw) = self.records.next(self.rules.next()).map_err(|what| self.error(what))? {
             if let Actor::Client(process) = raw.process {
                 let (line, process) = *first.get_or_insert((self.records.line, process));
@@ -45,7 +47,7 @@ impl<R: BufRead> Reader<R, Txn> {
     /// Adds the line twice: as an invocation and as its completion.
     fn add_completion(&mut self, mut raw: RawLine, pairing: &mut Pairing<Txn, TxnRead>) -> Result<(), Flaw> {
         let index = raw.index;
-        // The invocations may have been filtered out, which leaves gaps.
+        // Allow gaps in the indexes, because the invocations may have been filtered out.
         self.rules.check_index(index, true)?;
         let process = match raw.process {
             Actor::Client(_) if self.records.lacks_process() => Process(index),

@@ -7,7 +7,7 @@ use std::collections::HashMap;
 
 use crate::names::Process;
 
-/// The strings that were ignored so far.
+/// The string values of the `acquire` and `release` ops read so far.
 #[derive(Debug, Default)]
 pub(super) struct LockLabels {
     /// The first process that used each string.
@@ -28,7 +28,7 @@ impl LockLabels {
         self.users.len() > 1
     }
 
-    /// Returns a string that looks like the name of one of several locks, because several processes used it.
+    /// Returns a label that is probably a lock name: several processes used it, and it isn't the only label.
     pub(super) fn possible_name(&self) -> Option<&str> {
         self.shared.as_deref().filter(|_| self.differ())
     }

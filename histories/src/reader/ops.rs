@@ -46,7 +46,7 @@ impl<O: Operation> Invocation<O> {
         Ok((op.clone(), Invocation { op, value, announced, has_result }))
     }
 
-    /// Returns the argument if it is a string that the op did not keep.
+    /// Returns the invocation's `value` if it is a string that decoding the op discarded.
     pub(super) fn ignored_string(&self) -> Option<&str> {
         self.value.as_str().filter(|_| self.op.ask().value.is_null())
     }
@@ -100,7 +100,8 @@ impl<O: Operation> Invocation<O> {
             ));
         }
         if let Some(as_txn) = O::TXN {
-            // The value may also be missing, or be the error.
+            // Accept a value that doesn't parse as steps, because recorders may omit it or put the error
+            // there.
             let Ok(repeated) = take_steps(raw) else { return Ok(()) };
             return (as_txn.txn)(&self.op).check_repeated(&repeated.txn);
         }

@@ -1,8 +1,9 @@
-//! A set of configurations.
+//! A set of configurations, which are the states of the frontier search.
 //!
-//! A configuration is a few words: the bits of the open ops that took effect, the state, and the unanswered
-//! ops that were used. All configurations of a set are in one buffer. A hash table finds those with the same
-//! bits and state, so that a dominated configuration is noticed when it is inserted.
+//! A configuration records which open ops took effect (its bits), the model state, and which unanswered ops
+//! it used. Configurations with the same bits and state form a group. Within a group, a configuration
+//! *dominates* those that used a superset of its unanswered ops. A hash table finds the group on insertion,
+//! so dominated configurations are pruned immediately.
 
 use std::hash::Hasher;
 
@@ -18,7 +19,7 @@ use crate::testing::Mutant;
 /// The index of a configuration in its set.
 type At = u32;
 
-/// The end of a group.
+/// Terminates the linked list formed by `Entry::next_in_group`.
 const END_OF_GROUP: At = At::MAX;
 
 /// One possible configuration after the events so far. The `W` words hold one bit per concurrently open op.
@@ -32,13 +33,14 @@ pub(crate) struct Config<const W: usize> {
     pub node: u32,
 }
 
-/// A configuration in its group.
+/// A configuration, as a node in the linked list of configurations with the same bits and state.
 #[derive(Clone, Copy, Debug)]
 struct Entry<const W: usize> {
     config: Config<W>,
     /// The next entry with the same bits and state.
     next_in_group: At,
-    /// True if another configuration dominates this one.
+    /// True if the entry is redundant, because another entry in its group used a subset of its unanswered
+    /// ops.
     dominated: bool,
 }
 
@@ -109,7 +111,8 @@ impl<'m, const W: usize> Configs<'m, W> {
             other.state == config.state && other.bits == config.bits
         };
         let head = self.groups.find(hash, same).copied();
-        let (mut at, mut kept) = (head.unwrap_or(END_OF_GROUP), 0);
+        let mut at = head.unwrap_or(END_OF_GROUP);
+        let mut kept = 0;
         while at != END_OF_GROUP {
             let other = &mut all[at as usize];
             at = other.next_in_group;

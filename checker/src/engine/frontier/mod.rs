@@ -81,10 +81,12 @@ use crate::engine::meter::Stop;
 use crate::engine::{Problem, Solution, wgl};
 use crate::verdict::Why;
 
-/// How many configurations with the same bits and state the first cheap sweep keeps.
+/// The number of configurations that the approximate beam sweep keeps for each combination of model state and
+/// applied open ops.
 const BEAM_WIDTH: usize = 2;
 
-/// The minimum time limit for the exact sweep after a cheap sweep has shown that there is no linearization.
+/// The minimum time that the exact sweep gets to look for an earlier violation, once an approximate sweep has
+/// proved the history invalid.
 const MIN_TIME_AFTER_VERDICT: Duration = Duration::from_secs(1);
 
 /// Searches for a linearization.
@@ -93,7 +95,7 @@ pub(crate) fn search(problem: &Problem<'_>) -> Result<Solution, Stop> {
         0..=64 => search_with::<1>(problem),
         65..=256 => search_with::<4>(problem),
         257..=1024 => search_with::<16>(problem),
-        // With so many open ops, the frontier would not fit into memory anyway.
+        // Fall back to depth-first search. With over 1,024 open ops, the frontier would not fit in memory.
         _ => wgl::search(problem),
     }
 }
@@ -156,11 +158,12 @@ fn search_with<const W: usize>(problem: &Problem<'_>) -> Result<Solution, Stop> 
         (Ok(Swept::Stuck(op)), _) => Ok(no_order(problem, Some(op), op, true)),
         (Err(Stop::Budget(_)), Some(op)) => Ok(no_order(problem, good, op, false)),
         (Err(stop), _) => Err(stop),
-        (Ok(Swept::TooLarge), _) => unreachable!("a sweep without a limit does not stop at one"),
+        (Ok(Swept::TooLarge), _) => unreachable!("an unlimited sweep never returns `TooLarge`"),
     }
 }
 
-/// Runs a sweep with a quarter of the remaining budget. Returns `TooLarge` if that budget runs out.
+/// Runs an approximate sweep with a quarter of the remaining budget. Returns `TooLarge` if that budget runs
+/// out.
 fn cheap_sweep<const W: usize>(problem: &Problem<'_>, precision: Precision) -> Result<Swept, Stop> {
     let lent = problem.meter.lend(4)?;
     match sweep::<W>(&Problem { meter: lent.meter(), ..*problem }, precision, true) {
@@ -176,7 +179,7 @@ fn cheap_sweep<const W: usize>(problem: &Problem<'_>, precision: Precision) -> R
 /// only known to be invalid if it includes all of those results.
 fn no_order(problem: &Problem<'_>, stuck: Option<u32>, empty: u32, reported: bool) -> Solution {
     let here = problem.events.iter().position(|event| *event == Event::Acknowledged(empty));
-    let (before, after) = problem.events.split_at(here.expect("it was answered"));
+    let (before, after) = problem.events.split_at(here.expect("the op was acknowledged"));
     let began = before.iter().filter(|event| matches!(event, Event::Invoked(_))).count();
     let mut ended = after.iter().rev().filter_map(|event| match event {
         Event::Acknowledged(op) if (*op as usize) < began => Some(*op),

@@ -9,7 +9,7 @@ pub(crate) struct Slot {
     pub class: ClassId,
 }
 
-/// The unanswered ops of one class.
+/// A group of interchangeable ops with unknown outcomes, such as all timed-out writes of 3.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Unanswered {
     pub class: ClassId,
@@ -17,7 +17,8 @@ pub(crate) struct Unanswered {
     pub count: u32,
 }
 
-/// The open ops and their bits.
+/// The ops that have been invoked but not acknowledged. Each op that will be acknowledged gets a bit in the
+/// configurations' bitsets, and the rest are only counted.
 #[derive(Clone, Debug)]
 pub(crate) struct Open<const W: usize> {
     /// The op assigned to each bit. An entry is valid only if its bit is set in `taken`.
@@ -48,7 +49,7 @@ impl<const W: usize> Open<W> {
         slots.map(|(_, slot)| &mut slot.class).chain(self.unanswered.iter_mut().map(|ops| &mut ops.class))
     }
 
-    /// The bit of an open op.
+    /// Returns the bit index assigned to the op with index `span`, if that op is open.
     pub(super) fn bit(&self, span: u32) -> Option<usize> {
         bits(self.taken).find(|&bit| self.slots[bit].span == span)
     }

@@ -14,7 +14,7 @@ use crate::engine::meter::Stop;
 use crate::engine::numbering::{ClassId, StateId};
 use crate::evidence::certificate::small;
 
-/// With more states or classes than this, the test gives up.
+/// The check gives up if it finds more reachable states, or more distinct ops (classes), than this.
 const MAX_TRACKED: usize = 256;
 
 /// Returns the first op whose result is impossible in every reachable state. Returns `None` if there is no

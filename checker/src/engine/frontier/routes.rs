@@ -18,9 +18,9 @@ use crate::evidence::certificate::small;
 pub(crate) struct Route {
     pub state: StateId,
     pub used: UsedId,
-    /// The class of the op that takes the last step.
+    /// The last step's op, as an index into `Open::unanswered`.
     pub class: u32,
-    /// The route of the steps before; `None` if there are none.
+    /// The index of the route that holds the earlier steps, or `None` if this is the first step.
     pub via: Option<u32>,
 }
 

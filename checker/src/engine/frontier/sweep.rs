@@ -51,9 +51,9 @@ pub(crate) enum Progress {
 pub(crate) enum TraceStep {
     /// The beginning of the trace.
     Root,
-    /// The op of this span.
+    /// An acknowledged op, identified by its index.
     Span(u32),
-    /// One of the unanswered ops of this class.
+    /// An op with an unknown outcome, identified by the index of its class in `Open::unanswered`.
     Unanswered(u32),
 }
 
@@ -73,7 +73,7 @@ pub(crate) struct Sweep<'a, const W: usize> {
     pub transitions: Transitions<'a>,
     pub used_sets: UsedSets<'a>,
     pub open: Open<W>,
-    /// The spans of the unanswered ops of each class, in the order of their invocations.
+    /// For each entry of `open.unanswered`, the indexes of its ops in invocation order.
     pub unanswered_spans: Vec<Vec<u32>>,
     pub now: Configs<'a, W>,
     /// The trace tree, or `None` if tracing is off.
@@ -86,9 +86,9 @@ pub(crate) struct Sweep<'a, const W: usize> {
     routes: Routes<'a>,
     /// Scratch space for `find_routes`: the configurations that unanswered ops can reach.
     reached: Configs<'a, W>,
-    /// The matching read-only ops, indexed by state ID.
+    /// For each state ID, the cached set of open read-only ops whose results match that state.
     fits: Vec<Fits<W>>,
-    /// Counts the changes of the set of open ops.
+    /// Incremented when the set of open ops changes, which invalidates the `fits` cache.
     changes: u64,
     precision: Precision,
     /// The maximum number of configurations.
@@ -126,8 +126,8 @@ impl<'a, const W: usize> Sweep<'a, W> {
             next: configs(),
             pending: configs(),
             routes: Routes::new(meter),
-            // Using more ops to reach the same state is never useful for a route, even if dominance is
-            // switched off.
+            // Always prune dominated configurations in `reached`, even if the setup disables dominance. Using
+            // extra unanswered ops to reach the same state never helps.
             reached: Configs::new(meter, Keep { dominance: true, mutant: Mutant::None, ..keep }),
             fits: Vec::new(),
             changes: 0,
@@ -196,7 +196,8 @@ impl<'a, const W: usize> Sweep<'a, W> {
             return Ok(());
         }
         self.changes += 1;
-        // Only a check of an unfinished history can run out of bits. Otherwise `W` was chosen to be enough.
+        // Find a free bit for the op. This can only fail while a history is still being recorded, because for
+        // a complete history `W` is chosen from its maximum concurrency.
         let Some(word) = self.open.taken.iter().position(|&taken| taken != u64::MAX) else {
             return Err(Stop::out_of_memory());
         };
@@ -225,7 +226,8 @@ impl<'a, const W: usize> Sweep<'a, W> {
         if place == self.unanswered_spans.len() {
             self.unanswered_spans.push(Vec::new());
         }
-        // In the second pass, the span has already been recorded.
+        // Record each op only once. The pass that reconstructs the linearization replays the same
+        // invocations.
         if *count as usize == self.unanswered_spans[place].len() {
             self.unanswered_spans[place].push(number);
         }
@@ -298,8 +300,8 @@ impl<'a, const W: usize> Sweep<'a, W> {
         Ok(())
     }
 
-    /// Adds the successors of `from` that apply a route of unanswered ops and then an op with a known result.
-    /// Skips states that the final op can reach without the route.
+    /// Adds the successors of `from` that apply a sequence (a route) of unanswered ops and then an op with a
+    /// known result. Skips states that the final op can reach without the route.
     fn use_unanswered_lazily(&mut self, acknowledged: usize, from: Config<W>) -> Result<(), Stop> {
         let routes = match self.routes.known(from.state, from.used) {
             Some(known) => known,
@@ -323,7 +325,8 @@ impl<'a, const W: usize> Sweep<'a, W> {
         Ok(())
     }
 
-    /// Computes and caches the routes that start at `from`. They don't depend on its bits.
+    /// Finds and caches the sequences of unanswered ops (routes) that can be applied to `from`. Returns their
+    /// index range in `self.routes`.
     fn find_routes(&mut self, from: Config<W>) -> Result<Range<u32>, Stop> {
         let first = self.routes.begin();
         let mut last_steps: Vec<(Option<u32>, u32)> = Vec::new();
@@ -334,7 +337,8 @@ impl<'a, const W: usize> Sweep<'a, W> {
             self.check_budget()?;
             let here = self.reached.get(at);
             at += 1;
-            // A relaxed sweep can repeat an append forever, reaching a new state each time.
+            // Limit the states of a relaxed sweep. It may reuse ops, so it could repeat an append forever and
+            // reach a new state each time.
             if self.precision == Precision::Relaxed && at > MAX_RELAXED_STATES {
                 return Err(Stop::out_of_memory());
             }

@@ -42,10 +42,12 @@ pub(crate) fn sweep<const W: usize>(
     let max_configs = if limited { LARGE_FRONTIER } else { usize::MAX };
     let states = data_type.begin(meter)?;
     let mut sweep = Sweep::<W>::new(states, meter, setup, turn, precision, max_configs)?;
-    // A relaxed sweep may use an op twice, so it can't produce a linearization.
+    // Skip checkpoints and tracing in a relaxed sweep. It may use an op twice, so it can't produce a
+    // linearization.
     let traces = precision != Precision::Relaxed;
     let interval = (2 * problem.ops.len()).isqrt().max(1);
-    let (mut checkpoints, mut reserved) = (Vec::new(), Reserved::none(meter));
+    let mut checkpoints = Vec::new();
+    let mut reserved = Reserved::none(meter);
     for (next, event) in events.iter().enumerate() {
         if traces && next.is_multiple_of(interval) {
             checkpoints.push(Checkpoint::new(&sweep, next, &mut reserved)?);

@@ -91,7 +91,8 @@ impl<'a> Transitions<'a> {
         for (number, row) in self.dense.chunks(self.row.max(1)).enumerate() {
             dense[number * classes..][..row.len()].copy_from_slice(row);
         }
-        (self.dense, self.row) = (dense, classes);
+        self.dense = dense;
+        self.row = classes;
         self.dense[place(self.row)] = code;
     }
 }

@@ -27,23 +27,23 @@ use crate::evidence::certificate::small;
 use crate::span::Span;
 use crate::testing::Mutant;
 
-/// The clusters of one key. Cluster 0 is the initial value.
+/// One key's ops, grouped into one [`Cluster`] per value. Cluster 0 belongs to the initial value.
 #[derive(Default)]
 pub(super) struct Chain {
-    /// For each span, its cluster; [`NONE`] if it has none.
+    /// The cluster ID of each op, or [`NONE`] if the op is in no cluster.
     pub of: Vec<u32>,
     /// The clusters, indexed by ID.
     pub clusters: Vec<Cluster>,
 }
 
-/// The cluster of one value.
+/// The op that wrote a value, together with the ops that read that value.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Cluster {
     /// The span that wrote the value. [`NONE`] for the initial value and for a value that was never written.
     pub maker: u32,
     /// The line on which `maker` was invoked.
     pub made: u32,
-    /// The zone of the cluster's ops, including `maker`.
+    /// The first completion and last invocation among the cluster's ops, including the write.
     pub zone: Zone,
     /// The cluster that this value was derived from, or [`NONE`].
     pub before: u32,
@@ -71,7 +71,7 @@ impl Cluster {
     pub(super) const BEGINNING: Cluster =
         Cluster { zone: Zone { first_end: 0, ..Zone::EMPTY }, ..Cluster::EMPTY };
 
-    /// Adds a span.
+    /// Adds the op with index `span`, which was invoked on line `from` and completed on line `to`.
     pub(super) fn add(&mut self, span: u32, from: u32, to: u32) {
         self.zone.add(span, from, to);
         self.size += 1;
@@ -124,7 +124,8 @@ impl Chain {
         std::iter::successors(Some(first), after).take(self.clusters.len())
     }
 
-    /// The zone of the block that begins with this cluster, if its inner order respects real time.
+    /// Merges the zones of cluster `first` and all clusters derived from it, which form a block. Fails if
+    /// their order of derivation contradicts real time.
     fn block(&self, first: u32, mutant: Mutant) -> Result<Zone, Conflict> {
         let mut block = Zone::EMPTY;
         for number in self.block_from(first) {
@@ -140,7 +141,8 @@ impl Chain {
         Ok(block)
     }
 
-    /// Finds an observed cluster that belongs to no block, which means that its links form a cycle.
+    /// Finds an observed value that can't be reached from the start of any block. Such a value is derived
+    /// from itself, as with cas 1→2 and cas 2→1.
     fn find_cycle(&self, blocks: &Blocks) -> Option<u32> {
         let mut reached = vec![false; self.clusters.len()];
         for &first in &blocks.first_clusters {
@@ -208,7 +210,6 @@ pub(super) enum Conflict {
     Cycle(u32),
 }
 
-// --- the evidence ---------------------------------------------------------------------------------
 
 /// Collects the ops of a contradiction.
 pub(super) struct Evidence<'s, 'a, O: Operation> {
@@ -235,7 +236,7 @@ impl<'s, 'a, O: Operation> Evidence<'s, 'a, O> {
         }
     }
 
-    /// Adds a span and the evidence for its cluster.
+    /// Adds an op, together with the ops that wrote and observed its value.
     #[must_use]
     pub(super) fn op(mut self, span: u32) -> Evidence<'s, 'a, O> {
         if span == NONE {

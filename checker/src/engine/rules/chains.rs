@@ -25,7 +25,7 @@ use crate::testing::Mutant;
 pub(crate) const RULE: Rule<Register> =
     Rule { name: "chains", assumes: "every value is put in once and no cas found another one", decide };
 
-#[expect(clippy::trivially_copy_pass_by_ref, reason = "a rule is given a model, however small")]
+#[expect(clippy::trivially_copy_pass_by_ref, reason = "the signature must match `Decide`")]
 fn decide(_: &Register, spans: &[Span<'_, Op>], meter: &Meter, mutant: Mutant) -> Result<Ruling, Stop> {
     let _reserved = Reserved::new(meter, spans.len(), Chain::BYTES + Values::BYTES)?;
     let Some(mut swaps) = Swaps::gather(spans) else { return Ok(Ruling::Declined) };
@@ -101,7 +101,8 @@ impl<'s, 'a> Swaps<'s, 'a> {
         if cluster.maker != NONE {
             return None;
         }
-        (cluster.maker, cluster.made) = (span, made);
+        cluster.maker = span;
+        cluster.made = made;
         Some(value)
     }
 

@@ -3,7 +3,7 @@
 //! | rule | data type | assumption |
 //! |---|---|---|
 //! | [`zones`] | register | every value is written once, and there is no compare-and-set |
-//! | [`chains`] | register | every value is written once, by a write or a cas, and no cas reports a mismatch |
+//! | [`chains`] | register | every value is written once, by a write or cas, and no cas finds a mismatch |
 //! | [`tokens`] | map of strings | every string that is put or appended identifies its op |
 //! | [`offsets`] | log | every value is appended once |
 //!

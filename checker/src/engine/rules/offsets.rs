@@ -29,7 +29,7 @@ use crate::testing::Mutant;
 
 pub(crate) const RULE: Rule<Log> = Rule { name: "offsets", assumes: "every value is appended once", decide };
 
-#[expect(clippy::trivially_copy_pass_by_ref, reason = "a rule is given a model, however small")]
+#[expect(clippy::trivially_copy_pass_by_ref, reason = "the signature must match `Decide`")]
 fn decide(_: &Log, spans: &[Span<'_, Op>], meter: &Meter, mutant: Mutant) -> Result<Ruling, Stop> {
     let _reserved = Reserved::new(meter, spans.len(), Offsets::BYTES + Values::BYTES)?;
     let Some(mut offsets) = Offsets::new(spans, mutant) else { return Ok(Ruling::Declined) };
@@ -52,14 +52,15 @@ type Culprits = Vec<u32>;
 struct Offsets<'s, 'a> {
     spans: &'s [Span<'a, Op>],
     mutant: Mutant,
-    /// The append of each value, by the value's number.
+    /// The index of the op that appends each value, indexed by the value's ID in `values`.
     appends: Vec<u32>,
     values: Values,
     /// For each append, its offset; [`NONE`] if it is not known.
     offset_of: Vec<u32>,
     /// The append at each offset, if it is known.
     slots: Vec<Option<Slot>>,
-    /// For each acknowledged read, the length of the log and the span.
+    /// A (log length, op index) pair for each acknowledged read, giving the length of the log when the read
+    /// took effect.
     reads: Vec<(u32, u32)>,
 }
 
@@ -67,7 +68,8 @@ impl<'s, 'a> Offsets<'s, 'a> {
     /// The memory needed per span, in bytes.
     const BYTES: usize = 4 + 4 + 12 + 8 + 8 + 4;
 
-    /// `None` if the rule does not apply.
+    /// Indexes the appends. Returns `None` if a value is appended twice, in which case this rule doesn't
+    /// apply.
     fn new(spans: &'s [Span<'a, Op>], mutant: Mutant) -> Option<Offsets<'s, 'a>> {
         let mut values = Values::new(spans.len(), 0);
         let mut appends = Vec::new();
@@ -102,7 +104,6 @@ impl<'s, 'a> Offsets<'s, 'a> {
         }))
     }
 
-    // --- evaluating answers ---------------------------------------------------------------------------
 
     fn place_appends(&mut self) -> Result<(), Culprits> {
         for (number, span) in (0..).zip(self.spans) {
@@ -224,7 +225,6 @@ impl<'s, 'a> Offsets<'s, 'a> {
         lengths
     }
 
-    // --- the order --------------------------------------------------------------------------------
 
     fn lay_out(&mut self) -> Vec<Item> {
         self.reads.sort_unstable();
@@ -281,7 +281,7 @@ impl<'s, 'a> Offsets<'s, 'a> {
     }
 }
 
-/// An op in the order.
+/// An entry of the candidate linearization.
 #[derive(Clone, Copy)]
 struct Item {
     span: u32,

@@ -35,7 +35,8 @@ pub(crate) struct Violation {
     pub culprit: u32,
     /// The acknowledged ops that contradict the culprit, whatever the remaining ops did.
     pub others: Vec<u32>,
-    /// The line before which nothing matters; see [`Witness::since`](crate::Witness::since).
+    /// The line before which the history is irrelevant to the violation. See
+    /// [`Witness::since`](crate::Witness::since).
     pub since: Option<u64>,
 }
 

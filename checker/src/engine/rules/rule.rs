@@ -47,7 +47,7 @@ impl<M: Model> fmt::Debug for Rule<M> {
     }
 }
 
-/// A rule, with its name and its assumption for reports: "checked by zones, since …".
+/// A fast linearizability check for histories that satisfy an assumption, such as unique written values.
 pub(crate) struct Rule<M: Model> {
     /// The name shown in reports.
     pub name: &'static str,
@@ -60,15 +60,18 @@ pub(crate) struct Rule<M: Model> {
 /// A search specialized for one data type. It runs after the rules and before the general search, and may
 /// decline.
 ///
-/// Unlike a rule, it starts from any state, and may take long. So it is not used to reduce a contradiction.
+/// Unlike a [`Rule`], it accepts any initial state. It may be slow, so it isn't used for the repeated checks
+/// that reduce a witness.
 #[derive(Debug)]
 pub(crate) struct OwnSearch<M: Model> {
     pub by: By,
     pub decide: DecideFrom<M>,
 }
 
-/// Takes the model, the first state, one key's ops, and the remaining budget.
+/// The function behind an [`OwnSearch`]. It takes the model, the initial state, one key's ops and the
+/// remaining budget.
 type DecideFrom<M> = fn(&M, &<M as Model>::State, &[Span<'_, <M as Model>::Op>], &Meter) -> Ruling;
 
-/// Takes the model, one key's ops, and the remaining budget.
+/// The function behind a [`Rule`]. It takes the model, one key's ops, the remaining budget, and the bug to
+/// inject in tests.
 type Decide<M> = fn(&M, &[Span<'_, <M as Model>::Op>], &Meter, Mutant) -> Result<Ruling, Stop>;

@@ -86,7 +86,6 @@ fn decide_unambiguous(
 /// The cluster of the initial empty string.
 const EMPTY: u32 = 0;
 
-// --- texts ----------------------------------------------------------------------------------------
 
 /// The tokens that were put or appended. No token is a proper prefix of another.
 struct Texts<'s> {
@@ -140,14 +139,14 @@ fn written<'s>(span: &'s Span<'_, Op>) -> Option<&'s str> {
     }
 }
 
-// --- reading gets -------------------------------------------------------------------------------
 
 /// Parses the results of gets and links their tokens into a chain.
 struct Reading<'s, 'a> {
     spans: &'s [Span<'a, Op>],
     texts: &'s Texts<'s>,
     chain: Chain,
-    /// The longest result so far for each block, keyed by the block's first cluster.
+    /// For each put, and for the initial empty string, the longest result of a get that starts from it. Keyed
+    /// by cluster ID.
     longest: FxHashMap<u32, Longest<'s>>,
     mutant: Mutant,
 }
@@ -161,7 +160,7 @@ struct Longest<'s> {
 }
 
 impl<'s, 'a> Reading<'s, 'a> {
-    /// `None` if the rule does not apply.
+    /// Creates a cluster for each put and append. Returns `None` if a line number doesn't fit in 32 bits.
     fn new(spans: &'s [Span<'a, Op>], texts: &'s Texts<'s>, mutant: Mutant) -> Option<Reading<'s, 'a>> {
         let mut chain = Chain { of: vec![NONE; spans.len()], clusters: vec![Cluster::BEGINNING] };
         for (number, span) in (0..).zip(spans) {
@@ -254,8 +253,8 @@ impl<'s, 'a> Reading<'s, 'a> {
     fn link(&mut self, get: u32, before: u32, piece: u32) -> Result<(), Ruling> {
         let cluster = &mut self.chain.clusters[piece as usize];
         if cluster.before != NONE || self.is_put(piece) {
-            // The token already occurs in this block or another, or it is a put, which would have overwritten
-            // the earlier tokens.
+            // This is a contradiction: an append can follow only one token, and a put would have erased the
+            // tokens before it.
             return Err(self.duplicate(get, piece));
         }
         self.chain.clusters[piece as usize].before = before;
@@ -284,7 +283,6 @@ impl<'s, 'a> Reading<'s, 'a> {
         self.chain.clusters[cluster as usize].add(get, from, to);
     }
 
-    // --- contradictions ---------------------------------------------------------------------------
 
     /// Builds the contradiction for a result that can't be parsed into tokens. The get alone is enough
     /// evidence.

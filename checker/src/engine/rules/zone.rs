@@ -31,8 +31,8 @@ use crate::testing::Mutant;
 /// history.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Zone {
-    /// The line of the first completion. [`NEVER`] if no op completed, in which case none may have taken
-    /// effect.
+    /// The line of the first completion. [`NEVER`] if no op completed, in which case the value may never have
+    /// been written.
     pub first_end: u32,
     /// The line on which the last op began.
     pub last_start: u32,
@@ -47,7 +47,7 @@ impl Zone {
     /// A zone that contains no ops.
     pub(super) const EMPTY: Zone = Zone { first_end: NEVER, last_start: 0, last: NONE };
 
-    /// Whether it is known that the value was present.
+    /// True if an op in the zone completed, which proves that the key held the value.
     pub(super) fn happened(self) -> bool {
         self.first_end != NEVER
     }
@@ -56,7 +56,8 @@ impl Zone {
     pub(super) fn add(&mut self, span: u32, from: u32, to: u32) {
         self.first_end = self.first_end.min(to);
         if from >= self.last_start {
-            (self.last_start, self.last) = (from, span);
+            self.last_start = from;
+            self.last = span;
         }
     }
 
@@ -112,7 +113,8 @@ struct Arrangement<'z> {
     zones: &'z [Zone],
     mutant: Mutant,
     placed: Vec<u32>,
-    /// Backward zones that start after the forward zone placed last.
+    /// The backward zones that haven't been placed yet. A zone is *backward* if all of its ops overlap
+    /// (`last_start < first_end`), and otherwise *forward*.
     waiting: Vec<u32>,
 }
 
@@ -123,7 +125,8 @@ impl Arrangement<'_> {
         self.zones[zone as usize].first_end + slack < self.zones[before as usize].last_start
     }
 
-    /// Places a forward zone, and the waiting backward ones.
+    /// Appends the zone `forward` to the order. Each waiting zone goes before it if real time allows, and
+    /// otherwise after it. Fails with the two conflicting zones if neither is possible.
     fn place(&mut self, forward: u32) -> Result<(), [u32; 2]> {
         let Zone { first_end, last_start, .. } = self.zones[forward as usize];
         let inside = self.waiting.partition_point(|&zone| self.zones[zone as usize].last_start < first_end);

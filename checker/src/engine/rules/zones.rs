@@ -27,7 +27,7 @@ use crate::testing::Mutant;
 pub(crate) const RULE: Rule<Register> =
     Rule { name: "zones", assumes: "every value is written once and none is compared", decide };
 
-#[expect(clippy::trivially_copy_pass_by_ref, reason = "a rule is given a model, however small")]
+#[expect(clippy::trivially_copy_pass_by_ref, reason = "the signature must match `Decide`")]
 fn decide(_: &Register, spans: &[Span<'_, Op>], meter: &Meter, mutant: Mutant) -> Result<Ruling, Stop> {
     let _reserved = Reserved::new(meter, spans.len(), Clusters::BYTES)?;
     let Some(clusters) = Clusters::gather(spans, meter, mutant)? else { return Ok(Ruling::Declined) };
@@ -59,7 +59,8 @@ impl Clusters {
     /// The maximum bytes per op: its entry in `of`, a cluster of its own, and the buffers for ordering.
     const BYTES: usize = 4 + (12 + 4 + 4) + (4 + 4 + 4) + Values::BYTES;
 
-    /// Groups the ops; `None` if the rule does not apply.
+    /// Groups the ops by value. Returns `None` if this rule doesn't apply, for example because of a
+    /// compare-and-set or a value that is written twice.
     fn gather(spans: &[Span<'_, Op>], meter: &Meter, mutant: Mutant) -> Result<Option<Clusters>, Stop> {
         let mut clusters = Clusters {
             of: Vec::with_capacity(spans.len()),
@@ -159,7 +160,6 @@ impl Lines {
     }
 }
 
-// --- the earliest contradiction -------------------------------------------------------------------
 
 /// A pass over the completions that finds the earliest contradiction.
 struct EndSweep<'s, 'a> {
@@ -168,7 +168,7 @@ struct EndSweep<'s, 'a> {
     mutant: Mutant,
     /// The rank of each value in order of first completion. [`NONE`] until one of its ops completes.
     place: Vec<u32>,
-    /// For each rank, the value, and its first op to end.
+    /// For each rank, the value's ID and the index of the first op on that value to complete.
     first: Vec<(u32, u32)>,
     /// For each rank, the line of the first completion. The lines are in ascending order.
     first_end: Vec<u32>,

@@ -23,17 +23,18 @@ use crate::verdict::{By, Standing, Witness, WitnessOp};
 const MAX_VALUE: usize = 40;
 const COMPARED_OPS: usize = 3;
 
-/// The synopsis of an anomaly, and the operations that it describes.
+/// The description of an anomaly for the user, and the operations that it mentions.
 #[derive(Clone, PartialEq, Debug)]
 pub(super) struct Account {
     pub(super) synopsis: Synopsis,
     pub(super) ops: Witness,
-    /// The number of operations that belong to the contradiction, but not to `ops`.
+    /// The number of operations that are part of the contradiction but are left out of `ops`.
     pub(super) omitted: usize,
     pub(super) clock: Clock,
-    /// The position of the op with the wrong result.
+    /// The index in `History::attempts` of the op with the wrong result.
     pub(super) culprit: Option<usize>,
-    /// The position of the op that the culprit contradicts, if one stands out.
+    /// The index of the op that the culprit contradicts, such as the write that a read missed. `None` if
+    /// there is no single such op.
     pub(super) contradicted: Option<usize>,
 }
 
@@ -47,12 +48,13 @@ impl Witness {
         synopsis
     }
 
-    /// If the contradiction could not be reduced, any of the other ops may be a part of it.
+    /// Returns the number of unlisted ops that may be part of the contradiction. This is zero if the witness
+    /// was reduced to the ops that it needs.
     fn omitted(&self) -> usize {
         if self.ops.iter().any(|op| op.needed) { 0 } else { self.others }
     }
 
-    /// The headline of a contradiction that has no name.
+    /// Returns a generic headline, for a contradiction that wasn't classified as a specific anomaly.
     fn headline(&self) -> String {
         let on_key = self.key.as_ref().map(|key| format!(" on {}", show_key(key)));
         let on_key = on_key.unwrap_or_default();
@@ -88,7 +90,8 @@ impl<O: Operation> Evidence<'_, O> {
         self.op(self.position(op.invoked)?).completed
     }
 
-    /// For example, `at 4.01 s`.
+    /// Formats an op's completion time, such as `at 4.01 s`. Uses the invocation time if the op never
+    /// completed.
     fn at_end(&self, op: usize, clock: Clock) -> String {
         clock.at(self.op(op).completed.unwrap_or(self.op(op).invoked))
     }
@@ -109,7 +112,8 @@ impl<O: Operation> Evidence<'_, O> {
         };
         let mut synopsis = Synopsis::new(headline);
 
-        // Some checkers start their sentence with the name of the anomaly, which the headline has already.
+        // Strip a prefix such as `G1c: ` from the checker's sentence, because the headline already names the
+        // anomaly.
         let label = isolation.map_or("lost", |isolation| &isolation.label);
         let sentence = witness.sentence.strip_prefix(&format!("{label}: ")).unwrap_or(&witness.sentence);
         synopsis.add_sentence(&self.assessment.names.with_clients(sentence, witness));
@@ -131,7 +135,8 @@ impl<O: Operation> Evidence<'_, O> {
         }
     }
 
-    /// Returns a clock that tells apart the ends of the last few operations, which a reader compares.
+    /// Returns `clock` with enough decimals to distinguish the witness's last few completion times, so that
+    /// the user can see their order.
     fn clock_for(&self, witness: &Witness, clock: Clock) -> Clock {
         let answered = witness.ops.iter().filter(|op| op.standing == Standing::Acknowledged);
         let mut ends: Vec<u64> = answered.filter_map(|op| Some(self.end_of(op)?.time)).collect();
@@ -145,7 +150,8 @@ impl<O: Operation> Evidence<'_, O> {
             && Holds::of(self.history).overlapping().any(|hold| hold.from.index == witness.prefix_ends)
     }
 
-    /// Starts the account of a contradiction between these ops. The caller adds the sentences.
+    /// Creates an [`Account`] of a contradiction between `ops`, with only a headline. The caller adds the
+    /// sentences.
     fn account_of_ops(&self, headline: String, culprit: usize, ops: &[usize], clock: Clock) -> Account {
         let attempts: Vec<_> = ops.iter().map(|&op| self.op(op)).collect();
         let mut witness = Witness::of_rule(self.by().clone(), String::new(), &attempts);
@@ -203,7 +209,8 @@ impl<O: Operation> Evidence<'_, O> {
         let miss = &figure.miss;
         let mut ops = figure.ops.clone();
 
-        // In some models, a miss alone is legal. Then only the checker's witness shows which rule was broken.
+        // If the model allows stale reads, a missed write alone is no violation. Include the checker's
+        // witness, which shows the rule that was broken.
         let mut broken_rule = None;
         if self.by().allows_stale_reads() {
             broken_rule = self.objection_to(miss.read);
@@ -273,7 +280,7 @@ impl<O: Operation> Evidence<'_, O> {
         }
     }
 
-    /// Describes a miss and its fate in one line.
+    /// Describes in one line which read missed a write, and whether that write was lost.
     pub(super) fn detail_of_miss(&self, miss: &Miss, clock: Clock) -> String {
         let key = key_of(&miss.place).map_or_else(String::new, |key| format!(" of {key}"));
         let node = self.op(miss.read).node.map_or_else(String::new, |node| format!(" from {node}"));
@@ -310,7 +317,8 @@ impl<O: Operation> Evidence<'_, O> {
     }
 }
 
-/// Adds the everyday name to a label such as `G2-item`, if the cycle has the shape that this name means.
+/// Returns the headline for an isolation anomaly. Adds the common name if the cycle has the matching shape,
+/// as in `write skew (G2-item)`.
 fn headline_of_isolation(anomaly: &IsolationAnomaly) -> String {
     let IsolationAnomaly { label, cycles, premise, .. } = anomaly;
     let Some(cycle) = cycles.first().filter(|_| label.starts_with('G')) else { return label.clone() };
@@ -324,7 +332,8 @@ fn headline_of_isolation(anomaly: &IsolationAnomaly) -> String {
     format!("{name} ({label})")
 }
 
-/// Says why the transactions contradict each other, and which level that violates.
+/// Returns the closing sentence, which names the violated isolation level. Returns `None` if the anomaly has
+/// no level.
 fn conclusion_of_isolation(anomaly: &IsolationAnomaly) -> Option<String> {
     let level = anomaly.level.as_ref()?;
     let is_single_cycle = anomaly.premise.is_none() && !anomaly.cycles.is_empty();
@@ -341,7 +350,8 @@ fn ending(op: &WitnessOp, end: Option<String>) -> String {
     }
 }
 
-/// A number alone would look like a value, as in `stale read of 2`.
+/// Formats a key for a headline. Numeric keys get the prefix `key`, because the 2 in `stale read of 2` would
+/// look like a value.
 fn show_key(key: &Key) -> String {
     let noun = if key.as_str().parse::<i64>().is_ok() { "key " } else { "" };
     format!("{noun}{}", shortened(key.as_str(), MAX_VALUE))
@@ -351,7 +361,7 @@ fn show(value: &Value) -> String {
     if value.is_null() { "no value".to_owned() } else { shortened(&value.to_string(), MAX_VALUE) }
 }
 
-/// For example, `an empty set` or `a list of 7 elements`.
+/// Describes a collection by its size, such as `an empty set` or `a list of 7 elements`.
 fn collection(content: &Value, is_set: bool) -> String {
     let noun = if is_set { "set" } else { "list" };
     match content.as_array().map_or(0, Vec::len) {

@@ -26,13 +26,14 @@ use crate::shared_sort::SharedSort as _;
 
 pub(crate) const LOST_WRITE: &str = "lost write";
 const STALE_READ: &str = "stale read";
-/// `--ignore` matches substrings, so this name must contain neither of the other two.
+/// The name for a write that may have been either lost or missed by a stale read. It must not contain "lost
+/// write" or "stale read", because `--ignore` matches substrings.
 pub(crate) const MISSED_WRITE: &str = "missed write";
 const LOST_UPDATE: &str = "lost update";
 const ABORTED_READ: &str = "aborted read";
 
-/// The number of misses whose figures we try for one name. Each try scans the history, and the first rarely
-/// fails.
+/// The maximum number of missed writes to try as the example of an anomaly. Verifying an example scans the
+/// history, and the first candidate usually works.
 const MAX_FIGURES: usize = 16;
 
 type Keys<'a> = FxHashSet<&'a Option<Key>>;
@@ -77,8 +78,8 @@ impl<O: Operation> Evidence<'_, O> {
         let before_misses = anomalies.len();
         anomalies.extend(other_misses);
 
-        // A value that nobody wrote is worse than an outdated one. We don't know the harm of other
-        // contradictions.
+        // Add at most one unnamed contradiction. A read of garbage is worse than a stale read, so it ranks
+        // higher. Any other contradiction has unknown severity and goes last.
         let mut unlabeled = self.objections.iter().filter(|objection| objection.isolation.is_none());
         if anomalies.is_empty() {
             anomalies.push(unnamed(first));
@@ -99,16 +100,17 @@ impl<O: Operation> Evidence<'_, O> {
         anomalies
     }
 
-    /// Returns the keys on which a wrong read is most likely another missed write, if these anomalies include
-    /// one.
+    /// Returns the keys on which a wrong read is probably just another missed write. The set is empty unless
+    /// `anomalies` includes a missed write.
     pub(super) fn lagging_keys(&self, anomalies: &[Anomaly<'_>]) -> Keys<'_> {
         if !anomalies.iter().any(|anomaly| matches!(anomaly.example, Example::Miss(_))) {
             return Keys::default();
         }
         let mut keys: Keys<'_> = self.misses.iter().map(|miss| &miss.place.0).collect();
 
-        // Reads of a register can disagree on the order of concurrent writes without showing which of them
-        // missed one. Many keys may have that problem, and we can't afford to find them one at a time.
+        // Reads can disagree on the order of concurrent writes without proving that a particular write was
+        // missed. If the checker found such a key, include all registers, because rerunning the checker for
+        // each affected key would be too slow.
         let is_dispute =
             |objection: &Objection| !keys.contains(&objection.witness.key) && self.is_about_misses(objection);
         if self.objections.iter().any(is_dispute) {
@@ -123,7 +125,8 @@ impl<O: Operation> Evidence<'_, O> {
         let has = |name| anomalies.iter().any(|anomaly| anomaly.name == name);
         let attempts = &self.history.attempts;
 
-        // After a lost write or update, every result on that key is in doubt. Other misses affect only reads.
+        // Collect the keys with a lost write or lost update. Any result on these keys may be wrong, whereas
+        // on a lagging key only reads may be.
         let mut damaged = Keys::default();
         if has(Some(LOST_WRITE)) {
             damaged.extend(self.losses().map(|miss| &miss.place.0));
@@ -132,7 +135,8 @@ impl<O: Operation> Evidence<'_, O> {
             let updates = self.bad_results.iter().filter(|result| result.flaw.name() == Some(LOST_UPDATE));
             damaged.extend(updates.map(|result| &attempts[result.culprit].key));
         }
-        // In other models, a key without writes stands for all keys, such as `$all` in an event store.
+        // In a custom model, a key that is never written may be a view of all keys, such as `$all` in an
+        // event store. Treat such keys as damaged too.
         let has_doubts = !damaged.is_empty() || !lagging.is_empty();
         if has_doubts && !self.assessment.has_standard_model {
             let written: Keys<'_> = attempts.iter().filter(|op| op.op.is_write()).map(|op| &op.key).collect();
@@ -140,7 +144,7 @@ impl<O: Operation> Evidence<'_, O> {
         }
 
         let explained = attempts.iter().map(|op| match op.ret() {
-            // The acknowledgment of a blind write can't be wrong by itself.
+            // A write's response can only be wrong if it has a result, as a compare-and-set's does.
             Some(ret) if !op.op.is_read() => damaged.contains(&op.key) && op.op.answer(ret).result.is_some(),
             Some(_) => damaged.contains(&op.key) || lagging.contains(&op.key),
             None => false,
@@ -159,8 +163,8 @@ impl<O: Operation> Evidence<'_, O> {
             .map(|result| result.flaw)
     }
 
-    /// Returns the first bad result with this name. Unless we know the model, the checker must have objected
-    /// to it.
+    /// Returns the first lost update or aborted read, as selected by `name`. A custom model might allow
+    /// these, so there the op must also appear in one of the checker's witnesses.
     fn bad_result(&self, name: &'static str) -> Option<Anomaly<'_>> {
         let mut results = self.bad_results.iter().filter(|result| result.flaw.name() == Some(name));
         let result = results.find(|result| {
@@ -169,7 +173,8 @@ impl<O: Operation> Evidence<'_, O> {
         Some(Anomaly { name: Some(name), example: Example::BadResult(result) })
     }
 
-    /// Returns the anomalies of transactions. If missed writes are reported, this leaves out their symptoms.
+    /// Returns the isolation anomalies that the checker found. If `has_misses`, omits those that are just
+    /// symptoms of the missed writes already reported.
     fn isolation_anomalies(&self, has_misses: bool) -> Vec<Anomaly<'_>> {
         let damaged: FxHashSet<&Place> = self.losses().map(|miss| &miss.place).collect();
         let reads_damaged_key =
@@ -177,8 +182,8 @@ impl<O: Operation> Evidence<'_, O> {
         let mut anomalies = Vec::new();
         for (rank, objection) in self.objections.iter().enumerate() {
             let Some(isolation) = &objection.isolation else { continue };
-            // A lost write causes almost every kind of cycle. So an anomaly that reads a damaged key counts
-            // as a symptom, unless it is the worst one.
+            // A lost write can cause almost any kind of cycle. So treat an anomaly that reads a key with a
+            // lost write as a symptom, unless the checker ranked it first.
             let follows_loss = rank > 0
                 && isolation.can_follow_from_missed_write
                 && objection.ops.iter().any(reads_damaged_key);
@@ -203,8 +208,8 @@ impl<O: Operation> Evidence<'_, O> {
         self.flaw_of(objection).is_none() && (involved.next().is_some() || (blames_read && has_assignment))
     }
 
-    /// True if missed writes count as anomalies. Some models allow stale reads, so unless this model is known
-    /// to forbid them, the checker must have objected to a miss.
+    /// True if missed writes count as anomalies: either the model is known to forbid stale reads, or missed
+    /// writes explain a contradiction that the checker found.
     fn are_misses_anomalies(&self) -> bool {
         let isolation = self.assessment.isolation_anomaly.as_ref();
         self.assessment.has_standard_model
@@ -212,7 +217,8 @@ impl<O: Operation> Evidence<'_, O> {
             || self.objections.iter().any(|objection| self.is_about_misses(objection))
     }
 
-    /// Describes one of these misses, preferably one that the checker has objected to.
+    /// Picks one of `misses` as the example, and returns its verified figure. Prefers reads that appear in
+    /// one of the checker's witnesses.
     fn best<'m>(&self, misses: impl Iterator<Item = &'m Miss>) -> Option<Figure> {
         let (objected, others): (Vec<&Miss>, Vec<&Miss>) =
             misses.partition(|miss| self.objection_to(miss.read).is_some());
@@ -230,42 +236,45 @@ impl<O: Operation> Evidence<'_, O> {
         figure.map(Anomaly::from)
     }
 
-    /// Returns up to one stale read and one miss with an unknown fate.
+    /// Returns at most two anomalies: a stale read, and a missed write that may or may not have been lost.
     fn other_misses(&self, has_loss: bool) -> Vec<Anomaly<'_>> {
         let isolation = self.assessment.isolation_anomaly.as_ref();
         if !self.are_misses_anomalies() || isolation.is_some_and(|isolation| !isolation.forbids_stale_reads) {
             return Vec::new();
         }
-        // If a loss is proven, misses with an unknown fate are most likely a part of it, and add nothing.
+        // If a lost write is already reported, skip the undecided misses, which most likely have the same
+        // cause.
         let stale = self.best(self.misses.iter().filter(|miss| miss.fate == Fate::Survived));
         let undecided = if has_loss { None } else { self.undecided() };
         let mut figures: Vec<Figure> = stale.into_iter().chain(undecided).collect();
         figures.shared_sort_by_key(|Figure { miss, .. }| (self.objection_to(miss.read).is_none(), miss.read));
-        // Where stale reads can be legal, the checker has objected to only one.
+        // If the model allows some stale reads, keep only the first example. The sort puts reads that the
+        // checker flagged first, and the others may be legal.
         if self.by().allows_stale_reads() {
             figures.truncate(1);
         }
         figures.into_iter().map(Anomaly::from).collect()
     }
 
-    /// A miss that may be a loss.
+    /// Returns an example of a missed write that may or may not have been lost.
     ///
-    /// On a busy register, most missed writes are overwritten before anyone reads them again. If the same
-    /// node has provably served a stale read, we count those misses as more of the same.
+    /// On a busy register, most missed writes are overwritten before they are read again. If the node that
+    /// missed such a write has provably served a stale read, we assume another stale read and skip the miss.
     fn undecided(&self) -> Option<Figure> {
         let stale = self.misses.iter().filter(|miss| miss.fate == Fate::Survived);
         let stale_nodes: FxHashSet<_> = stale.map(|miss| self.op(miss.read).node).collect();
         self.best(self.misses.iter().filter(|miss| match miss.fate {
             Fate::Unknown | Fate::Disputed { spans_fault: true } => true,
             Fate::Overwritten | Fate::ShownEarlier => !stale_nodes.contains(&self.op(miss.read).node),
-            // Here, the read that may be stale is the one that showed the write.
+            // When two reads disagree, the possibly stale read is the earlier one (`proof`), so check its
+            // node.
             Fate::Disputed { spans_fault: false } => !stale_nodes.contains(&self.op(miss.proof).node),
             Fate::Lost | Fate::Survived => false,
         }))
     }
 
-    /// Returns the label of the transactions in the verdict's witness, if the misses with this name are its
-    /// cause.
+    /// Returns the name that earlier releases used for the anomaly `name`. That is the isolation label of the
+    /// verdict's witness, such as `G-single-realtime`, if this anomaly caused the witness.
     pub(super) fn former_name(&self, name: &str) -> Option<String> {
         let first = &self.objections[0];
         let label = &first.isolation.as_ref()?.label;

@@ -1,7 +1,7 @@
-//! Finds the results that no missed write explains, on every key of a history.
+//! Finds lost updates, aborted reads and garbage reads on every key of a history.
 //!
-//! A checker stops at the first contradiction, which may be one of a thousand stale reads. These results need
-//! no search, so one pass finds them wherever they are. Transactions are left to their own checker.
+//! A checker stops at the first contradiction, so a stale read could hide these more serious anomalies. They
+//! need no search, and a single pass finds them all. Transactions are left to their own checker.
 
 use history::{Asked, Attempt, History, Key, Operation};
 use rustc_hash::{FxHashMap, FxHashSet};
@@ -21,8 +21,8 @@ pub(super) struct BadResult {
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Flaw {
-    /// The `rival` replaced the same value. That value came from the `source`, or else it was the initial
-    /// one.
+    /// Two compare-and-sets, the culprit and `rival`, replaced a value that was written only once. `source`
+    /// is the op that wrote the value, or `None` for the initial value.
     LostUpdate { rival: usize, source: Option<usize> },
     /// Only failed ops had tried to write the value. `write` is the latest.
     AbortedRead { write: usize },
@@ -51,8 +51,8 @@ pub(super) fn replaced<O: Operation>(op: &Attempt<O, O::Ret>) -> Option<Value> {
     (f == "cas" && succeeded(op).is_some() && value[0] != value[1]).then(|| value[0].clone())
 }
 
-/// Compares each result with the writes that were invoked before it. Returns `None` for a key that we don't
-/// understand.
+/// Finds the bad results on one key, by comparing each result with the writes invoked before it arrived.
+/// Returns `None` if the key has no writes, or has a write that is not a plain assignment or add.
 fn scan_key<O: Operation>(
     attempts: &[Attempt<O, O::Ret>],
     ops: &[usize],
@@ -91,10 +91,10 @@ struct KeyState<'a> {
     ceiling: i128,
 }
 
-/// The ops that concern one value.
+/// The ops that wrote, failed to write, or replaced one value.
 #[derive(Clone, Copy, Default)]
 struct Writers {
-    /// The number of ops that may have written it.
+    /// The number of ops that wrote the value or may have.
     count: usize,
     latest: Option<usize>,
     latest_failed: Option<usize>,
@@ -102,7 +102,7 @@ struct Writers {
 }
 
 impl KeyState<'_> {
-    /// Returns `None` if the write is not a plain assignment or add.
+    /// Records a write. Returns `None` if it is not a plain assignment or add.
     fn add_write<O: Operation>(&mut self, position: usize, op: &Attempt<O, O::Ret>) -> Option<()> {
         let changes = changes(op);
         if changes.is_empty() {

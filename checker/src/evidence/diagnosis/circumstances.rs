@@ -1,7 +1,7 @@
-//! Describes the faults and leader changes around a problem.
+//! Describes the faults and leader changes around the time of an anomaly.
 //!
-//! A fault is named because of when it happened. That doesn't prove that it was the cause, so no sentence
-//! says so.
+//! Faults are selected by their timing alone, so the descriptions never claim that a fault caused the
+//! anomaly.
 
 use std::time::Duration;
 
@@ -19,14 +19,15 @@ use crate::shared_sort::SharedSort as _;
 /// The faults and leaders of one history.
 pub struct Circumstances {
     faults: Vec<Fault>,
-    /// `None` unless one of our runs recorded the history.
+    /// The observed leaders, or `None` for an imported history.
     leadership: Option<Leadership>,
     names: Names,
     clock: Clock,
 }
 
 impl Circumstances {
-    /// Collects the faults of a history. A run passes its `leadership`, which may be empty.
+    /// Collects the faults of a history. Pass `Some` as `leadership` for a history that the harness recorded,
+    /// even if it observed no leader, and `None` for an imported history.
     pub fn new<O: Operation>(
         history: &History<O, O::Ret>,
         leadership: Option<&Leadership>,
@@ -34,14 +35,15 @@ impl Circumstances {
     ) -> Circumstances {
         let mut faults = faults(&history.nemesis);
         faults.retain(|fault| !fault.awaits);
-        // Other tools log a fault twice: when it is requested, and when it has taken effect.
+        // Remove duplicates, because other tools log each fault twice: when it is requested, and when it has
+        // taken effect.
         faults.dedup_by(|later, earlier| later.name == earlier.name && later.ended == earlier.ended);
         let clock = Clock::new(history, leadership.is_some());
         Circumstances { faults, leadership: leadership.cloned(), names: names.clone(), clock }
     }
 
-    /// Returns a few sentences about a problem that showed at `to`, and that anything since `from` may have
-    /// caused.
+    /// Describes the faults and leader changes between `from`, the earliest possible cause of a problem, and
+    /// `to`, when the problem appeared.
     pub fn describe(&self, from: Duration, to: Duration) -> Vec<String> {
         let nanoseconds = |time: Duration| u64::try_from(time.as_nanos()).unwrap_or(u64::MAX);
         self.describe_period(Period { from: nanoseconds(from), to: nanoseconds(to) })
@@ -63,7 +65,7 @@ impl Circumstances {
     }
 
     pub(super) fn describe_period(&self, period: Period) -> Vec<String> {
-        // An imported history may simply not record its faults.
+        // Don't claim that no faults were injected in an imported history, which may just not record them.
         if self.faults.is_empty() && self.leadership.is_none() {
             return Vec::new();
         }
@@ -118,7 +120,7 @@ impl Circumstances {
                 format!("{span}, {}", self.split(&fault.on["blocks"]))
             }
             ("restart-all", _) => format!("all nodes were killed at {began} and restarted"),
-            // The target comes last, because a node's name may contain braces.
+            // Substitute `{target}` last, so that braces in a node's name aren't mistaken for a placeholder.
             (_, Some(template)) if !target.is_empty() => template
                 .replace("{were}", were)
                 .replace("{when}", &self.when(fault.began, fault.confirmed))
@@ -132,7 +134,8 @@ impl Circumstances {
         }
     }
 
-    /// Dates an action that takes time. For example, a process may serve requests until its kill is complete.
+    /// Formats the time of a nemesis action as `at …`, or as `between … and …` if it was slow. The range
+    /// matters because, for example, a process may serve requests until its kill completes.
     fn when(&self, requested: u64, completed: u64) -> String {
         if Duration::from_nanos(completed.saturating_sub(requested)) < INSTANT {
             return format!("at {}", self.clock.time(completed));
@@ -161,10 +164,10 @@ impl Circumstances {
     }
 }
 
-/// A faster action is dated by its completion alone.
+/// A nemesis action that takes less time than this is shown with its completion time instead of a range.
 const INSTANT: Duration = Duration::from_millis(100);
 
-/// More links than this are only counted.
+/// The maximum number of network links to list by name. Above that, only their count is shown.
 const MAX_LINKS: usize = 4;
 
 fn links(links: &Value, nodes: &Names) -> String {
@@ -182,7 +185,7 @@ fn links(links: &Value, nodes: &Names) -> String {
     }
 }
 
-/// For example, `a, b and c`.
+/// Joins items into an English list, such as `a, b and c`.
 fn enumerate(items: &[String]) -> String {
     match items {
         [others @ .., last] if !others.is_empty() => format!("{} and {last}", others.join(", ")),

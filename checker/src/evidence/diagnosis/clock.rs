@@ -1,4 +1,4 @@
-//! Puts the moments of a history into words.
+//! Formats the times and line indexes of a history for messages.
 
 use std::time::Duration;
 
@@ -19,7 +19,7 @@ pub(super) struct Clock {
     decimals: usize,
 }
 
-/// A span of time in a history, in nanoseconds. JSON has seconds.
+/// A span of time in a history, in nanoseconds. It is serialized in seconds.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
 pub(crate) struct Period {
     #[serde(rename = "from_s", serialize_with = "as_seconds")]
@@ -32,8 +32,8 @@ impl Clock {
     /// A clock for evidence without a history. It gives line indexes instead of times.
     pub(super) const UNTIMED: Clock = Clock { has_times: false, has_indexes: true, decimals: DECIMALS };
 
-    /// Times are those of the history. An imported history also gets indexes, with which the user can find a
-    /// line.
+    /// Creates a formatter that shows timestamps if the history has them. For an imported history it also
+    /// shows indexes, so that the user can find the lines.
     pub(super) fn new<O: Operation>(history: &History<O, O::Ret>, is_own_run: bool) -> Clock {
         Clock { has_times: length(history).is_some(), has_indexes: !is_own_run, decimals: DECIMALS }
     }
@@ -57,13 +57,13 @@ impl Clock {
         Clock { decimals: 3, ..self }
     }
 
-    /// For example, `4.01 s`.
+    /// Formats nanoseconds as seconds, such as `4.01 s`.
     pub(super) fn time(self, time: u64) -> String {
         let seconds = seconds(time);
         format!("{seconds:.*} s", self.decimals)
     }
 
-    /// For example, `at 4.01 s`, or `at index 41` without times.
+    /// Formats a moment as `at 4.01 s`, `at 4.01 s (index 41)` or `at index 41`, depending on the history.
     pub(super) fn at(self, moment: Moment) -> String {
         match (self.has_times, self.has_indexes) {
             (true, true) => format!("at {} (index {})", self.time(moment.time), moment.index),

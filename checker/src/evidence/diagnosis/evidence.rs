@@ -14,11 +14,11 @@ use crate::verdict::{By, Witness};
 pub(super) struct Evidence<'a, O: Operation> {
     pub(super) history: &'a History<O, O::Ret>,
     pub(super) assessment: &'a Assessment,
-    /// The checker's contradictions. The first one belongs to the verdict.
+    /// The contradictions that the checker found, starting with the verdict's witness.
     pub(super) objections: Vec<Objection>,
     pub(super) misses: Vec<Miss>,
-    /// One lost write for each key that the count of lost writes includes. That count also understands event
-    /// streams and counters that go down.
+    /// One example per key from [`lost_writes`]. Unlike `misses`, this also covers event streams and counters
+    /// with negative adds.
     pub(super) counted_losses: Vec<Miss>,
     pub(super) bad_results: Vec<BadResult>,
 }
@@ -27,7 +27,8 @@ pub(super) struct Evidence<'a, O: Operation> {
 pub(super) struct Objection {
     pub(super) witness: Witness,
     pub(super) isolation: Option<IsolationAnomaly>,
-    /// The ops that the witness needs or names.
+    /// The ops that are essential to the witness or mentioned in its explanation, as indexes into
+    /// [`History::attempts`].
     pub(super) ops: Vec<usize>,
     /// The op whose result can't be explained.
     pub(super) culprit: Option<usize>,
@@ -56,8 +57,8 @@ impl<'a, O: Operation> Evidence<'a, O> {
             evidence.add_objection(witness.clone(), None);
         }
 
-        // Only the user knows what the ops of an application mean, and only their own checker understands
-        // messages.
+        // Scan for missed writes and bad results only if the ops have their usual meaning. That excludes
+        // user-defined invariants, and checkers that count losses or name violations themselves.
         if witness.by.engine != By::INVARIANT
             && assessment.fates.is_none()
             && evidence.violated_rules().is_empty()
@@ -76,7 +77,8 @@ impl<'a, O: Operation> Evidence<'a, O> {
         evidence
     }
 
-    /// Returns the rules that the checker has named. They don't apply if the caller has replaced the verdict.
+    /// Returns the name and witness of each rule that the checker reported as violated. Returns nothing if
+    /// the caller is diagnosing a different witness from the first rule's.
     pub(super) fn violated_rules(&self) -> &'a [(String, Witness)] {
         match &self.assessment.violations[..] {
             rules @ [(_, first), ..] if *first == self.objections[0].witness => rules,
@@ -88,7 +90,9 @@ impl<'a, O: Operation> Evidence<'a, O> {
         let involved = witness.ops.iter().filter(|op| op.needed || op.named);
         let ops: Vec<usize> = involved.filter_map(|op| self.position(op.invoked)).collect();
 
-        // The prefix of some checkers ends with the history, or at a line that is not a response.
+        // The culprit is normally the witness's op that completes on the last line of the invalid prefix.
+        // Some checkers end the prefix elsewhere, so fall back to the witness's last successful op, then to
+        // any op that completes on that line.
         let ends_prefix =
             |op: &usize| self.op(*op).completed.is_some_and(|at| at.index == witness.prefix_ends);
         let answered = ops.iter().copied().filter(|&op| self.op(op).ret().is_some());
@@ -108,7 +112,7 @@ impl<'a, O: Operation> Evidence<'a, O> {
         &self.history.attempts[position]
     }
 
-    /// Returns the position of the op that this line invokes.
+    /// Returns the position in [`History::attempts`] of the op invoked at line `invoked`.
     pub(super) fn position(&self, invoked: u64) -> Option<usize> {
         self.history.attempts.binary_search_by_key(&invoked, |op| op.invoked.index).ok()
     }
@@ -123,7 +127,7 @@ impl<'a, O: Operation> Evidence<'a, O> {
         &self.objections[0].witness.by
     }
 
-    /// Returns all misses of lost writes.
+    /// Returns every case in which a read missed a write that turned out to be lost.
     pub(super) fn losses(&self) -> impl Iterator<Item = &Miss> {
         self.misses.iter().filter(|miss| miss.fate == Fate::Lost).chain(&self.counted_losses)
     }

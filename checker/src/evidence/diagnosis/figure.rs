@@ -12,7 +12,7 @@ use super::evidence::Evidence;
 use super::misses::Miss;
 use crate::evidence::draw::impact::{Change, Place, changes, contents_read, element, places_read, succeeded};
 
-/// The figure of a counter shows this many adds, and counts the others.
+/// The maximum number of adds shown in a counter's timeline. Earlier adds are only counted.
 const MAX_ADDS: usize = 4;
 
 /// The verified evidence of a missed write.
@@ -20,7 +20,7 @@ pub(super) struct Figure {
     pub(super) miss: Miss,
     /// The positions of the operations in the history.
     pub(super) ops: Vec<usize>,
-    /// The number of further operations that belong to the contradiction.
+    /// The number of operations that are part of the contradiction but are left out of `ops`.
     pub(super) omitted: usize,
     /// The result of the read that misses the write.
     pub(super) content: Value,
@@ -46,12 +46,13 @@ struct Access {
 }
 
 impl<O: Operation> Evidence<'_, O> {
-    /// Returns the figure of a miss, or `None` if its operations have a legal order.
+    /// Selects the operations that demonstrate a missed write. Returns `None` if those operations alone are
+    /// linearizable, and so prove nothing.
     pub(super) fn figure(&self, miss: &Miss) -> Option<Figure> {
         let attempts = &self.history.attempts;
         let is_register = !assigned(&attempts[miss.write], &miss.place).is_empty();
 
-        // A transaction can read a key several times.
+        // Try each value that the op read, because a transaction can read a key several times.
         contents(&attempts[miss.read], &miss.place).into_iter().find_map(|content| {
             let (data_type, initial, accesses) = if is_register {
                 let initial = if content.is_null() { Value::Null } else { self.assessment.initial.clone() };
@@ -73,7 +74,8 @@ impl<O: Operation> Evidence<'_, O> {
         })
     }
 
-    /// Returns the accesses of a miss, and those which show that the register held `content` earlier.
+    /// Returns the missed write and the read that missed it, plus the ops that show that the value read,
+    /// `content`, is older than that write.
     fn register_accesses(&self, miss: &Miss, content: &Value) -> Vec<Access> {
         let attempts = &self.history.attempts;
         let read = &attempts[miss.read];
@@ -85,8 +87,8 @@ impl<O: Operation> Evidence<'_, O> {
         let latest = sources.next_back().unwrap_or(first);
         accesses.push(Access { op: latest, is_write: true, value: content.clone() });
 
-        // If the first write of that value was slow or timed out, only a read proves that it took effect
-        // early enough.
+        // If the first write of `content` was slow or timed out, it could have taken effect after the missed
+        // write. To rule that out, add the earliest read that returned `content`.
         let with_first =
             [&accesses[..], &[Access { op: first, is_write: true, value: content.clone() }]].concat();
         if self.has_order(&with_first, &self.assessment.initial) {
@@ -102,8 +104,8 @@ impl<O: Operation> Evidence<'_, O> {
         accesses
     }
 
-    /// The sum depends on every add that was acknowledged before the read, and on every negative add that it
-    /// may include.
+    /// Builds the figure for a counter read that is too low, or returns `None` if it isn't. The lower bound
+    /// includes every add acknowledged before the read began, and every negative add invoked before it ended.
     fn counter_figure(&self, miss: &Miss, content: Value) -> Option<Figure> {
         let read = &self.history.attempts[miss.read];
         let mut floor = i128::from(self.assessment.initial.as_i64().unwrap_or(0));
@@ -129,7 +131,8 @@ impl<O: Operation> Evidence<'_, O> {
     /// True if some order of these accesses respects real time and explains every read.
     fn has_order(&self, accesses: &[Access], state: &Value) -> bool {
         let attempts = &self.history.attempts;
-        // A write with an unknown outcome never has to take effect.
+        // The next access must begin before the earliest remaining completion. If there is none, only writes
+        // with unknown outcomes remain, and they need not take effect.
         let Some(deadline) = accesses.iter().filter_map(|access| succeeded(&attempts[access.op])).min()
         else {
             return true;
@@ -142,7 +145,8 @@ impl<O: Operation> Evidence<'_, O> {
     }
 }
 
-/// Returns the write of a miss, the read that proves it if there is one, and the read that misses it.
+/// Returns the missed write and the read that missed it. If another read is the proof that the write took
+/// effect, includes that read too.
 fn accesses_of(miss: &Miss, written: Value, read: Value) -> Vec<Access> {
     let mut accesses = vec![
         Access { op: miss.write, is_write: true, value: written.clone() },
@@ -162,7 +166,8 @@ fn has_element(content: &Value, miss: &Miss) -> bool {
         .any(|item| *item == miss.value || element(item.clone()) == miss.value)
 }
 
-/// Returns the results that an op has read from a place. A read of all streams counts for each stream.
+/// Returns the values that an op read from `place`. Only the key within a transaction is compared, not the
+/// op's own key, so that a read of all event streams matches every stream.
 fn contents<O: Operation>(op: &Attempt<O, O::Ret>, place: &Place) -> Vec<Value> {
     let steps = places_read(op).into_iter().zip(contents_read(op));
     steps.filter(|((_, step), _)| *step == place.1).map(|(_, content)| content).collect()

@@ -1,8 +1,8 @@
-//! Looks for violations that the first one hides.
+//! Finds further violations that are masked by a history's first violation.
 //!
-//! A checker stops at the first contradiction. So we pretend that the ops which the known anomalies explain
-//! have timed out, and run the checker again on all keys. A timeout is never wrong, so any contradiction that
-//! remains is real, and it has a different cause.
+//! A checker stops at the first contradiction. To get past it, we turn the ops that known anomalies explain
+//! into timeouts, and run the checker again. Dropping results can't make a valid history invalid, so any
+//! remaining contradiction is real and has a different cause.
 
 use std::time::Instant;
 
@@ -35,8 +35,8 @@ impl Assessment {
         began: Instant,
     ) {
         let Some(witness) = self.witness() else { return };
-        // The checker of transactions reports all kinds at once. A checker of last reads would take an
-        // earlier read for the last one.
+        // Two checkers aren't rerun. The transaction checker reports all kinds of anomaly in one run. The
+        // final-read checker would mistake an earlier read for the final read once results are dropped.
         let needs_rerun = self.isolation_anomaly.is_none() && witness.by.engine != By::LAST_READS;
         let ends = history.attempts.iter().filter_map(|op| op.completed);
         self.checked_until = ends.max().map_or(0, |end| end.index);
@@ -53,20 +53,23 @@ impl Assessment {
         });
     }
 
-    /// `check` runs the checker without the results of the marked ops.
+    /// Reruns the checker until it finds no new kind of anomaly, and stores the new witnesses. `check` takes
+    /// one flag per op, and checks the history without the results of the flagged ops.
     fn check_repeatedly(&mut self, history: &History<Untyped<'_>, ()>, check: &dyn Fn(&[bool]) -> Verdict) {
         let Some(witness) = self.witness() else { return };
         let mut evidence = Evidence::new(history, witness, self);
         let mut is_ignored = vec![false; history.attempts.len()];
         let mut found: Vec<Witness> = Vec::new();
         let limit = loop {
-            // In a standard model, the diagnosis finds the named anomalies without the checker.
+            // For a standard model, the diagnosis finds named anomalies itself, and reruns only serve to find
+            // an unnamed contradiction. Stop once we have one.
             let anomalies = evidence.anomalies();
             if self.has_standard_model && anomalies.iter().any(|anomaly| anomaly.name.is_none()) {
                 break None;
             }
 
-            // Only a new kind of anomaly explains more ops, so this takes a few rounds at most.
+            // Ignore the ops that the anomalies so far explain. This set grows only with a new kind of
+            // anomaly, so the loop ends after a few rounds.
             let mut has_changed = false;
             for (ignored, explained) in is_ignored
                 .iter_mut()

@@ -1,7 +1,7 @@
-//! Which node led when an answer was given, as far as a run has observed it.
+//! Determines which node was the leader when an op completed, from the observations of a run.
 //!
-//! A run asks the nodes a few times a second, so it sees each change late. The sentences therefore give the
-//! times of the observations, and also name a leader that was seen just afterwards.
+//! A run polls the nodes a few times a second, so it sees each leader change late. The descriptions therefore
+//! give the times of the observations, and also mention a leader that was observed shortly afterwards.
 
 use std::time::Duration;
 
@@ -11,9 +11,9 @@ use serde::{Deserialize, Serialize};
 use super::clock::{Clock, Period};
 use crate::evidence::names::Names;
 
-/// A leader that is seen this soon after an answer may have led already, in nanoseconds.
+/// The assumed maximum delay between a leader change and its observation, in nanoseconds.
 const MAX_LAG: u64 = 2_000_000_000;
-/// A node that has lost its leadership longer ago is not called deposed, in nanoseconds.
+/// How long a former leader is still described as deposed, in nanoseconds.
 const RECENT: u64 = 30_000_000_000;
 
 /// The leaders that a run has observed, in the order of time.
@@ -21,7 +21,7 @@ const RECENT: u64 = 30_000_000_000;
 #[serde(transparent)]
 pub struct Leadership(Vec<Observation>);
 
-/// From this time on, this node was seen to lead, or none.
+/// An observed leader change. `leader` is `None` if no leader was seen from this time on.
 #[derive(Clone, Copy, PartialEq, Debug, Serialize, Deserialize)]
 struct Observation {
     #[serde(rename = "from_s")]
@@ -54,7 +54,8 @@ impl FromIterator<(Duration, Option<NodeId>)> for Leadership {
 }
 
 impl Leadership {
-    /// The leadership while `node` carried out an op. None if no leader was ever seen.
+    /// Describes the leadership at the time when `node` completed an op. Returns `None` if no leader was ever
+    /// observed.
     pub(super) fn during(&self, op: Period, node: Option<NodeId>, clock: Clock) -> Option<Seen> {
         let tenures = self.tenures();
         tenures.first()?;
@@ -110,7 +111,8 @@ impl Leadership {
         let within =
             |end: u64| changes.iter().filter(move |pair| (period.from..=end).contains(&pair[1].from));
         let count = within(period.to).count();
-        // A change is observed late, so one that seems to come just after the period may have been inside it.
+        // If no change was observed in the period, use the first change shortly after it. Observations lag,
+        // so that change may have happened within the period.
         let last =
             within(period.to).next_back().or_else(|| within(period.to.saturating_add(MAX_LAG)).next())?;
 

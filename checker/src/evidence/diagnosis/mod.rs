@@ -1,8 +1,8 @@
-//! What is known about a contradiction beyond its ops: the name of the anomaly, the leader, and the faults.
+//! Diagnoses an invalid history: names its anomalies, and reports the leader and the faults at the time.
 //!
-//! A wrong answer often comes long after its cause: the first read after a restart may fall into the next
-//! fault. So a diagnosis names every fault from the contradicted op to the contradiction, and does not choose
-//! among them.
+//! A wrong result often appears long after its cause. For example, data lost in a restart may not be read
+//! until the next fault is active. A diagnosis therefore lists every fault between the contradicted op and
+//! the wrong result, and doesn't blame any of them.
 
 mod account;
 mod anomaly;
@@ -31,10 +31,10 @@ use crate::assessment::Assessment;
 use crate::evidence::synopsis::Synopsis;
 use crate::verdict::Witness;
 
-/// The entry for a contradiction without a name, in a list that also has named anomalies.
+/// The label for an unclassified contradiction when it is listed next to named anomalies.
 const UNNAMED: &str = "impossible result";
 
-/// The anomalies of an invalid history. Times are those of the history, in nanoseconds; JSON has seconds.
+/// The anomalies of an invalid history. Times use the history's clock, and are serialized in seconds.
 #[derive(Clone, PartialEq, Debug, Default, Serialize)]
 pub struct Diagnosis {
     /// The first of the `anomalies`.
@@ -43,16 +43,17 @@ pub struct Diagnosis {
     /// The context of the main anomaly.
     #[serde(flatten)]
     context: Context,
-    /// One for each of the `anomalies`, or else one for the witness.
+    /// One report per entry of `anomalies`. If no anomaly has a name, the reports describe the checker's
+    /// witnesses.
     #[serde(skip)]
     reports: Vec<AnomalyReport>,
 }
 
 impl Diagnosis {
-    /// Examines an invalid history. Returns `None` for any other verdict.
+    /// Diagnoses an invalid history. Returns `None` for any other verdict.
     ///
-    /// A run passes its `leadership`, which may be empty. For other histories, the sentences also give
-    /// indexes.
+    /// Pass `Some` as `leadership` for a history that the harness recorded, even if it observed no leader.
+    /// With `None`, the history counts as imported, and the descriptions include line indexes.
     pub fn from_assessment<O: Operation>(
         history: &History<O, O::Ret>,
         assessment: &Assessment,
@@ -94,27 +95,29 @@ impl Diagnosis {
         self.reports.iter().find(|report| report.name() == Some(anomaly))
     }
 
-    /// The name of the main anomaly, such as `stale read` or `G1c`. `None` unless the ops show which one it
-    /// is.
+    /// The name of the main anomaly, such as `stale read` or `G1c`. `None` if the contradiction couldn't be
+    /// classified.
     pub fn anomaly(&self) -> Option<&str> {
         self.anomaly.as_deref()
     }
 
-    /// The names of all anomalies that the history proves, with the main one first. That is `lost write` if
-    /// there is one. Next to named anomalies, any other contradiction is listed as `impossible result`.
+    /// The names of all anomalies that the history proves, most severe first, so a `lost write` leads the
+    /// list. An unclassified contradiction appears as `impossible result`, but only if some other anomaly has
+    /// a name.
     pub fn anomalies(&self) -> impl Iterator<Item = &str> {
         self.anomalies.iter().map(String::as_str)
     }
 
-    /// The name that earlier releases gave to one of the [anomalies](Diagnosis::anomalies), if it was
-    /// different. For example, a stale read of a list used to be `G-single-realtime`. This never returns
-    /// `stale read`.
+    /// Returns the name that earlier releases used for one of the [anomalies](Diagnosis::anomalies), if it
+    /// differed. For example, a stale read of a list used to be `G-single-realtime`. Only such isolation
+    /// labels are returned.
     pub fn former_name(&self, anomaly: &str) -> Option<&str> {
         self.report(anomaly)?.former_name.as_deref()
     }
 
-    /// Describes one of the [anomalies](Diagnosis::anomalies). Returns `None` if the sentence of the witness
-    /// does that.
+    /// Returns a one-line description of the missed write behind one of the
+    /// [anomalies](Diagnosis::anomalies). Returns `None` for other anomalies, which their witness's sentence
+    /// describes.
     pub fn detail(&self, anomaly: &str) -> Option<&str> {
         self.report(anomaly)?.detail.as_deref()
     }
@@ -123,12 +126,13 @@ impl Diagnosis {
         self.anomalies().any(|name| name == anomaly)
     }
 
-    /// When the contradicted op began, and when the contradiction was complete.
+    /// The time span of the main anomaly. See [`AnomalyReport::period`].
     pub fn period(&self) -> Option<(Duration, Duration)> {
         self.reports.first()?.period()
     }
 
-    /// When the first fault began that was active in that period.
+    /// The start time of the first fault that was active during the main anomaly's
+    /// [period](Diagnosis::period).
     pub fn first_fault(&self) -> Option<Duration> {
         self.context.faults.first().and_then(|fault| Duration::try_from_secs_f64(fault.from_s).ok())
     }

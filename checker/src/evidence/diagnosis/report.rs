@@ -14,17 +14,17 @@ use crate::evidence::draw::bands::{Fault, faults};
 use crate::evidence::synopsis::Synopsis;
 use crate::verdict::Witness;
 
-/// How many faults a line names. JSON has all.
+/// The maximum number of faults listed on the `faults: …` line. The JSON output lists all of them.
 const MAX_NAMED_FAULTS: usize = 12;
 
 /// The evidence of one kind of anomaly.
 #[derive(Clone, PartialEq, Debug, Serialize)]
 pub struct AnomalyReport {
     anomaly: Option<String>,
-    /// The name that earlier releases gave it.
+    /// The name that earlier releases used for this anomaly, if it differed.
     #[serde(skip)]
     pub(super) former_name: Option<String>,
-    /// A line about a missed write and its fate.
+    /// A one-line description of the missed write and whether it was lost. `None` for other kinds of anomaly.
     #[serde(skip)]
     pub(super) detail: Option<String>,
     synopsis: Synopsis,
@@ -40,11 +40,12 @@ pub struct AnomalyReport {
 pub(super) struct Context {
     /// The node whose response can't be explained.
     node: Option<NodeId>,
-    /// The leader at that time, if it is known.
+    /// The leader when `node` responded, if known.
     leader: Option<NodeId>,
     /// Whether `node` had lost its leadership.
     pub(super) deposed: bool,
-    /// From the beginning of the contradicted op to the contradiction; none for a history without times.
+    /// The time span of the anomaly, as in [`AnomalyReport::period`]. `None` if the history has no
+    /// timestamps.
     #[serde(flatten)]
     period: Option<Period>,
     /// The faults that were active at some time of the period.
@@ -93,7 +94,7 @@ impl AnomalyReport {
         }
     }
 
-    /// The name of the anomaly, such as `stale read`. `None` unless the ops show which one it is.
+    /// The name of the anomaly, such as `stale read`. `None` if the contradiction couldn't be classified.
     pub fn name(&self) -> Option<&str> {
         self.anomaly.as_deref()
     }
@@ -108,12 +109,14 @@ impl AnomalyReport {
         &self.witness
     }
 
-    /// When the contradicted op began, and when the contradiction was complete.
+    /// The start and end of the anomaly. For a stale read, for example, these are the invocation of the
+    /// missed write and the completion of the read.
     pub fn period(&self) -> Option<(Duration, Duration)> {
         self.context.period.map(|Period { from, to }| (Duration::from_nanos(from), Duration::from_nanos(to)))
     }
 
-    /// The number of operations that belong to the contradiction, but not to its [witness](Self::witness).
+    /// The number of operations that are part of the contradiction but are left out of its
+    /// [witness](Self::witness).
     pub(crate) fn omitted(&self) -> usize {
         self.omitted_ops
     }
@@ -133,7 +136,8 @@ impl Context {
             return context;
         }
 
-        // A lost write may be the only op of its witness. Then the end of the history shows the loss.
+        // If the culprit is the lost write itself, no single read revealed the loss, so extend the period to
+        // the end of the history.
         let is_shown_at_end = account.contradicted == account.culprit;
         let end = evidence.history.attempts.iter().filter_map(|op| op.completed).max().unwrap_or(answered);
         let earliest = account.ops.ops.iter().find(|op| op.needed || op.named);

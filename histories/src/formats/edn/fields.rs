@@ -36,13 +36,13 @@ impl Fields {
         }
     }
 
-    /// The reason why an op ended with `:fail` or `:info`.
+    /// Removes and returns the `:error` field, which says why an op ended with `:fail` or `:info`.
     pub(crate) fn error(&mut self) -> Result<Option<String>, NotALine> {
         let why = self.take("error")?.filter(|why| *why != Edn::Nil);
         Ok(why.map(|why| why.name().map_or_else(|| why.to_string(), str::to_owned)))
     }
 
-    /// Removes the modifier fields and returns the names of the enabled modifiers.
+    /// Removes the modifier fields, such as `:final?`, and returns the names of those that are true.
     pub(crate) fn take_modifiers(&mut self) -> Vec<String> {
         let mut on = Vec::new();
         self.0.retain(|(name, value)| match (name.name().and_then(modifiers::named), value) {

@@ -69,7 +69,7 @@ impl<'a> Parser<'a> {
             }
             b'#' => self.dispatch(depth),
             b'\\' => self.char(),
-            // Metadata is not part of the datum.
+            // Parse and discard the metadata in `^metadata datum`.
             b'^' => {
                 self.at += 1;
                 self.datum(depth + 1)?;
@@ -90,7 +90,7 @@ impl<'a> Parser<'a> {
         Ok(all)
     }
 
-    /// Skips the bracket `close`, if it is next.
+    /// Consumes the bracket `close` and returns true, if it is the next token.
     fn skip_closing(&mut self, close: u8, depth: usize) -> Result<bool, NotEdn> {
         self.skip_blanks(depth)?;
         let closes = self.byte() == Some(close);
@@ -104,12 +104,12 @@ impl<'a> Parser<'a> {
         self.at += 1;
         match self.byte().ok_or(NotEdn::Ends)? {
             b'{' => self.sequence(b'}', depth).map(Edn::Set),
-            // `#"a regular expression"` and `#'a.var`
+            // Read the regular expression `#"…"` as a string, and the var `#'name` as a symbol.
             b'"' | b'\'' => {
                 self.at += usize::from(self.byte() == Some(b'\''));
                 self.datum(depth + 1)
             }
-            // `##Inf`, and `#:prefix{…}` for a map whose keys share a namespace
+            // Read `##Inf` as a symbol, and the namespaced map `#:prefix{…}` as a tagged map.
             b'#' => Ok(Edn::Symbol(format!("#{}", self.name()))),
             b':' => {
                 let names = self.name().to_owned();
@@ -181,7 +181,7 @@ impl<'a> Parser<'a> {
         Ok(Edn::Char(char))
     }
 
-    /// The rest of a string, after its opening quote.
+    /// Parses the rest of a string, after its opening quote.
     fn string(&mut self) -> Result<String, NotEdn> {
         let mut text = String::new();
         loop {
@@ -207,7 +207,7 @@ impl<'a> Parser<'a> {
         }
     }
 
-    /// The four hexadecimal digits after `\u`.
+    /// Parses the four hexadecimal digits after `\u`.
     fn unicode_escape(&mut self) -> Result<char, NotEdn> {
         let digits = self.text.get(self.at..self.at + 4).ok_or(NotEdn::Ends)?;
         let code = u32::from_str_radix(digits, 16).ok().and_then(char::from_u32);
@@ -242,7 +242,7 @@ fn number(word: &str) -> Option<Edn> {
     let plain = word.trim_start_matches(['-', '+']);
     let ratio = plain.split_once('/').is_some_and(|(above, below)| digits(above) && digits(below));
     if ratio || digits(plain.trim_end_matches('N')) {
-        // `Edn` has no type for this number, so it stays a symbol.
+        // `Edn` can't represent ratios or integers beyond 128 bits, so keep them as symbols.
         return Some(Edn::Symbol(word.to_owned()));
     }
     let decimal = word.strip_suffix('M').unwrap_or(word);

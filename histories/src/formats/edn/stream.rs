@@ -78,7 +78,7 @@ pub(crate) type Parsed<T> = Result<Option<T>, (usize, StreamError)>;
 pub(crate) fn parse_edn(text: &str) -> Parsed<Edn> {
     let mut parser = Parser::new(text);
     parser.next().map_err(|why| match why {
-        // Where the missing bracket belongs is unknown, so the error is reported at the start.
+        // A closing bracket is missing, and we can't tell where, so point at the start of the datum.
         NotEdn::Ends => (0, StreamError::Invalid(why.into())),
         _ => (parser.at(), StreamError::Invalid(why.into())),
     })
@@ -86,7 +86,8 @@ pub(crate) fn parse_edn(text: &str) -> Parsed<Edn> {
 
 impl<R: BufRead> DatumStream<R> {
     pub(crate) fn new(from: R) -> DatumStream<R> {
-        let (buffer, outer) = (Vec::new(), Outer::Unknown);
+        let buffer = Vec::new();
+        let outer = Outer::Unknown;
         DatumStream { from, buffer, start: 0, place: Place::START, outer, torn: None }
     }
 
@@ -190,7 +191,8 @@ impl<R: BufRead> DatumStream<R> {
         }
     }
 
-    /// The datum at the current position. None if it is discarded, or incomplete.
+    /// Consumes and parses the next datum. Returns `None` if `#_` discards it, or if the file ends in the
+    /// middle of it.
     fn datum<T>(&mut self, parse: impl FnOnce(&str) -> Parsed<T>) -> Result<Option<T>, (Place, StreamError)> {
         let place = self.place;
         let mut scanner = DatumScanner::default();
@@ -254,7 +256,8 @@ enum Inside {
 }
 
 impl DatumScanner {
-    /// Whether the datum is complete if the source ends here: a word needs no closing character.
+    /// True if the scanner is in a top-level word, such as `12`. Unlike other data, a word is complete if the
+    /// input ends there.
     fn is_word(&self) -> bool {
         self.depth == 0 && !self.tag && self.inside == Inside::Word
     }

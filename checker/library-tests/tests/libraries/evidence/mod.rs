@@ -1,4 +1,4 @@
-//! Tests of the names and figures of anomalies, on histories from stores with known defects.
+//! Tests that anomalies get correct names and timelines, using histories from stores with known defects.
 #![expect(clippy::unwrap_used, reason = "the helpers are tests too")]
 
 mod properties;

@@ -31,7 +31,7 @@ fn diagnose(run: &Run) -> Option<Diagnosis> {
     }
 }
 
-/// Returns the invalid ones among this many runs, each with its diagnosis.
+/// Generates `runs` runs, and returns each invalid run with its diagnosis.
 fn failures(runs: u64, defects: &[Defect]) -> impl Iterator<Item = (Run, Diagnosis)> {
     (0..runs)
         .map(|seed| Run::generate(seed, defects))
@@ -52,7 +52,8 @@ fn every_complete_figure_is_a_contradiction() {
                 let mut ops = ops_at(&run, &indexes);
                 assert_eq!(figure.lines().count(), ops.len());
 
-                // Without the other adds, almost any read of a set would be wrong.
+                // For a set, include the adds that the figure omits, as timed-out ops. Without them, almost
+                // any read would be invalid and the assertion would pass trivially.
                 let others =
                     run.ops.iter().filter(|op| op.key == ops[0].key && !indexes.contains(&op.invoked));
                 let others: Vec<Op> = others.filter_map(Op::without_result).collect();
@@ -74,7 +75,8 @@ fn defects_on_different_keys_are_both_reported() {
     for defects in pairs.as_flattened() {
         let mut checked = 0;
         for (run, diagnosis) in failures(600, defects) {
-            // Different defects can have the same symptom, and then one example is enough.
+            // Diagnose each key alone. Both keys must be reported only if their symptoms differ, because a
+            // diagnosis shows one example per symptom.
             let [Some(first), Some(second)] = [0, 1].map(|key| symptoms(&diagnose(&run.only(key))?)) else {
                 continue;
             };
@@ -94,8 +96,10 @@ fn defects_on_different_keys_are_both_reported() {
     }
 }
 
-/// Returns the kinds of anomaly, with all missed writes as one. `None` if that is unclear, because reads of a
-/// register that only disagree on the order of writes count as missed writes.
+/// Returns the kinds of anomaly in a diagnosis, merging lost writes and stale reads into "missed write".
+///
+/// Returns `None` for an unnamed anomaly that involves reads but not the invented value 999. Such reads may
+/// just disagree on the order of writes, which the diagnosis counts as a missed write.
 fn symptoms(diagnosis: &Diagnosis) -> Option<Vec<String>> {
     let synopsis = diagnosis.synopsis();
     if diagnosis.anomaly().is_none() {

@@ -19,7 +19,7 @@ pub(super) enum Defect {
     LosesWrites,
     AppliesFailedWrites,
     InventsValues,
-    /// A compare-and-set also accepts the previous value.
+    /// Lets a compare-and-set succeed if it expects any earlier value of the key.
     CarelessCas,
 }
 
@@ -60,13 +60,13 @@ impl Op {
         }
     }
 
-    /// Returns the op as if it had timed out, if it may have changed anything.
+    /// Returns a copy of the op that timed out, or `None` for reads and failed ops, which have no effect.
     pub(super) fn without_result(&self) -> Option<Op> {
         (self.f != "read" && self.outcome != "fail").then(|| Op { outcome: "info", ..self.clone() })
     }
 }
 
-/// Tries every order of the ops of one key.
+/// Checks the ops of one key for linearizability by trying every order, starting from `state`.
 pub(super) fn is_linearizable(ops: &[&Op], state: &Value) -> bool {
     let Some(deadline) = ops.iter().filter(|op| op.outcome == "ok").map(|op| op.ended).min() else {
         return true;
@@ -167,7 +167,8 @@ impl Run {
             }
         }
 
-        // Consecutive ops go to different nodes, so two reads of each key are final reads.
+        // End some runs with a final read of each key on both nodes. `text` assigns consecutive ops to
+        // alternating nodes, so two reads per key are enough.
         if rng.random_bool(0.6) {
             for key in (0..defects.len()).flat_map(|key| [key, key]) {
                 let result = store.versions[key].last().unwrap().clone();

@@ -45,7 +45,7 @@ impl Random {
     }
 }
 
-/// Tokens of the grammars.
+/// JSON and EDN fragments that mutations insert.
 const PIECES: [&str; 26] = [
     "{",
     "}",
@@ -75,7 +75,7 @@ const PIECES: [&str; 26] = [
     ":result false",
 ];
 
-/// A file with one to four mutations.
+/// Picks a random file from `all` and applies one to four mutations.
 fn mutated(random: &mut Random, all: &[Vec<u8>]) -> Vec<u8> {
     let mut bytes = all[random.below(all.len())].clone();
     for _ in 0..=random.below(4) {

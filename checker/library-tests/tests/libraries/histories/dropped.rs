@@ -55,7 +55,7 @@ fn contradictions_in_json_are_refused() {
         ("'value':1,'result':false", "'type':'ok','value':1", Some("not only on its invocation")),
         ("'value':[{'to':1,'to':2}]", "'type':'ok'", Some("duplicate field `to`")),
         ("'value':1", "'type':'ok','result':{'at':1,'at':2}", Some("duplicate field `at`")),
-        // The last line has no line end, but is complete.
+        // `json` adds no trailing newline, but these lines must be rejected, not skipped as truncated.
         ("'value':1", "'type':'ok','value':1,'value':2", Some("duplicate field `value`")),
         ("'value':1", "'type':'okay'", Some("unknown variant `okay`")),
         ("'value':'a'", "'type':'info','value':'timed-out'", None),

@@ -152,7 +152,7 @@ fn mutex_and_txn_ops_are_read() {
     assert_eq!(history.attempts[0].op, MutexOp::Acquire);
     assert!(history.attempts[0].is_open());
 
-    // Elle omits process and f.
+    // Elle's histories may omit `:process` and `:f`.
     let txn = "{:type :invoke :value [[:append 8 1] [:r 9 nil] [:w :x 2] [:r 7 nil] [:r 6 nil]]}
                {:type :ok     :value [[:append 8 1] [:r 9 [1 2]] [:w :x 2] [:r 7 5] [:r 6 nil]]}";
     let history = read::<Txn>(txn).unwrap();
@@ -362,7 +362,8 @@ fn record<W: std::io::Write>(
     (written, writer.into_inner())
 }
 
-/// Returns a line as it is after an EDN round trip, which drops the result of a successful compare-and-set.
+/// Returns the line expected after an EDN round trip: a successful compare-and-set without a result comes
+/// back with the result `true`.
 fn after_edn(line: &Line<Plain, Answered>, f: &str) -> Line<Plain, Answered> {
     let mut line = line.clone();
     if let Line::Client(seen) = &mut line
@@ -427,7 +428,7 @@ fn read_of_nil_is_ignored_only_for_a_register() {
     assert_eq!(result::<checker::register::Op>("write"), None);
     assert_eq!(result::<checker::set::Op>("add"), Some(json!([])));
     assert_eq!(result::<checker::counter::Op>("add"), Some(json!(0)));
-    // A conversion doesn't know the model, but must not turn the read into a failure.
+    // Format conversion uses `Plain` and has no model, so it recognizes a register by the op names.
     assert_eq!(result::<Plain>("write"), None);
     assert_eq!(result::<Plain>("add"), Some(Value::Null));
 }

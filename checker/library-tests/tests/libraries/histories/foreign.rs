@@ -1,4 +1,4 @@
-//! Foreign histories obey the same rules as our own, and their errors are specific.
+//! Tests that histories in other tools' formats are validated like our own, with specific error messages.
 
 use history::{
     Answered, Asked, Format, History, Key, Opening, Outcome, Plain, Process, ReadError, Reader, Reading,
@@ -74,7 +74,7 @@ fn jepsen_log_takes_failed_cas_as_answer() {
     assert_eq!(history.nemesis[0].index, 3);
 }
 
-/// The default is right for the logs of 2014 only, so the user can choose.
+/// Jepsen's 2014 logs default to `Reading::Literal`, but the user can override that.
 #[test]
 fn jepsen_log_ignores_failed_cas_and_nil_by_knossos() {
     let reader = Reader::<_, Plain>::of(Format::JepsenLog, LOG.as_bytes()).by(Reading::Knossos);
@@ -216,7 +216,7 @@ fn porcupine_ops_are_read() {
 
 #[test]
 fn porcupine_cut_at_any_byte_keeps_its_complete_lines() {
-    // Leaves one closing brace per line, to count lines by.
+    // Remove the nested map, so that counting closing braces counts the complete lines.
     let text = KV.replace(" :link {:no [:of :ours]}", "");
     for cut in 0..=text.len() {
         let history =

@@ -139,7 +139,7 @@ fn ops_are_paired_and_unanswered_ops_stay_open() {
 fn malformed_line_before_the_last_is_an_error() {
     let invoke = r#"{"index":0,"time":5,"process":0,"type":"invoke","f":"bump","value":3}"#;
     let why = refusal(&format!("{invoke}\n{{\"index\":1,\"ti\n{invoke}\n"));
-    // The position occurs once in the message, and is the one in the file.
+    // The message must give the position in the file, without serde's own "at line 1 column 14".
     let expected = "line 2, column 14 is not a valid history line: EOF while parsing a string";
     assert_eq!(why, expected);
     let why = refusal(&format!("{invoke}\n{}\n", invoke.replace("invoke", "okay")));
@@ -215,7 +215,7 @@ fn ops_with_and_without_keys_are_reported() {
     assert_eq!(reader.mixed_keys(), Some(history::MixedKeys { with: 1, without: 2 }));
 }
 
-/// The same three lines, as written by people, spreadsheets and other programs.
+/// Three lines parse identically in the layouts that people, spreadsheets and other programs produce.
 #[test]
 fn json_layout_makes_no_difference() {
     let lines = [
@@ -283,7 +283,7 @@ fn writer_refuses_what_a_reader_would() {
     assert_eq!(breach(writer.invoke(4, P1, None, None, Bump(2))), Breach::TimeWentBack { last: 5, found: 4 });
     writer.complete(7, P0, Outcome::Info("gone".into())).unwrap();
     assert_eq!(breach(writer.invoke(8, P0, None, None, Bump(2))), Breach::Retired { process: P0, since: 1 });
-    assert_eq!(writer.next_index(), 2, "refused lines take no index");
+    assert_eq!(writer.next_index(), 2, "rejected lines use no index");
     assert_eq!(read(std::str::from_utf8(&writer.into_inner()).unwrap()).unwrap().len(), 2);
 }
 
@@ -318,7 +318,8 @@ fn writer_stops_after_a_failed_write() {
 }
 
 proptest! {
-    /// Whatever a careless recorder tries, the accepted lines are read back unchanged.
+    /// Writes random lines, including invalid ones. Every line that the writer accepts must read back
+    /// unchanged.
     #[test]
     fn accepted_sequences_round_trip(
         tries in proptest::collection::vec((0_u64..4, 0_u8..5, 0_u64..3, 0_u64..9), 0..60)

@@ -1,9 +1,9 @@
-//! Transactions are read as other tools write them.
+//! Tests reading transactions in the notations of other tools.
 #![expect(clippy::unwrap_used, reason = "the helpers are tests too")]
 
 use history::{History, Opening, Operation, Outcome, ReadError, Txn, TxnRead, Untimed};
 
-/// Reads a file of any kind.
+/// Detects the format of `text` and reads it as a transaction history.
 fn read(text: &str) -> Result<History<Txn, TxnRead>, ReadError> {
     let opening = Opening::read(text.as_bytes(), None).unwrap();
     match (opening.untimed(), opening.format()) {
@@ -27,7 +27,8 @@ fn shown(text: &str) -> Vec<String> {
     history.attempts.iter().map(show).collect()
 }
 
-/// One transaction in JSON, in EDN and in a log. Its values are written in JSON, with single quotes.
+/// Returns a one-transaction history as JSON lines, as EDN and as a Jepsen log. `asked` and `answered` are
+/// the values of the invocation and completion, in JSON with single quotes.
 fn in_all_formats(f: &str, asked: &str, answered: &str) -> [String; 3] {
     let lines = |line: fn(&str, &str, String) -> String| {
         line("invoke", f, asked.replace('\'', "\"")) + &line("ok", f, answered.replace('\'', "\""))

@@ -31,7 +31,8 @@ fn has_order(machine: &Machine, state: usize, ops: &[Op]) -> bool {
     ops.iter().all(|op| op.ret().is_none()) || (0..ops.len()).any(can_be_first)
 }
 
-/// Runs the machine on two keys. Some results and some failures are lies.
+/// Records a random run of the machine on two keys. To make some histories invalid, it sometimes records a
+/// random result, or `fail` for an operation that took effect.
 fn random_history(machine: &Machine, rng: &mut ChaCha8Rng) -> History<usize, usize> {
     let recorder = Recorder::new();
     let mut states = [0; 2];
@@ -60,7 +61,8 @@ fn same_key(history: &History<usize, usize>, op: &Op) -> Vec<Op> {
     history.attempts.iter().filter(|other| other.key == op.key).cloned().collect()
 }
 
-/// Executes only the operations that the message lists, as a reader would.
+/// Replays the operations that `message` lists, and asserts that `culprit` can then return the result that
+/// the message calls correct.
 fn assert_correct_result_follows(machine: &Machine, ops: &[Op], culprit: &Op, message: &str) {
     let after =
         |words| message.lines().find_map(|line| Some(line.split_once(words)?.1.trim_end_matches('.')));
@@ -119,7 +121,8 @@ fn assert_explanation_is_true(machine: &Machine, history: &History<usize, usize>
     }
 }
 
-/// Each transition of a machine has a number of outcomes that is sampled from `outcome_counts`.
+/// Compares the checker with brute force on random state machines. The number of outcomes of each transition
+/// is sampled from `outcome_counts`.
 fn compare(outcome_counts: &[usize], model: fn(Machine) -> Model<usize, usize>) {
     let seed = std::env::var("PROPTEST_RNG_SEED").map_or(1, |seed| seed.parse().unwrap());
     let mut rng = ChaCha8Rng::seed_from_u64(seed);
@@ -179,7 +182,7 @@ fn correct_result_follows_from_the_summary_of_a_long_history() {
                 pending.ok(result);
             }
         }
-        // No machine returns this result.
+        // End with a violation: the machine's results are all below `SIZE`.
         recorder.record(0, || SIZE);
 
         let history = recorder.history();

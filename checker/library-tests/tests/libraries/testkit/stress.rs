@@ -1,4 +1,5 @@
-//! Tests of the stress runner that don't need idle cores. The counted trials are in `checker/stress-trials`.
+//! Tests of the stress runner that don't need idle cores. See `checker/stress-trials` for repeated trials on
+//! real races.
 
 use std::cell::Cell;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -10,7 +11,7 @@ use std::time::Duration;
 use checker::register;
 use checker::testkit::{Model, Stress};
 
-/// The first scenario of this seed has operations in every part.
+/// A seed whose first scenario has operations at the start, on each thread, and at the end.
 const SEED: u64 = 5;
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]

@@ -1,4 +1,4 @@
-//! Checks the corpus: histories written by hand, with verdicts that a person can check by eye.
+//! Checks the histories in `histories/corpus`, which are small enough to verify by reading them.
 #![expect(clippy::unwrap_used, reason = "the helpers are tests too")]
 
 use std::fs::File;
@@ -45,7 +45,8 @@ fn good_histories_are_valid_with_a_linearization() {
     }
 }
 
-/// The sentence for each bad history. Each must be true, and name enough ops; compare them with the files.
+/// The name and expected explanation of each file in `corpus/bad`. When you change an explanation, check it
+/// against its file.
 const SENTENCES: [(&str, &str); 11] = [
     (
         "cas-both-won",

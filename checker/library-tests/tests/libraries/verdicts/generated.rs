@@ -13,7 +13,7 @@ use history::{History, Operation, Outcome, Reader, Writer};
 
 type Of<M> = History<<M as Model>::Op, RetOf<M>>;
 
-/// Plans of all kinds, without errors.
+/// Returns a variety of history generator plans, none with a planted anomaly.
 fn plans() -> impl Iterator<Item = Plan> {
     let values = [Values::Unique, Values::Few(3)];
     let rates = [(0.0, 0.0), (2.0, 0.0), (0.0, 5.0), (3.0, 3.0)];
@@ -73,7 +73,8 @@ fn planted_errors_are_found() {
                 log().check(&plan.log(), &Budget::default()),
             ];
             for (verdict, name) in all.iter().zip(["register", "cas-register", "kv", "log"]) {
-                // Reads of a log begin near its end, so none can show an old content.
+                // Exempt old values in logs: generated reads start near the end of the log, so they can't
+                // return old contents.
                 let old_log =
                     name == "log" && matches!(planted, Planted::WrongRead { value: WrongValue::Old, .. });
                 assert!(verdict.word() == "invalid" || old_log, "{name}: {} of {plan:?}", verdict.word());

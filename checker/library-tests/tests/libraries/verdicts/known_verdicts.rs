@@ -15,7 +15,7 @@ use checker::register::{self, Register};
 use checker::{Budget, Checker, Model, RetOf, Verdict, verify_linearization};
 use history::{Format, History, Opening};
 
-/// A line of the index.
+/// An entry of `INDEX.tsv`: a history file and its expected verdict.
 #[derive(Clone, Debug)]
 struct Known {
     file: String,
@@ -26,7 +26,7 @@ struct Known {
 }
 
 impl Known {
-    /// `None` if the format cannot be read.
+    /// Parses a line of `INDEX.tsv`. Returns `None` for formats and models that these tests don't cover.
     fn of_line(line: &str) -> Option<Known> {
         let columns: Vec<&str> = line.split('\t').collect();
         let [file, format, model, ops, verdict, ..] = columns[..] else { panic!("the index says `{line}`") };
@@ -45,7 +45,7 @@ impl Known {
         Some(Known { mutex, file: file.to_owned(), format, ops: ops.parse().unwrap(), verdict })
     }
 
-    /// How the checker disagrees with the index, if it does.
+    /// Checks the file, and describes the mismatch if the result differs from this index entry.
     fn disagreement(&self, folder: &Path) -> Option<String> {
         let result = match self.format {
             Format::PorcupineKv => self.check(folder, &kv::kv(), &Kv::plain()),
@@ -65,13 +65,14 @@ impl Known {
     ) -> Result<(), String> {
         let file = BufReader::new(File::open(folder.join(&self.file)).map_err(|error| error.to_string())?);
         let opening = Opening::read(file, None).map_err(|error| error.to_string())?;
-        // An empty file could have any format.
+        // Detection fails for an empty file, so fall back to the format in the index.
         let format = opening.format().unwrap_or(self.format);
         if format != self.format {
             return Err(format!("read as {format}"));
         }
         let history = opening.into_reader::<M::Op>(format).read_all().map_err(|error| error.to_string())?;
-        // Knossos counts the ops without those that failed or show nothing.
+        // For EDN files the index has Knossos's op count, which omits failed and uninformative ops, so ours
+        // may be higher.
         let fits = match format {
             Format::JepsenEdn => self.ops <= history.attempts.len(),
             _ => self.ops == history.attempts.len(),
@@ -109,7 +110,7 @@ fn known() -> (PathBuf, Vec<Known>) {
 }
 
 #[test]
-#[ignore = "needs ../shared; the gate runs it where that exists"]
+#[ignore = "needs ../shared; CI runs this test if that directory exists"]
 fn shared_verdicts_agree_with_ours() {
     let (folder, known) = known();
     assert!(known.len() >= 60, "{} files", known.len());
@@ -118,7 +119,7 @@ fn shared_verdicts_agree_with_ours() {
 }
 
 #[test]
-#[ignore = "needs ../shared; the gate runs it where that exists"]
+#[ignore = "needs ../shared; CI runs this test if that directory exists"]
 fn shared_files_are_all_in_the_index() {
     let (folder, known) = known();
     for part in ["porcupine-etcd", "porcupine-kv"] {
@@ -130,7 +131,7 @@ fn shared_files_are_all_in_the_index() {
 }
 
 #[test]
-#[ignore = "needs ../shared; the gate runs it where that exists"]
+#[ignore = "needs ../shared; CI runs this test if that directory exists"]
 fn shared_index_with_wrong_verdicts_is_noticed() {
     let (folder, known) = known();
     let kv = known.iter().filter(|known| known.format == Format::PorcupineKv);
@@ -145,9 +146,10 @@ fn shared_index_with_wrong_verdicts_is_noticed() {
     }
 }
 
-/// The treatment of timeouts decides verdicts: if such ops were left out, some valid logs would be invalid.
+/// Dropping timed-out ops must change at least one verdict, which shows that the corpus exercises their
+/// handling.
 #[test]
-#[ignore = "needs ../shared; the gate runs it where that exists"]
+#[ignore = "needs ../shared; CI runs this test if that directory exists"]
 fn shared_verdicts_depend_on_unanswered_ops() {
     let (folder, known) = known();
     let is_wrong_without_them = |known: &&Known| {

@@ -4,7 +4,8 @@ use checker::kv::{Kv, Op, kv};
 use checker::{Budget, Checker, Choice, Linearizable, Setup, Verdict, Why};
 use history::{Format, History, Operation, Reader};
 
-/// Builds a history in which each op completes immediately, or never if `answered` is `None`.
+/// Builds a history from (process, function, argument, result) tuples. Each op completes immediately, or
+/// never if its result is `None`.
 fn ops(all: &[(u64, &str, &str, Option<&str>)]) -> History<Op, <Op as Operation>::Ret> {
     let mut lines = Vec::new();
     for (process, f, asked, answered) in all {
@@ -106,7 +107,8 @@ fn texts_count_as_memory() {
     let history =
         ops(&[(0, "put", long.as_str(), Some(long.as_str())), (1, "get", "nil", Some(long.as_str()))]);
     let memory = |memory| Budget { memory, ..Budget::default() };
-    // The rule keeps no strings in memory, but the search does.
+    // Force the WGL search, which stores strings in its states. The default algorithm for this history stores
+    // none.
     let search = Linearizable::new("kv", Kv::of(&history)).with(Setup::by(Choice::Wgl));
     assert_eq!(search.check(&history, &memory(1 << 17)).word(), "valid");
     let short = search.check(&history, &memory(1 << 15));

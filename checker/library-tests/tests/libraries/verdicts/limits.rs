@@ -47,8 +47,8 @@ impl Script {
     }
 }
 
-/// Forty concurrent writes, two of each value, and then a contradiction that only a search can find. To get
-/// there, the search must try all subsets of the writes.
+/// Adds forty concurrent writes, two of each value, followed by a violation. A search must try all subsets of
+/// the writes to prove the violation.
 fn hard(script: &mut Script) {
     for process in 0..40 {
         script.ask(process, "hard", Op::Write(process / 2));
@@ -59,7 +59,8 @@ fn hard(script: &mut Script) {
     use_write_twice(script, "hard", 0);
 }
 
-/// Reads a value before and after it is overwritten, while one write of that value is in flight.
+/// Adds a violation that only a search can find. `value` is overwritten and read back twice, but its single
+/// in-flight write can explain only one of the reads.
 fn use_write_twice(script: &mut Script, key: &str, value: u64) {
     script.ask(99, key, Op::Write(value));
     for _ in 0..2 {
@@ -69,7 +70,7 @@ fn use_write_twice(script: &mut Script, key: &str, value: u64) {
     script.end(99, Outcome::Ok(Ret::Written));
 }
 
-/// Forty unanswered writes are easier: each matters only where its value is read.
+/// Forty writes without responses need little memory, because such a write matters only if its value is read.
 #[test]
 fn unanswered_ops_alone_are_not_hard() {
     let mut script = Script::new();
@@ -99,7 +100,7 @@ fn search_without_enough_time_is_unknown() {
     assert_eq!(verdict, Verdict::Unknown { why: Why::OutOfTime });
 }
 
-/// Unlike time, the number of necessary steps does not depend on the machine.
+/// A step limit gives the same verdict on every machine, unlike a time limit.
 #[test]
 fn search_without_enough_steps_is_always_unknown() {
     let mut script = Script::new();
@@ -169,7 +170,8 @@ fn unknown_key_outweighs_valid_one() {
     assert_eq!(serde_json::json!(assessment.verified[1]), expected);
 }
 
-/// The hard key is longer, so its search would be the first, and would use up all steps.
+/// The longest key is searched first, and here that would exhaust the step budget. The stale read on the
+/// shorter key must still be found.
 #[test]
 fn hard_key_does_not_hide_a_stale_read_in_another_key() {
     let mut script = Script::new();
@@ -188,7 +190,8 @@ fn empty_history_is_valid() {
     assert_eq!(check(&History::default(), LONG, 0).word(), "valid");
 }
 
-/// Ten clients on one key, where each op takes effect at a random moment of its interval.
+/// Generates `ops` ops by ten clients on one key, each taking effect at a random point in its interval. Once
+/// `wrong_at` ops have been invoked, all reads return 0.
 fn long(ops: u64, wrong_at: Option<u64>) -> History<Op, Ret> {
     let mut rng = ChaCha8Rng::seed_from_u64(1);
     let mut script = Script::new();
@@ -233,8 +236,8 @@ fn many_concurrent_ops_are_valid() {
     }
 }
 
-/// The configurations of 200 clients don't fit in memory, but the checker doesn't need them to see that 99
-/// was never written.
+/// A search over 200 concurrent writes would run out of memory, but no search is needed to see that 99 was
+/// never written.
 #[test]
 fn value_never_written_is_found_among_many_clients() {
     let mut script = Script::new();
@@ -249,8 +252,8 @@ fn value_never_written_is_found_among_many_clients() {
     assert!(witness.sentence.contains("no op can have put 99 there"), "{}", witness.sentence);
 }
 
-/// Sixteen writes that are open for a long time, and many reads meanwhile. The checkpoints of the sweep count
-/// as memory, too.
+/// The frontier search's checkpoints count towards the memory limit. Sixteen long-running writes make each
+/// checkpoint large, and 4,000 reads cause many checkpoints.
 #[test]
 fn checkpoints_count_as_memory() {
     let mut script = Script::new();
@@ -265,7 +268,7 @@ fn checkpoints_count_as_memory() {
 }
 
 /// It takes thousands of responses to show that this mutex was acquired once too often. Evidence that large
-/// doesn't help a reader, and minimizing it would take too long.
+/// doesn't help a reader, and reducing it would take too long.
 #[test]
 fn reduction_of_evidence_ends() {
     use history::MutexOp::{Acquire, Release};
@@ -286,7 +289,8 @@ fn reduction_of_evidence_ends() {
     assert!(!witness.minimal && witness.shortest, "{witness:?}");
 }
 
-/// A rule stores every op, so it can run out of memory where the search doesn't.
+/// A specialized algorithm (a rule) stores every op, so it can run out of memory where the frontier search
+/// still succeeds.
 #[test]
 fn search_needs_less_memory_than_a_rule() {
     let plan = Plan { ops: 50_000, clients: 10, keys: 1, values: Values::Few(5), ..Plan::default() };
@@ -301,7 +305,8 @@ fn search_needs_less_memory_than_a_rule() {
 #[test]
 fn memory_does_not_grow_with_the_square_of_the_length() {
     let history = long(50_000, None);
-    // Two million configurations. With a bit for each op in each of them, they would take 12 GiB.
+    // The limit rules out storing one bit per op in each search state: two million such states would take 12
+    // GiB.
     assert_eq!(check(&history, LONG, 128 * MIB).word(), "valid");
 }
 
@@ -314,7 +319,7 @@ fn wrong_read_late_in_a_long_history_is_explained() {
     assert!(witness.sentence.contains("before that read began"), "{}", witness.sentence);
 }
 
-// --- errors that a faster search might make ---------------------------------------------------------
+// The tests below guard against unsound optimizations of the search.
 
 /// Neither unanswered op enables the read by itself, but both together do.
 #[test]
@@ -329,7 +334,7 @@ fn chain_of_unanswered_cas_explains_a_read() {
     assert_eq!(linearization.unwrap().keys[0].order, [0, 2, 3, 4]);
 }
 
-/// The reverse case: a value that is not there cannot be swapped.
+/// Neither compare-and-set expects the register's value, 0, so neither can explain the read of 2.
 #[test]
 fn unconnected_unanswered_cas_explain_nothing() {
     let mut script = Script::new();
@@ -340,7 +345,7 @@ fn unconnected_unanswered_cas_explain_nothing() {
     assert_eq!(cas_register().check(&script.finish(), &Budget::default()).word(), "invalid");
 }
 
-/// A value that is written twice can be read again after another one.
+/// A read may return 1 after 2 overwrote it, because a second write of 1 is still in flight.
 #[test]
 fn value_written_twice_may_return() {
     let mut script = Script::new();

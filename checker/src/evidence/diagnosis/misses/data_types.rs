@@ -13,7 +13,7 @@ type Contents<'a> = &'a mut dyn Iterator<Item = (Read, Value)>;
 /// The earliest evidence that a write has taken effect.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct Proof {
-    /// The line that acknowledges the write, or that ends a read which shows it.
+    /// The completion line of `op`, which is either the write itself or a read that returned its value.
     line: u64,
     op: usize,
 }
@@ -37,8 +37,9 @@ impl Proof {
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Written {
     Initially,
-    /// The writes of that value began from the line `first` to the line `last`, and had all taken effect by
-    /// the line `by`. `first` is `None` if the register also began with that value.
+    /// The value was written by one or more ops. `first` and `last` are the invocation lines of the first and
+    /// last of them, and all had taken effect by line `by`. `first` is `None` if the value is also the
+    /// initial value.
     Between {
         first: Option<u64>,
         last: u64,
@@ -58,8 +59,9 @@ impl Written {
         }
     }
 
-    /// True if this value was only ever written after the `older` one, and before the line `before`. If it
-    /// was also written earlier, a register that shows it may just have lost even more writes.
+    /// True if all writes of this value came after the `older` value was written, and before line `before`. A
+    /// value that was also written earlier doesn't qualify, because reading it could mean that even more
+    /// writes were lost.
     fn is_between(self, older: Written, before: u64) -> bool {
         let Written::Between { first: Some(first), by, .. } = self else { return false };
         match older {
@@ -77,7 +79,7 @@ struct LastWrite<'a> {
     value: Written,
     /// The reads that return this value, in the order of their invocations.
     reads: Vec<Read>,
-    /// For each of those reads, the one that ends first among it and the later ones.
+    /// Entry `i` is the read in `reads[i..]` that completes first.
     first_to_end: Vec<Read>,
 }
 
@@ -89,7 +91,8 @@ impl LastWrite<'_> {
 }
 
 impl KeyHistory<'_> {
-    /// A read of a register misses a write if it returns a value that was written before that write began.
+    /// Finds the reads of a register that missed a write, meaning that they returned a value written before
+    /// that write began.
     pub(super) fn register_misses(&self, contents: Contents<'_>) -> Vec<Miss> {
         let mut writers: FxHashMap<&Value, Vec<usize>> = FxHashMap::default();
         for (position, write) in self.writes.iter().enumerate() {
@@ -142,7 +145,8 @@ impl KeyHistory<'_> {
                     _ => Sight::Unclear,
                 };
                 let mut miss = self.miss(&reads, position, write, proof.op, &sight);
-                // Of several concurrent writes that the read has missed, name the one that survived.
+                // The read may have missed several concurrent writes. Report the write that a later read
+                // returned, because that write provably survived.
                 if miss.fate == Fate::Survived
                     && let Some(later) = self.proof_of_survival(&reads, position, write, &sight)
                     && let (Some(survivor), _) = sources[later]
@@ -167,7 +171,8 @@ impl KeyHistory<'_> {
         value.is_null() || value == self.initial
     }
 
-    /// Explains a `read` that began after the `last` write had taken effect, but returned a concurrent write.
+    /// Finds the missed write when `read` began after the register's `last` write had taken effect, but
+    /// returned the value of a concurrent write. `shown` says when that value was written.
     fn miss_of_concurrent_writes(
         &self,
         read: Read,
@@ -178,8 +183,8 @@ impl KeyHistory<'_> {
         let Written::Between { by: proven, .. } = shown else { return None };
         let later = last.first_read_after(read.ended);
 
-        // The read is stale if the last value was read both before and after it, when both writes had taken
-        // effect.
+        // If an earlier read returned the final value after both writes had taken effect, their order is
+        // settled, and `read` missed the last write.
         if let Some(earlier) = last.first_read_after(proven).filter(|earlier| earlier.ended < read.invoked) {
             let has_one_write =
                 matches!(last.value, Written::Between { first, last, .. } if first == Some(last));
@@ -193,14 +198,15 @@ impl KeyHistory<'_> {
             });
         }
 
-        // Otherwise this read alone is legal, and only a later read contradicts it.
-        // Several writes may have the value. The one that was proven last is certain to overlap the last
-        // write.
+        // No earlier read settled the order, so `read` conflicts only with the `later` read. If several
+        // writes have the value that `read` returned, report the last to be confirmed, which must overlap the
+        // last write.
         let rival = proven_writes.binary_search_by_key(&proven, |(_, proof)| proof.line).ok()?;
         Some(self.disputed(&self.writes[proven_writes[rival].0], read, later?))
     }
 
-    /// The write that all final reads show, unless a later write is lost.
+    /// Returns the write whose value all final reads returned. Returns `None` if they disagree, or if a later
+    /// write is known to have taken effect.
     fn last_write(
         &self,
         reads: &Reads,
@@ -226,7 +232,8 @@ impl KeyHistory<'_> {
         Some(LastWrite { write, proof, value, reads, first_to_end })
     }
 
-    /// For each write, when its value was written by this write and the earlier ones.
+    /// Returns, for each write, the range of lines in which its value was written, counting that write and
+    /// earlier writes of the same value.
     fn written_up_to(
         &self,
         writers: &FxHashMap<&Value, Vec<usize>>,
@@ -245,7 +252,8 @@ impl KeyHistory<'_> {
         written
     }
 
-    /// The misses of a key that only gets adds. Its reads show whether it is a counter or a collection.
+    /// Finds the missed writes on a key whose writes are all adds. The key is a counter if its first read
+    /// returned a number, and otherwise a collection.
     pub(super) fn add_misses(&self, contents: Contents<'_>) -> Vec<Miss> {
         let mut contents = contents.peekable();
         if contents.peek().is_some_and(|(_, content)| content.is_number()) {
@@ -255,9 +263,9 @@ impl KeyHistory<'_> {
         }
     }
 
-    /// A read of a set, list or log misses the write of each element that it lacks.
+    /// Finds the reads of a set, list or log that lack an element known to have been added before they began.
     fn collection_misses(&self, contents: Contents<'_>) -> Vec<Miss> {
-        // An element is identified by its first add.
+        // Map each element to the position of its first add, which serves as the element's ID.
         let mut elements: FxHashMap<&Value, usize> = FxHashMap::default();
         let mut proofs: Vec<Option<Proof>> = vec![None; self.writes.len()];
         // For an element with several adds, the last line at which one of them may take effect.
@@ -298,8 +306,8 @@ impl KeyHistory<'_> {
         for (position, read) in reads.all.iter().enumerate() {
             let due = &proven[..proven.partition_point(|(_, proof)| proof.line < read.invoked)];
             let mut missing = due.iter().filter(|(add, _)| !shows(position, *add));
-            // A read may miss thousands of elements. The oldest is the most likely to be lost, the newest to
-            // be late.
+            // A read may lack thousands of elements, so examine only two. The oldest is the most likely to be
+            // lost, and the newest is the most likely to appear in a later read.
             for &(add, proof) in [missing.next(), missing.next_back()].into_iter().flatten() {
                 let is_added_again = repeated_until[add] > read.invoked;
                 let sight = |other: usize| match (shows(other, add), is_added_again) {
@@ -313,7 +321,8 @@ impl KeyHistory<'_> {
         misses
     }
 
-    /// Returns the add that `proof` acknowledges, or else the `first` add of the same element.
+    /// Chooses which add of an element to report: the op in `proof` if that op added the element, and
+    /// otherwise the element's `first` add.
     fn proven_add(&self, first: usize, proof: Proof) -> &Write {
         let first = &self.writes[first];
         let start = self.writes.partition_point(|add| add.op < proof.op);
@@ -321,10 +330,10 @@ impl KeyHistory<'_> {
         of_proof.find(|add| add.value == first.value).unwrap_or(first)
     }
 
-    /// A read of a counter misses a write if its sum is below that of the acknowledged adds. The sum doesn't
-    /// say which add is missing, so the latest one stands for all.
+    /// Finds the reads of a counter that returned less than the sum of the acknowledged adds. A sum doesn't
+    /// reveal which add is missing, so the last acknowledged add is reported.
     fn counter_misses(&self, contents: Contents<'_>) -> Vec<Miss> {
-        // A negative add could explain a low sum.
+        // Give up if any add is negative, because it could explain a low sum.
         let amounts: Option<Vec<u64>> = self.writes.iter().map(|write| write.value.as_u64()).collect();
         let Some(amounts) = amounts else { return Vec::new() };
         let initial = i128::from(self.initial.as_i64().unwrap_or(0));
@@ -348,14 +357,16 @@ impl KeyHistory<'_> {
         for position in (0..sums.len()).filter(|&read| sums[read] < floor(read)) {
             let deficit = floor(position) - sums[position];
             let (add, proof) = proven[due(position) - 1];
-            // If the deficit were lost, no later sum could come closer to its ceiling than that.
+            // If adds worth `deficit` were lost, no later read could exceed `ceiling - deficit`. A higher sum
+            // shows that at least some of them survived.
             let sight = |other: usize| match sums[other] {
                 sum if sum < floor(other) => Sight::Misses,
                 sum if sum + deficit > ceiling(other) => Sight::Shows,
                 _ => Sight::Unclear,
             };
             let mut miss = self.miss(&reads, position, &self.writes[add], proof.op, &sight);
-            // If the sum has recovered in between, a low final read shows a separate loss.
+            // If a later read shows that the sum recovered, this read was only stale. Override the fate,
+            // because a low final read must then come from a separate loss.
             if self.proof_of_survival(&reads, position, &self.writes[add], &sight).is_some() {
                 miss.fate = Fate::Survived;
             }
@@ -365,7 +376,8 @@ impl KeyHistory<'_> {
     }
 }
 
-/// The positions of the writes that have a proof, with the earliest proof first.
+/// Returns the position and proof of each write that is known to have taken effect, sorted by the line of the
+/// proof.
 fn in_order_of_proof(proofs: &[Option<Proof>]) -> Vec<(usize, Proof)> {
     let mut proven: Vec<(usize, Proof)> =
         proofs.iter().enumerate().filter_map(|(write, proof)| Some((write, (*proof)?))).collect();

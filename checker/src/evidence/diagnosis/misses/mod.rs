@@ -31,7 +31,8 @@ use crate::evidence::draw::impact::{
 use crate::evidence::proof::windows;
 use crate::shared_sort::SharedSort as _;
 
-/// How many of the following reads of a key are searched for a missed write, besides the last read.
+/// The maximum number of subsequent reads to scan for evidence that a missed write survived. The key's final
+/// reads and its last read are always checked as well.
 const MAX_LATER_READS: usize = 256;
 
 /// A read that misses a write. Ops are positions in [`History::attempts`].
@@ -47,14 +48,16 @@ pub(super) struct Miss {
     pub(super) fate: Fate,
 }
 
-/// The fate of a missed write.
+/// The eventual outcome of a write that a read missed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Fate {
     Lost,
     Survived,
-    /// A later write replaced it, and no fault began between the write and the read that missed it.
+    /// A later write replaced the value, and no fault began between the missed write and the read that missed
+    /// it.
     Overwritten,
-    /// A final read shows it, but that read didn't come after the miss.
+    /// A final read returned the write, but didn't begin after the read that missed it had completed. So the
+    /// write may have been lost afterwards.
     ShownEarlier,
     /// Reads disagree on the order of this write and a concurrent one. The write may have been lost, but the
     /// read that showed it may also have been stale.
@@ -68,12 +71,12 @@ pub(super) enum Fate {
 #[derive(Clone, Copy)]
 struct Read {
     op: usize,
-    /// The lines at which it began and ended.
+    /// The line of the read's invocation. `ended` is the line of its completion.
     invoked: u64,
     ended: u64,
     node: Option<NodeId>,
-    /// True for a successful compare-and-set. It can show that a write survived, but its errors are not
-    /// missed writes.
+    /// True for a successful compare-and-set, which acts as a read of the value that it replaced. It can
+    /// prove that a write survived, but is never reported as missing a write.
     is_cas: bool,
 }
 
@@ -90,7 +93,7 @@ struct Write {
 enum Sight {
     Shows,
     Misses,
-    /// The read returned a newer value, for example.
+    /// The read neither confirms nor rules out the write, for example because it returned a newer value.
     Unclear,
 }
 
@@ -102,7 +105,7 @@ struct FaultWindow {
     writable: FxHashSet<NodeId>,
 }
 
-/// All misses of a history, in the order in which their reads ended.
+/// Finds the reads that missed a write, and returns them in completion order.
 pub(super) fn find<O: Operation>(history: &History<O, O::Ret>, initial: &Value) -> Vec<Miss> {
     let faults = fault_windows(history);
     let final_start = final_reads_start(history);
@@ -200,13 +203,13 @@ fn fault_windows<O: Operation>(history: &History<O, O::Ret>) -> Vec<FaultWindow>
     faults
 }
 
-/// The writes to one key, and the circumstances that decide their fates.
+/// The writes to one key, with the context needed to decide whether a missed write was lost.
 struct KeyHistory<'a> {
     place: &'a Place,
     initial: &'a Value,
     faults: &'a [FaultWindow],
     final_start: Option<u64>,
-    /// In the order of their invocations.
+    /// The writes, in invocation order.
     writes: &'a [Write],
 }
 
@@ -231,8 +234,8 @@ impl KeyHistory<'_> {
         Reads { all, finals }
     }
 
-    /// Describes the miss of `write` by the read at `position`. `sight` says what any other read shows of
-    /// that write.
+    /// Builds the [`Miss`] for the read at `position`, which missed `write`. Given another read's position,
+    /// `sight` returns whether that read observed the write.
     fn miss(
         &self,
         reads: &Reads,
@@ -253,8 +256,8 @@ impl KeyHistory<'_> {
     }
 
     fn fate(&self, reads: &Reads, position: usize, write: &Write, sight: &dyn Fn(usize) -> Sight) -> Fate {
-        // The final reads take precedence. The write isn't lost if any node still has it, because others may
-        // lag.
+        // Check the final reads first. The write is lost only if all of them miss it, because a single node
+        // may just be lagging.
         if !reads.finals.is_empty() && reads.finals.iter().all(|&read| sight(read) == Sight::Misses) {
             return Fate::Lost;
         }
@@ -289,8 +292,8 @@ impl KeyHistory<'_> {
         candidates.find(|&other| reads.all[other].invoked > read.ended && sight(other) == Sight::Shows)
     }
 
-    /// Describes a `write` that the read `showing` returned, although the `later` read returned a concurrent
-    /// write.
+    /// Builds the [`Miss`] for two reads that disagree on the order of concurrent writes: `showing` returned
+    /// `write`, but `later` returned the other write.
     fn disputed(&self, write: &Write, showing: Read, later: Read) -> Miss {
         let spans_fault = self.spans_fault(write, later) || self.may_be_split_brain(showing, write);
         Miss {
@@ -311,7 +314,8 @@ impl KeyHistory<'_> {
     /// True if the node that missed a write may have been the other half of a split brain.
     fn may_be_split_brain(&self, read: Read, write: &Write) -> bool {
         let Some(node) = read.node else { return false };
-        // A split can outlast its fault, so the latest fault always counts.
+        // Consider the faults between the write and the read. Always include the latest fault, because a
+        // split brain can persist after healing.
         let latest_first = self.faults.iter().rev().filter(|fault| fault.from < read.ended);
         let mut relevant =
             latest_first.enumerate().filter(|(age, fault)| *age == 0 || fault.to > write.invoked);
