@@ -15,21 +15,21 @@ use crate::access::Acl;
 const METADATA: &[u8] = b"$$";
 /// The type of events that hold metadata.
 pub(crate) const METADATA_TYPE: &[u8] = b"$metadata";
-/// A stream with this `$tb` is deleted: all of its events are hidden. Other event stores use the same value.
+/// The value of `$tb` (truncate before) that marks a stream as soft-deleted, as in `KurrentDB`.
 pub(crate) const DELETED: u64 = i64::MAX as u64;
 
-/// The stream whose metadata is in this stream. None if this is not a metadata stream.
+/// Maps the metadata stream `$$orders` to `orders`. Returns `None` if `stream` is not a metadata stream.
 pub(crate) fn described(stream: &[u8]) -> Option<&[u8]> {
     stream.strip_prefix(METADATA)
 }
 
-/// The name of the stream with the metadata of this one.
+/// Returns the name of a stream's metadata stream: `$$orders` for `orders`.
 pub(crate) fn describing(stream: &[u8]) -> Bytes {
     [METADATA, stream].concat().into()
 }
 
-/// The value of `$acl`. Invalid ACLs are accepted while authentication is off, so they don't invalidate the
-/// other keys.
+/// The parsed `$acl` key of a stream's metadata. Clients can store an invalid ACL while authentication is
+/// off, so that case is a variant and not a parse error. The other metadata keys still apply.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) enum StreamAcl {
     #[default]
@@ -38,7 +38,7 @@ pub(crate) enum StreamAcl {
     Invalid,
 }
 
-/// Which events of a stream are visible, by its metadata.
+/// A stream's parsed metadata, which determines the visible events and who may access them.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Rules {
     /// `$tb`: only events from this revision on are visible.
@@ -82,7 +82,7 @@ impl Rules {
         })
     }
 
-    /// The rules from a metadata event in the log. Invalid metadata has no effect.
+    /// Parses the data of a committed metadata event. Invalid metadata is treated as empty.
     pub(crate) fn of(text: &Bytes) -> Rules {
         // Copy the bytes, because a slice would keep the whole log entry in memory.
         Rules::parse(&Bytes::copy_from_slice(text)).unwrap_or_default()
@@ -97,7 +97,7 @@ impl Rules {
     pub(crate) fn truncated(&self, before: u64) -> Bytes {
         let mut all: Object = serde_json::from_slice(&self.text).unwrap_or_default();
         all.insert("$tb".to_owned(), to_raw_value(&before).expect("a number is JSON"));
-        serde_json::to_vec(&all).expect("texts and JSON are JSON").into()
+        serde_json::to_vec(&all).expect("a map of JSON values serializes").into()
     }
 
     /// Returns the metadata with only the keys that the store itself uses.

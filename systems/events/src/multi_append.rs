@@ -1,4 +1,5 @@
-//! Appends of events to several streams, in any order, with conditions on any streams.
+//! Atomic appends to several streams. Events of different streams can be interleaved, and preconditions can
+//! refer to any stream.
 
 use std::collections::BTreeSet;
 
@@ -24,7 +25,8 @@ use crate::view::View;
 pub struct MultiAppend {
     /// Each event with the name of its stream.
     pub events: Vec<(Bytes, NewEvent)>,
-    /// The conditions, at most one for a stream. They may name streams that get no events.
+    /// The preconditions, at most one per stream. They may refer to streams that this append doesn't write
+    /// to.
     pub conditions: Vec<(Bytes, Condition)>,
 }
 
@@ -32,7 +34,8 @@ pub struct MultiAppend {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub enum Condition {
-    /// As for an append to one stream, except that a tombstoned stream counts as no stream.
+    /// The expected state, as in a single-stream append, except that a tombstoned stream is treated as
+    /// nonexistent.
     Expected(Expected),
     /// The stream is deleted, and can be written again.
     Deleted,
@@ -50,7 +53,7 @@ impl Condition {
                 State::Tombstoned,
             ) => true,
             (Condition::Deleted | Condition::Tombstoned, _) => false,
-            // A stream that only has metadata exists, too.
+            // A stream without events counts as existing if it has metadata.
             (Condition::Expected(Expected::Exists), State::Missing) => {
                 matches!(view.state(&describing(stream)), State::Present(_))
             }
@@ -80,7 +83,7 @@ impl Condition {
 }
 
 impl MultiAppend {
-    /// The streams that get events, in the order of their first events.
+    /// Returns the distinct streams that this append writes to, in order of first appearance.
     pub fn streams(&self) -> Vec<Bytes> {
         let mut seen = BTreeSet::new();
         let streams = self.events.iter().map(|(stream, _)| stream);
@@ -115,8 +118,8 @@ impl MultiAppend {
         if size > most { Err(Invalid::Size { size, most }) } else { Ok(()) }
     }
 
-    /// The appends to put into the log, one after the other. A single entry makes an append atomic, so there
-    /// is only one, unless the bug `entry-per-stream` is enabled.
+    /// Splits the append into Raft log entries. Normally there is a single entry, which makes the append
+    /// atomic. The switchable bug `entry-per-stream` uses one entry per stream.
     pub fn entries(&self, bugs: Bugs) -> Vec<MultiAppend> {
         if !bugs.has_added(AddedBug::EntryPerStream) {
             return vec![self.clone()];
@@ -130,7 +133,8 @@ impl MultiAppend {
         self.streams().iter().map(only).collect()
     }
 
-    /// Encodes the append for the log. The limits apply from this command on, if there are any.
+    /// Encodes the append as a Raft command. If `limits` is given, the command also sets the size limits of
+    /// event files on all nodes.
     pub fn encode(&self, limits: Option<Limits>) -> Bytes {
         let mut out = begin(limits, self.size());
         out.put_u8(MULTI_APPEND);

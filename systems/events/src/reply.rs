@@ -13,7 +13,8 @@ pub enum Reply {
         /// The last revision of each written stream, in the order of the writes. None for a stream without
         /// events.
         revisions: Vec<Option<u64>>,
-        /// The position of the last appended event. If there was none to append, the position of the store.
+        /// The position of the last appended event. If the command appended nothing, the store's latest
+        /// position.
         position: u64,
     },
     /// The command was rejected, and nothing has changed.
@@ -74,14 +75,15 @@ impl Reply {
                 put_last(*last, out);
                 out.put_u64_le(*since);
             }
-            // The cause is not stored: a client that repeats a request does not need it.
+            // Replies are only encoded to serve retried requests, which don't need the details of the
+            // decoding error.
             Reply::Refused(Refusal::Malformed(_)) => out.put_u8(2),
             Reply::Members => out.put_u8(3),
             Reply::Refused(Refusal::Deleted(stream)) => {
                 out.put_u8(4);
                 put_short(stream, out);
             }
-            Reply::View(_) => unreachable!("entries are not answered with it"),
+            Reply::View(_) => unreachable!("only queries return a view"),
         }
     }
 

@@ -34,7 +34,8 @@ use crate::store::{Store, TOMBSTONE};
 use crate::tail::Tail;
 use crate::view::View;
 
-/// The stream that defines the projections. Nodes read all of it, even if its metadata hides some events.
+/// The stream that defines the projections. It is never erased, because nodes read all of its events, even
+/// hidden ones.
 const PROJECTIONS: &[u8] = b"$projections";
 
 /// A scavenge in progress. Pass every event of the old store to [`copy`](Scavenge::copy), in order.
@@ -44,7 +45,7 @@ pub struct Scavenge {
     new: Store,
     /// The time at which `$maxAge` is evaluated.
     now: Wall,
-    /// The last position of each event file that is not complete yet.
+    /// The last position of each event file that has yet to be rewritten, in order.
     file_ends: VecDeque<u64>,
     /// The position of each stream's last event in the current tail.
     last_in_tail: FxHashMap<Bytes, u64>,
@@ -62,7 +63,8 @@ impl Scavenge {
         store.view.files = List::default();
         store.view.sealed.clear();
         store.view.tail = Tail::new(1, 1);
-        // Releases below this level would serve stubs as events, so they must reject the snapshot.
+        // Raise the feature level so that older releases reject the snapshot. They would serve the stubs of
+        // erased events as real events.
         store.view.level = store.view.level.max(access::LEVEL);
         Scavenge { old, new: store, now, file_ends, last_in_tail: FxHashMap::default(), last_stamp: Wall(0) }
     }
@@ -122,8 +124,8 @@ impl Scavenge {
                 metadata: Bytes::new(),
                 data: data.into(),
             };
-            // Timestamps never decrease, so a fast clock on this machine would affect all later events. Don't
-            // use it.
+            // Reuse the last event's timestamp instead of the local clock. Timestamps never decrease, so a
+            // clock that runs ahead would skew all later events.
             self.new.add(&Event { position, revision, stamp: self.last_stamp, stream, is_last: true, sent });
         }
         self.new
@@ -135,11 +137,12 @@ impl Scavenge {
             return false;
         }
         if described(stream).is_some() {
-            // A soft delete has a link in its category. Without that link, all later links would be
-            // renumbered.
+            // In a metadata stream, keep the current metadata and every soft delete. A soft delete has a link
+            // in `$ce-CATEGORY`, so erasing it would renumber all later links.
             return !self.is_last_of_stream(event) && deleted_stream(stream, &event.sent).is_none();
         }
-        // The default ACLs apply until their stream is deleted, even if they are truncated or have expired.
+        // Keep the event with the current default ACLs, unless it is already erased. They apply even if the
+        // event is truncated or has expired.
         if stream == SETTINGS && access::settings_revision(&self.old) == Some(event.revision) {
             return self.old.is_erased(event);
         }
@@ -159,8 +162,8 @@ impl Scavenge {
         }
     }
 
-    /// Removes the client's own data from a metadata event of the stream `subject`, if clients can no longer
-    /// read it as that stream's metadata.
+    /// Strips custom keys from a metadata event of the stream `subject`, if the event is superseded or no
+    /// longer visible.
     fn redact_metadata(&mut self, subject: &[u8], event: &mut Event) {
         if event.sent.kind == TOMBSTONE {
             return;
@@ -170,10 +173,11 @@ impl Scavenge {
             event.sent.data = Rules::default().truncated(DELETED);
             event.sent.metadata = Bytes::new();
         } else if !links::is_visible(&self.old, event, self.now) {
-            // A tombstoned stream's metadata can never be replaced, but its ACL still protects the tombstone.
+            // Strip the custom keys, because a client can't overwrite the metadata of a tombstoned stream.
+            // Keep the system keys, because the ACL still protects the tombstone.
             event.sent.data = Rules::of(&event.sent.data).without_custom_keys();
             event.sent.metadata = Bytes::new();
-            // The state has its own copy of the current metadata.
+            // Also redact the parsed copy of the metadata that the view holds.
             self.new.view.rules.insert(Bytes::copy_from_slice(subject), Rules::of(&event.sent.data));
         }
     }
@@ -186,8 +190,8 @@ impl Scavenge {
         revision < self.new.view.erased_before(stream)
     }
 
-    /// Removes the reason for which an erased or redacted event was parked. The reason often quotes the
-    /// event.
+    /// If a consumer group parked an event that is now erased or redacted, removes the parking reason from
+    /// the group's link. The reason often quotes the event's data.
     fn redact_parked_link(&self, link: &mut Event) {
         if let Some((revision, stream)) = links::parse(link)
             && self.has_lost_content(stream.as_bytes(), revision)
@@ -199,7 +203,8 @@ impl Scavenge {
 
     fn push(&mut self, event: &Event) {
         let view = &mut self.new.view;
-        // A gap in the positions can only come before the first event of a tail.
+        // If the tail is empty, move its start past any gap in positions that a restore left. Gaps never
+        // occur within a tail.
         if view.tail.last() < view.tail.first {
             view.tail.first = view.position_at_or_after(view.tail.first);
         }

@@ -5,9 +5,10 @@
 //!
 //! ```text
 //! 0 files     length u64, SHA-256 (32), last position u64
-//! 1 streams   name u16 + bytes, last revision u64, last position u64, since u64, first, last file u64, tombstoned u8
+//! 1 streams   name u16 + bytes, last revision u64, last position u64, first revision after the last
+//!             deletion u64, first file u64, last file u64, tombstoned u8
 //! 2 metadata  name of the stream u16 + bytes, JSON u32 + bytes
-//! 3 ids       id (16), hash of the stream's name u64, revision u64, position u64; of the latest events, oldest first
+//! 3 ids       recent events, oldest first: ID (16), stream name hash u64, revision u64, position u64
 //! 4 events    records of the events that have no file yet
 //! 5 groups    JSON u32 + bytes
 //! 6 access    JSON u32 + bytes; one item with all users and the default ACLs
@@ -16,7 +17,7 @@
 //!
 //! In version 3, the first piece also has the number of full tails without a file (u32), and their last
 //! positions (u64 each). This version is written if there are such tails, or if the open tail exceeds the
-//! current limits. The limits may have changed, and then do not tell where a tail ends. Version 1 had all
+//! current limits. The limits alone can't locate the ends, because they may have changed. Version 1 had all
 //! events as records, and nothing else.
 //!
 //! Version 4 is like 3, and may have groups. Its first piece ends with the last version of any group (u64).
@@ -62,7 +63,7 @@ const LEVEL_2: u8 = 5;
 const LEVEL_3: u8 = 6;
 const WITH_ERASED: u8 = 7;
 const LEVEL_4: u8 = 8;
-/// The size after which a piece gets no more items, in bytes.
+/// The target size of a snapshot piece, in bytes. The last item of a piece may exceed it.
 const PIECE: usize = 64 << 10;
 
 const FILES: u8 = 0;
@@ -83,7 +84,7 @@ pub struct Frozen {
     metadata: VecDeque<Arc<Chunk<Rules>>>,
     ids: VecDeque<(Key, Place)>,
     events: VecDeque<Arc<Vec<Kept>>>,
-    /// How many events of the first chunk were encoded.
+    /// The number of events in the front chunk of `events` that are already encoded.
     written: usize,
     groups: VecDeque<Arc<Chunk<Arc<Group>>>>,
     access: Option<Arc<AccessControl>>,
@@ -120,7 +121,8 @@ impl Frozen {
             streams: view.streams.chunks(),
             metadata: view.rules.chunks(),
             ids: recent.order().clone(),
-            // Events are never removed from the beginning of a tail, so its first chunk is complete.
+            // Ignore the start offset that `chunks` also returns. It is 0, because events are never removed
+            // from the front of a tail.
             events: tails.flat_map(|tail| tail.events.chunks().0).collect(),
             written: 0,
             groups: view.groups.chunks(),
@@ -260,7 +262,8 @@ fn thaw_version_1(pieces: &mut dyn Iterator<Item = Bytes>) -> Result<Store, Malf
 /// A store that is being decoded.
 struct Thawing {
     store: Store,
-    /// The last positions of the next full tails, if the snapshot has them.
+    /// The positions after which to seal the tail, in order. `None` for version 2 snapshots, where the size
+    /// limits decide.
     ends: Option<VecDeque<u64>>,
     /// The position of the last event of each stream, among the events that were decoded.
     last: FxHashMap<Bytes, u64>,
@@ -304,7 +307,8 @@ impl Thawing {
             }
             EVENTS => {
                 let event = Event::decode(from)?;
-                // A gap can only come before the first event of a tail.
+                // If the tail is empty, move its start past any gap in positions that a restore left. Gaps
+                // never occur within a tail.
                 if view.tail.last() < view.tail.first {
                     view.tail.first = view.position_at_or_after(view.tail.first);
                 }

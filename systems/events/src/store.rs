@@ -37,7 +37,8 @@ use crate::view::{Common, View};
 /// The type of the event that deletes a stream permanently.
 pub(crate) const TOMBSTONE: &[u8] = b"$streamDeleted";
 
-/// The highest feature level that doesn't involve users.
+/// The highest feature level that a plain `Store` supports. Higher levels need the access control of
+/// `AuthStore`.
 const LEVEL: u32 = 2;
 
 /// The state of the event store. To support users and permissions, wrap it in an
@@ -112,7 +113,8 @@ impl Store {
         }
     }
 
-    /// The users and default ACLs. The pointer changes whenever they do.
+    /// The users and default ACLs. Every change replaces the `Arc`, so a caller that holds a clone can detect
+    /// changes with `Arc::ptr_eq`.
     pub fn access(&self) -> &Arc<AccessControl> {
         &self.view.access
     }
@@ -148,7 +150,8 @@ impl Store {
         self.view.event(position).map(|event| event.stream)
     }
 
-    /// Decodes a command, and makes the changes that apply even if the command is then rejected.
+    /// Decodes a command, and adopts the feature level and file size limits that it carries. These take
+    /// effect even if the command is then rejected.
     pub(crate) fn prepare(&mut self, entry: &Entry, command: &Bytes) -> Result<Logged, Malformed> {
         self.local.forget_view();
         if self.view.bugs.has(Bug::SealByLocalClock) && self.local.is_old(entry.stamp) {
@@ -165,7 +168,7 @@ impl Store {
         Ok(logged)
     }
 
-    /// Executes a command, without checking its caller.
+    /// Executes a command without checking the client's permissions.
     pub(crate) fn execute(&mut self, entry: &Entry, logged: Logged) -> Reply {
         let result = match logged.command {
             AnyCommand::Level0(Command::Append(append)) => self.append(entry, append, logged.renews_deleted),
@@ -177,7 +180,7 @@ impl Store {
             AnyCommand::EnableDeleteGuard => {
                 Ok(Reply::Done { revisions: Vec::new(), position: self.view.position() })
             }
-            // Only `AuthStore` knows this kind of command.
+            // User management commands are handled by `AuthStore`. A plain `Store` rejects them.
             AnyCommand::Access(_) => Err(Refusal::Malformed(Malformed::Unknown("kind"))),
         };
         result.unwrap_or_else(|refusal| self.refuse(entry, refusal))
@@ -378,7 +381,9 @@ impl Store {
     /// `Bug::RefusedTakesPosition` breaks this rule by adding an invisible event.
     pub(crate) fn refuse(&mut self, entry: &Entry, refusal: Refusal) -> Reply {
         if self.view.bugs.has(Bug::RefusedTakesPosition) {
-            let (position, stream, sent) = (self.view.position() + 1, Bytes::new(), NewEvent::default());
+            let position = self.view.position() + 1;
+            let stream = Bytes::new();
+            let sent = NewEvent::default();
             let nothing = Event { position, revision: 0, stamp: entry.stamp, stream, is_last: true, sent };
             self.view.keep(&nothing, 0);
         }
@@ -410,7 +415,8 @@ impl StateMachine for Store {
     type Frozen = Frozen;
 
     fn check(&self, command: &Bytes) -> Result<(), Unreadable> {
-        // A node that ignored permissions would execute commands that the other nodes reject.
+        // This type doesn't check permissions, so halt if access control is in use. Otherwise this node would
+        // execute commands that the other nodes reject.
         if required_level(command)? > LEVEL || self.view.access.is_enabled() {
             return Err(Unreadable("a command of the event store needs access control".to_owned()));
         }

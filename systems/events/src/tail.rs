@@ -12,8 +12,8 @@ const BLOCK: usize = 64 << 10;
 /// Records above this size get their own allocation, to avoid wasting the rest of a block.
 const LARGE: usize = 8 << 10;
 
-/// The size at which a tail is full, and becomes an event file. The limits are part of the replicated state,
-/// and [commands](crate::Command::encode_with) can change them.
+/// The size at which the tail (the latest events, held in memory) is full, and is written to an event file.
+/// The limits are part of the replicated state, and [commands](crate::Command::encode_with) can change them.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Limits {
     /// A tail with this many bytes of records is full.
@@ -29,7 +29,7 @@ impl Default for Limits {
     }
 }
 
-/// Consecutive events in memory.
+/// A run of consecutive events that are held in memory until they are written to one event file.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Tail {
     /// The number of the event file that the tail will become.
@@ -38,7 +38,7 @@ pub(crate) struct Tail {
     pub(crate) first: u64,
     pub(crate) events: List<Kept>,
     bytes: u64,
-    /// The unused rest of the last block.
+    /// The free space in the current memory block, where the next record goes.
     room: BytesMut,
 }
 
@@ -58,7 +58,8 @@ pub(crate) struct Kept {
     pub(crate) far: u64,
 }
 
-/// Links are not compared: they also depend on when earlier events were stored in files.
+/// Compares only the record. `previous` and `far` can differ between nodes, because they depend on which
+/// earlier events were still in memory.
 impl PartialEq for Kept {
     fn eq(&self, other: &Kept) -> bool {
         self.record == other.record
@@ -69,12 +70,12 @@ impl Eq for Kept {}
 
 impl Kept {
     pub(crate) fn revision(&self) -> u64 {
-        // The revision follows the length and the position.
+        // Skip the record's length (4 bytes) and position (8 bytes).
         self.record.get(12..).map_or(0, |mut rest| rest.get_u64_le())
     }
 
     pub(crate) fn stamp(&self) -> Wall {
-        // The time follows the revision.
+        // Skip the record's length (4 bytes), position (8 bytes) and revision (8 bytes).
         Wall(self.record.get(20..).map_or(0, |mut rest| rest.get_u64_le()))
     }
 
@@ -91,7 +92,8 @@ pub(crate) struct Copies(BytesMut);
 impl Copies {
     /// Copies and decodes an event. Memory is allocated for about `more` events of this size.
     pub(crate) fn read(&mut self, kept: &Kept, more: usize) -> Event {
-        let (Copies(room), size) = (self, kept.record.len());
+        let Copies(room) = self;
+        let size = kept.record.len();
         if room.capacity() < size {
             *room = BytesMut::with_capacity(size.saturating_mul(more).min(BLOCK).max(size));
         }
@@ -121,7 +123,8 @@ impl Tail {
         self.events.get(usize::try_from(position.checked_sub(self.first)?).ok()?)
     }
 
-    /// Encodes an event. Small records are in the blocks of this tail.
+    /// Encodes an event as a record. Small records share the tail's memory blocks, and large ones get their
+    /// own allocation.
     pub(crate) fn record(&mut self, event: &Event) -> Bytes {
         let size = event.size();
         if size > LARGE {

@@ -1,4 +1,4 @@
-//! The state at one moment: events and the state of each stream.
+//! A point-in-time view of the store: its events and the state of each stream.
 
 use std::hash::{Hash, Hasher};
 use std::ops::RangeInclusive;
@@ -23,7 +23,7 @@ use crate::reply::Refusal;
 use crate::store::TOMBSTONE;
 use crate::tail::{Copies, Kept, Limits, Tail};
 
-/// How many events [`View::events_after`] returns, and about how many bytes.
+/// The limits on a page from [`View::events_after`]: the number of events, and the approximate size in bytes.
 const EVENTS: usize = 4096;
 const ENOUGH: usize = 1 << 20;
 
@@ -36,30 +36,31 @@ pub struct View {
     pub(crate) streams: Map<Stream>,
     /// The metadata of each stream that has any.
     pub(crate) rules: Map<Rules>,
-    /// For each stream with erased events, the revision after the last one. See `scavenge.rs`.
+    /// For each stream that a scavenge has erased events from, the revision after its last erased event.
     pub(crate) erased: Arc<Map<u64>>,
     /// The consumer groups, keyed by the string form of their IDs.
     pub(crate) groups: Map<Arc<Group>>,
     pub(crate) last_group_version: u64,
     pub(crate) access: Arc<AccessControl>,
-    /// The highest level of the commands that were applied.
+    /// The highest feature level among the applied commands. It determines the snapshot format.
     pub(crate) level: u32,
-    /// The first position at which a deletion gets a link. `None` until those links are enabled.
+    /// The position from which stream deletions appear as links in `$ce-CATEGORY` and `$et-$deleted`. `None`
+    /// until that feature is enabled.
     pub(crate) deletion_links_from: Option<u64>,
-    /// The gaps in positions, in ascending order.
+    /// The ranges of positions that restores have skipped, in ascending order.
     pub(crate) gaps: Arc<[Gap]>,
     pub(crate) files: List<Stored>,
-    /// Full tails that have no file yet, the oldest first.
+    /// Full batches of in-memory events that are waiting to be written to event files, oldest first.
     pub(crate) sealed: Vec<Arc<Tail>>,
     pub(crate) tail: Tail,
     pub(crate) limits: Limits,
     pub(crate) has_common_limits: Common,
-    /// The enabled bugs, since some of them concern readers.
+    /// The enabled switchable bugs. They are part of the view because some of them affect reads.
     pub(crate) bugs: Bugs,
 }
 
-/// True if the limits come from a command or a snapshot rather than from this node's settings. Equality
-/// comparisons ignore this flag.
+/// True if the size limits for event files come from a command or a snapshot rather than from this node's
+/// settings. Equality comparisons ignore this flag.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Common(pub(crate) bool);
 
@@ -71,14 +72,15 @@ impl PartialEq for Common {
 
 impl Eq for Common {}
 
-/// Equal views have the same last position.
+/// Hashes only the last position. This is consistent with `Eq`, because equal views have the same last
+/// position.
 impl Hash for View {
     fn hash<H: Hasher>(&self, state: &mut H) {
         self.position().hash(state);
     }
 }
 
-/// The first revision of a stream in a file, and the positions of all its events there.
+/// A stream's events in one event file: the first revision, and the position of each event.
 type Run = (u64, Vec<u64>);
 
 /// The state of a stream.
@@ -91,7 +93,8 @@ pub(crate) struct Stream {
     /// The first revision after the stream was last deleted; 0 if it never was.
     pub(crate) since: u64,
     pub(crate) is_tombstoned: bool,
-    /// The numbers of the first and the last file that have events of the stream, or will have them.
+    /// The numbers of the first and last event file with events of this stream. Events that are still in
+    /// memory count under the number of their future file.
     pub(crate) files: (u64, u64),
 }
 
@@ -121,7 +124,7 @@ impl View {
         self.tail.last()
     }
 
-    /// The time of the last event, if that is in memory.
+    /// The timestamp of the last event, or `None` if that event is not in memory.
     pub fn last_time(&self) -> Option<Wall> {
         self.kept(self.position()).map(Kept::stamp)
     }
@@ -131,7 +134,7 @@ impl View {
         self.has_common_limits.0.then_some(self.limits)
     }
 
-    /// The enabled bugs, since some of them concern readers.
+    /// Returns the enabled switchable bugs.
     pub fn bugs(&self) -> Bugs {
         self.bugs
     }
@@ -155,7 +158,7 @@ impl View {
         self.streams.get(stream).map(|row| row.revision)
     }
 
-    /// The state of a stream, if it is as expected.
+    /// Returns the state of a stream if it matches `expected`, and otherwise the error for the client.
     pub(crate) fn expect(&self, stream: &Bytes, expected: Expected) -> Result<State, Refusal> {
         let state = self.state(stream);
         match state {
@@ -193,7 +196,8 @@ impl View {
 
     /// True if this stored event is a stub, because a [`Scavenge`](crate::Scavenge) has erased its content.
     pub fn is_erased(&self, event: &Event) -> bool {
-        // The record of a soft delete can lie between stubs, but it always has data.
+        // Check the data as well as the revision. A scavenge keeps soft-delete events even within the erased
+        // range, and their data is never empty.
         event.sent.data.is_empty() && event.revision < self.erased_before(&event.stream)
     }
 
@@ -211,8 +215,8 @@ impl View {
     /// Reads the events at these positions, which must be in ascending or descending order. Reading stops
     /// after `enough` bytes, but at least one event is read.
     ///
-    /// Events in memory are copied, unless `shares` is set: then each of them keeps the whole block around it
-    /// in memory.
+    /// If `shares` is true, in-memory events are returned without copying. Each returned event then keeps its
+    /// whole memory block alive.
     ///
     /// # Errors
     /// The first event cannot be read.
@@ -223,7 +227,9 @@ impl View {
         enough: usize,
         shares: bool,
     ) -> Result<Vec<Event>, Damaged> {
-        let (mut events, mut size, mut rest) = (Vec::with_capacity(at.len()), 0, at);
+        let mut events = Vec::with_capacity(at.len());
+        let mut size = 0;
+        let mut rest = at;
         let mut copies = Copies::default();
         while size < enough
             && let Some(next) = rest.first()
@@ -241,7 +247,7 @@ impl View {
                     size += found.iter().map(Event::size).sum::<usize>();
                     events.extend(found);
                 }
-                // The events before the error are valid.
+                // Return the events read so far. The caller gets the error when it asks for the rest.
                 Err(_) if !events.is_empty() => break,
                 Err(why) => return Err(why),
             }
@@ -283,8 +289,9 @@ impl View {
         std::iter::successors(at, previous).take(count).collect()
     }
 
-    /// The positions of events of a stream, from revision `from` towards revision `to`, which may be lower.
-    /// There is at least one, and at most `count`. The stream must have all of these revisions.
+    /// Returns the positions of a stream's events, from revision `from` towards `to`, in either direction.
+    /// All revisions in that range must exist. The result may stop short of `to`: it has between 1 and
+    /// `count` positions.
     pub(crate) fn places(
         &self,
         archive: &Archive<impl Files>,
@@ -314,13 +321,13 @@ impl View {
         })
     }
 
-    /// Finds the file with a revision of a stream. Returns the stream's first revision there, and all its
-    /// positions.
+    /// Finds the event file that contains `revision` of `stream`. Returns the stream's first revision in that
+    /// file, and the positions of its events in that file.
     fn run(&self, archive: &Archive<impl Files>, stream: &[u8], revision: u64) -> Result<Run, Damaged> {
         let has = |run: &Run| revision >= run.0 && revision - run.0 < run.1.len() as u64;
         let (first, last) = self.streams.get(stream).map_or((1, 0), |row| row.files);
         let last = last.min(self.files.len() as u64);
-        // An unreadable file only matters if no other file has the revision.
+        // Defer read errors, because an unreadable file only matters if no other file has the revision.
         let mut trouble = None;
         let mut look = |number: u64| {
             let place = usize::try_from(number.saturating_sub(1)).unwrap_or(usize::MAX);
@@ -330,14 +337,15 @@ impl View {
                 None
             })
         };
-        // Most reads begin with the first revision or with the last one.
+        // Try the first and last file before the binary search, because most reads start at one end of the
+        // stream.
         if let Some(run) = [first, last].into_iter().find_map(|number| look(number).filter(has)) {
             return Ok(run);
         }
         let (mut low, mut high) = (first + 1, last.saturating_sub(1));
         while low <= high {
             let middle = low.midpoint(high);
-            // Not every file between the first and the last has events of the stream.
+            // The middle file may have no events of this stream, so scan forward to a file that does.
             let found = (middle..=high).find_map(|number| look(number).map(|run| (number, run)));
             match found {
                 Some((_, run)) if has(&run) => return Ok(run),
@@ -351,8 +359,8 @@ impl View {
     }
 
     /// Checks whether a rejected append was already applied, which is the case if its events directly follow
-    /// the expected revision. If so, returns the revision and position of its last event. `since` comes from
-    /// the rejection.
+    /// the expected revision. If so, returns the revision and position of its last event. `since` is the
+    /// first revision after the stream's last deletion, as reported in the rejection.
     ///
     /// # Errors
     /// The part of the stream where the events would be cannot be read.
@@ -367,7 +375,8 @@ impl View {
             Expected::NoStream => since,
             Expected::Any | Expected::Exists => return Ok(None),
         };
-        let (mut next, mut last) = (first, 0);
+        let mut next = first;
+        let mut last = 0;
         let end = first.saturating_add(write.events.len() as u64);
         let known = self.streams.get(&write.stream).map_or(0, |row| row.revision + 1);
         if write.events.is_empty() || end > known {
@@ -380,7 +389,8 @@ impl View {
                 if ids.next() != Some(event.sent.id) {
                     return Ok(None);
                 }
-                (next, last) = (event.revision + 1, event.position);
+                next = event.revision + 1;
+                last = event.position;
             }
         }
         Ok(Some((end - 1, last)))
@@ -395,7 +405,8 @@ impl View {
         self.events_within(archive, position + 1..=self.position())
     }
 
-    /// Like [`events_after`](View::events_after), from the first of these positions on.
+    /// Reads one page of events from the start of the range `positions`. See
+    /// [`events_after`](View::events_after).
     pub(crate) fn events_within(
         &self,
         archive: &Archive<impl Files>,
@@ -405,7 +416,7 @@ impl View {
         self.events(archive, &wanted, ENOUGH, true)
     }
 
-    /// Reads some events of a stream, from a revision on, in order. Hidden events are included.
+    /// Reads up to 256 events of a stream in order, starting at `revision`. Hidden events are included.
     ///
     /// # Errors
     /// The first event cannot be read.
@@ -453,7 +464,8 @@ impl View {
 
     /// Adds an event after all others.
     pub(crate) fn add(&mut self, event: &Event) {
-        let (position, number) = (event.position, self.tail.number);
+        let position = event.position;
+        let number = self.tail.number;
         let mut row = Stream {
             revision: event.revision,
             position,
@@ -464,7 +476,8 @@ impl View {
         let mut previous = 0;
         if let Some((_, before)) = self.streams.find_mut(&event.stream) {
             previous = before.position;
-            (row.since, row.files.0) = (before.since, before.files.0);
+            row.since = before.since;
+            row.files.0 = before.files.0;
             *before = row;
         } else {
             // Copy the name, because a slice would keep the whole log entry in memory.
@@ -473,7 +486,8 @@ impl View {
         self.keep(event, previous);
         if let Some(stream) = described(&event.stream) {
             let rules = Rules::of(&event.sent.data);
-            // The marker that this event replaces has also deleted any events that were added after it.
+            // If the old metadata marked the stream as deleted, events appended since then count as deleted
+            // too. Move `since` past them, so that replacing the metadata can't expose them.
             let was_deleted =
                 delete_guard::is_enabled(self) && self.rules(stream).is_some_and(Rules::is_deleted);
             if (rules.is_deleted() || was_deleted)
@@ -499,14 +513,15 @@ impl View {
         if event.is_last && self.tail.is_full(self.limits) {
             if let Some(before) = before {
                 self.tail = before;
-                // The next event takes this position, and no link of this stream may lead to it.
+                // The bug has dropped the event, and its position will be reused. Point the stream back at
+                // its previous event.
                 self.streams.find_mut(&event.stream).into_iter().for_each(|(_, row)| row.position = previous);
             }
             self.seal();
         }
     }
 
-    /// Closes the tail, which is to become an event file, and begins the next one.
+    /// Queues the current tail to be written as an event file, and starts a new, empty tail.
     pub(crate) fn seal(&mut self) {
         let next = Tail::new(self.tail.number + 1, self.tail.last() + 1);
         self.sealed.push(Arc::new(std::mem::replace(&mut self.tail, next)));

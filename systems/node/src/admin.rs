@@ -33,11 +33,11 @@ pub struct More {
 /// A metric.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Figure {
-    /// Its name. The name of a counter ends with `_total`; other metrics are gauges.
+    /// The metric's name. A name that ends in `_total` is exported as a counter, and any other as a gauge.
     pub name: &'static str,
-    /// Its description.
+    /// The description for the `# HELP` line.
     pub help: &'static str,
-    /// Its value.
+    /// The current value.
     pub value: u64,
 }
 
@@ -70,7 +70,8 @@ pub(crate) fn accept(bound: TcpListener, tls: Option<&Tls>) -> io::Result<Accept
     Accept::with_tls(bound, share, tls, Protocols::Http1)
 }
 
-/// Serves `/health` and `/metrics` for a server without a node, which is healthy as long as it runs.
+/// Serves `/health` and `/metrics` for a standalone server that doesn't run Raft. `/health` always reports
+/// success.
 ///
 /// # Errors
 /// The runtime cannot use the listener.
@@ -101,7 +102,8 @@ async fn serve_router(accept: Accept, router: Router, stop: CancellationToken) {
 /// Middleware that lets the server's extension handle a `GET` request before the built-in routes.
 async fn extended(State(shared): State<Arc<Shared>>, request: Request, next: Next) -> Response {
     let uri = request.uri().clone();
-    if let Some(extension) = shared.extension().filter(|_| request.method() == Method::GET)
+    if request.method() == Method::GET
+        && let Some(extension) = shared.extension()
         && let Some((code, kind, body)) = extension.page(&uri).await
     {
         return (code, [(header::CONTENT_TYPE, kind)], body).into_response();

@@ -27,7 +27,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(10);
 pub struct Clock {
     /// The clocks that the harness controls, or `None` to use the system clocks.
     wrong: Option<Arc<NodeClocks>>,
-    /// Set if short jumps of the wall clock are ignored.
+    /// A filter that hides short-lived jumps of the wall clock, if enabled.
     steady: Option<Arc<Mutex<Steady>>>,
 }
 
@@ -49,7 +49,7 @@ impl Clock {
         Clock { steady: Some(Arc::new(Mutex::new(steady))), ..self }
     }
 
-    /// The time on both clocks.
+    /// Reads the monotonic clock and the wall clock.
     pub fn now(&self) -> Now {
         let truth = truth();
         let read = self.wrong(|clocks| clocks.read(truth)).unwrap_or(truth);
@@ -62,7 +62,8 @@ impl Clock {
         }
     }
 
-    /// Reports to the harness how many user-visible timestamps were taken, and how many timers expired.
+    /// Reports how many user-visible timestamps were taken and how many timers expired, so that the harness
+    /// can tell whether a clock fault had any effect.
     pub fn used(&self, stamps: u64, timers: u64) {
         if stamps + timers > 0 {
             self.wrong(|clocks| clocks.count(stamps, timers));
@@ -92,7 +93,7 @@ impl Clock {
     /// Calls `ask` on the clocks that the harness controls. Returns `None` if the system clocks are in use.
     fn wrong<T>(&self, ask: impl FnOnce(&NodeClocks) -> io::Result<T>) -> Option<T> {
         // Panic on errors: falling back to the correct time would let a test pass without its fault.
-        self.wrong.as_ref().map(|clocks| ask(clocks).expect("the files of the testbed can be used"))
+        self.wrong.as_ref().map(|clocks| ask(clocks).expect("the clock fault files are accessible"))
     }
 }
 
@@ -155,7 +156,7 @@ mod tests {
         let later = Mono(mono() + 60_000_000_000);
         let wait = instant(later) - tokio::time::Instant::now();
         assert!(wait > Duration::from_secs(1) && wait <= Duration::from_mins(1), "{wait:?}");
-        assert!(instant(Mono(0)) <= tokio::time::Instant::now(), "a past deadline is due at once");
+        assert!(instant(Mono(0)) <= tokio::time::Instant::now(), "a past deadline is due immediately");
     }
 
     #[tokio::test]
@@ -163,13 +164,15 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let clock = Clock::open(Some(folder.path())).unwrap();
         let files = machine::clock::ClockFiles::open(folder.path()).unwrap();
-        // Drift can put the clock ahead by only a fraction of the machine's uptime.
-        let (begin, long) = (clock.now().mono, Duration::from_nanos(mono() / 4));
+        // Derive the wait from the uptime. The drift below advances the clock by a fraction of the uptime,
+        // which must cover the wait.
+        let begin = clock.now().mono;
+        let long = Duration::from_nanos(mono() / 4);
         files.set_wrong(&files.wrong().unwrap().drift(mono(), -50)).unwrap();
         let wait = clock.sleep_until(begin.after(long));
         tokio::pin!(wait);
         let early = tokio::time::timeout(Duration::from_millis(50), &mut wait).await;
-        assert!(early.is_err(), "its time has not come");
+        assert!(early.is_err(), "the sleep ended early");
         // Act as if the clock had run fast since boot.
         files.set_wrong(&files.wrong().unwrap().drift(0, 50)).unwrap();
         wait.await;

@@ -1,4 +1,5 @@
-//! The flags of a server that is a node of a cluster, and how it joins and starts.
+//! The command-line flags that describe a node's cluster, and the code that joins the cluster and starts the
+//! node.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -55,14 +56,14 @@ pub struct ClusterFlags {
     fault_dir: Option<PathBuf>,
 }
 
-/// A node of a cluster, as described by its flags.
+/// A node's validated cluster settings, built from [`ClusterFlags`].
 #[derive(Clone, Debug)]
 pub struct Cluster {
-    /// Its number.
+    /// This node's ID.
     pub node: NodeId,
-    /// Its name.
+    /// This node's name.
     pub name: String,
-    /// All nodes.
+    /// All members in `--initial-cluster`, including this node.
     pub members: Members,
     /// Listen address for peers.
     pub listen: SocketAddr,
@@ -70,11 +71,11 @@ pub struct Cluster {
     pub metrics: Option<SocketAddr>,
     /// Maps a node's address to the one to dial instead.
     pub detours: BTreeMap<String, Uri>,
-    /// The folder through which a testbed makes this node's clocks and disk fail.
+    /// The directory through which the test harness injects clock and disk faults.
     pub fault_dir: Option<PathBuf>,
-    /// Whether the cluster is new. Otherwise it is running, and has added this node.
+    /// True if this node bootstraps a new cluster, and false if it joins a running cluster.
     pub is_new: bool,
-    /// Whether this node adds itself to a running cluster that does not have it yet.
+    /// True if this node should ask the running cluster to add it, in case it is not a member yet.
     pub adds_itself: bool,
 }
 
@@ -84,12 +85,12 @@ pub enum BadFlags {
     /// The list of nodes is invalid.
     #[error("--initial-cluster: {0}")]
     Members(#[from] BadMembers),
-    /// This node is not in the list.
+    /// `--name` doesn't appear in `--initial-cluster`.
     #[error("--name {name}: not in --initial-cluster, which lists {known}")]
     NotAMember {
-        /// Its name.
+        /// The value of `--name`.
         name: String,
-        /// The names in the list.
+        /// The names in `--initial-cluster`, separated by commas.
         known: String,
     },
     /// An address is invalid.
@@ -99,13 +100,14 @@ pub enum BadFlags {
         flag: &'static str,
         /// The address.
         url: String,
-        /// What is wrong with it.
+        /// The reason why the address is invalid.
         why: String,
     },
-    /// The rule does not name another node and its address.
+    /// A `--peer-dial` value is not `NAME=URL` with the name of another member.
     #[error("--peer-dial {0}: must be NAME=URL, with the name of another node in --initial-cluster")]
     PeerDial(String),
-    /// `#` separates the name from the suffix that a recovery adds.
+    /// The cluster token contains `#`, which is reserved for the suffix that disaster recovery appends to the
+    /// token.
     #[error("--initial-cluster-token {0}: must not contain `#`")]
     Token(String),
 }
@@ -121,12 +123,12 @@ impl ClusterFlags {
         self.initial_cluster.is_none()
     }
 
-    /// Whether an address of a peer port asks for TLS.
+    /// True if any peer URL uses `https://`.
     pub fn has_https_peers(&self) -> bool {
         self.https_peer().is_some()
     }
 
-    /// The first address of a peer port that asks for TLS, and its flag.
+    /// Returns the first peer URL that uses `https://`, as `(flag name, URL)`.
     fn https_peer(&self) -> Option<(&'static str, &str)> {
         let items = self.initial_cluster.iter().flat_map(|list| list.split(','));
         let listed = items.filter_map(|item| Some(("initial-cluster", item.split_once('=')?.1)));
@@ -134,11 +136,11 @@ impl ClusterFlags {
         listed.chain(own).find(|(_, url)| urls::is_https(url))
     }
 
-    /// The security of a node with TLS between nodes if there is `peers`. The address for metrics gets the
-    /// TLS of `clients` if it begins with `https://`. `needed` names the flags that give a certificate.
+    /// Builds the node's TLS settings. Peer connections use `peers`. The metrics port uses `clients` if its
+    /// URL starts with `https://`. `needed` names the certificate flags, for the error message.
     ///
     /// # Errors
-    /// An address asks for TLS, and there is none.
+    /// A URL uses `https://`, but no certificate is configured for it.
     pub fn security(
         &self,
         peers: Option<&Tls>,
@@ -156,7 +158,7 @@ impl ClusterFlags {
         Ok(security)
     }
 
-    /// Checks the flags of a server without TLS, as far as that is possible without I/O.
+    /// Validates the flags for a server that doesn't support TLS, and returns the cluster settings.
     ///
     /// # Errors
     /// The first invalid flag.
@@ -169,7 +171,8 @@ impl ClusterFlags {
         self.cluster_of_any_scheme()
     }
 
-    /// Like [`ClusterFlags::cluster`], for a server that leaves `https://` to [`ClusterFlags::security`].
+    /// Like [`ClusterFlags::cluster`], but accepts `https://` URLs. The caller must check those with
+    /// [`ClusterFlags::security`].
     ///
     /// # Errors
     /// The first invalid flag.
@@ -198,7 +201,8 @@ impl ClusterFlags {
     }
 }
 
-/// The members that `--initial-cluster` lists, and the number of the one with this name.
+/// Parses `list`, the value of `--initial-cluster`. Returns the members, and the ID of the member called
+/// `name`.
 ///
 /// # Errors
 /// The first invalid flag.
@@ -227,18 +231,18 @@ fn bad_url(flag: &'static str, url: &str) -> impl FnOnce(String) -> BadFlags {
 /// Why a node cannot join its cluster.
 #[derive(Debug, thiserror::Error)]
 pub enum JoinError {
-    /// Its place cannot be determined.
+    /// The node's identity and initial membership cannot be determined.
     #[error(transparent)]
     Place(#[from] Misplaced),
-    /// The running cluster does not add this node.
+    /// The running cluster rejected the request to add this node.
     #[error("the cluster rejected a new node at {url}: {why}")]
     Refused {
         /// The address of this node.
         url: String,
-        /// The last answer.
+        /// The error from the last attempt.
         why: String,
     },
-    /// A port is in use, or must not be used.
+    /// A listen address cannot be bound.
     #[error("cannot listen on {address}: {source}")]
     Listen {
         /// The address.
@@ -249,7 +253,7 @@ pub enum JoinError {
     /// The node cannot start.
     #[error("{}: {source}", folder.display())]
     Start {
-        /// The data folder.
+        /// The data directory.
         folder: PathBuf,
         /// The reason.
         source: StartError,
@@ -257,8 +261,8 @@ pub enum JoinError {
 }
 
 impl JoinError {
-    /// The exit code of a server that fails to start for this reason: 254 for wrong flags, ports or folder, 3
-    /// for damaged data, 4 for a full disk, 1 for anything else.
+    /// The process exit code for this error: 254 for a wrong flag, port or data directory, 3 for corrupt
+    /// data, 4 for a full disk, and 1 for anything else.
     pub fn exit_code(&self) -> u8 {
         use replica::OpenError;
         let JoinError::Start { source, .. } = self else { return 254 };
@@ -276,10 +280,11 @@ impl JoinError {
     }
 }
 
-/// How long a new node waits until the node that had its address has left.
+/// How long a replacement node waits for the old member with the same address to be removed.
 const LEAVING: Duration = Duration::from_secs(5);
 
-/// Finds the place of a node. An operator may replace a node that has yet to leave: its removal was accepted.
+/// Determines the node's identity and initial membership. A node that adds itself retries briefly if an old
+/// member still has its address, because that member's removal may be in progress.
 async fn find(start: &place::Start, adds_itself: bool, security: &Security) -> Result<Place, Misplaced> {
     let deadline = Instant::now() + LEAVING;
     loop {
@@ -292,10 +297,11 @@ async fn find(start: &place::Start, adds_itself: bool, security: &Security) -> R
     }
 }
 
-/// Finds the place of a node, after adding the node to the cluster if necessary and allowed.
+/// Determines the node's identity and initial membership. If the node is not a member and `adds_itself` is
+/// set, first asks the cluster to add it.
 ///
-/// The body of an `async fn` is compiled in each crate that awaits it. Boxing keeps this gRPC client out of
-/// the servers.
+/// Returns a boxed future to save build time: an `async fn` and its gRPC client would be compiled again in
+/// every crate that awaits it.
 #[inline(never)]
 fn find_or_add<'a>(
     cluster: &'a Cluster,
@@ -317,11 +323,11 @@ fn find_or_add<'a>(
     })
 }
 
-/// Determines the node's place in its cluster, opens its ports, and starts it on the current runtime. `tune`
-/// may change the settings before.
+/// Determines the node's identity in its cluster, opens its ports, and starts it on the current runtime.
+/// `tune` can adjust the configuration just before the node starts.
 ///
 /// # Errors
-/// The node has no place in the cluster, a port is in use, or its data cannot be used.
+/// The node cannot join the cluster, a port is in use, or the data directory cannot be used.
 pub async fn join<M: Machine>(
     cluster: &Cluster,
     data_dir: &Path,
@@ -333,11 +339,11 @@ pub async fn join<M: Machine>(
     join_with_password(cluster, Password::NONE, data_dir, client_urls, machine, hooks, tune).await
 }
 
-/// Like [`join`], in a cluster whose nodes refuse callers without this password. Connections that are passed
-/// to [`Hooks::connected`] are not checked: the server does that, with [`Password::check`].
+/// Like [`join`], but peers must present `password`. The node doesn't authenticate connections that it passes
+/// to [`Hooks::connected`], so the server must call [`Password::check`] on those.
 ///
 /// # Errors
-/// As for [`join`]; or the node starts for the first time, and the running nodes have another password.
+/// As for [`join`]. The first start also fails if the running nodes use a different password.
 pub async fn join_with_password<M: Machine>(
     cluster: &Cluster,
     password: Password,
@@ -351,7 +357,7 @@ pub async fn join_with_password<M: Machine>(
     join_secured(cluster, &security, data_dir, client_urls, machine, hooks, tune).await
 }
 
-/// Like [`join_with_password`], with a password or TLS.
+/// Like [`join_with_password`], but takes full security settings, which can include TLS.
 ///
 /// # Errors
 /// As for [`join_with_password`].
@@ -376,8 +382,8 @@ pub async fn join_secured<M: Machine>(
     };
     let place = find_or_add(cluster, &start, security).await?;
     let bind = |address| crate::listen(address).map_err(|source| JoinError::Listen { address, source });
-    // The port opens only now: other nodes that start at the same time ask this one for members, and get a
-    // quick refusal while it is not listening.
+    // Bind the peer port only after discovery. Nodes that start together query each other for the member
+    // list, and a closed port fails fast, whereas a bound but unserved port would make them wait.
     let listeners = Listeners { peers: bind(cluster.listen)?, admin: cluster.metrics.map(bind).transpose()? };
     let own = place.identity.node;
     let replica = replica::Config::new(place.identity, place.membership, SessionId(rand::random()));

@@ -1,22 +1,22 @@
-//! The random ID of a cluster, by which a data folder of another cluster is recognized.
+//! A random cluster ID, which detects a data directory left over from a different cluster.
 //!
-//! A cluster that is founded again with the same flags has the same name, members, terms and indexes. Raft
-//! would take the entries of an old folder for those of the new cluster, and the nodes would serve different
-//! data.
+//! A cluster that is recreated with the same flags has the same name and members, and reuses terms and
+//! indexes. Raft would mistake the entries in an old directory for those of the new cluster, and the nodes
+//! would diverge.
 //!
-//! The ID is agreed through the log: each node publishes it in its description (`publish`), and draws one
-//! only if no member has any. A node that has executed such an entry is *settled*, and saves the ID in its
-//! folder. Each link names the sender's [`Claim`], and the receiver decides:
+//! Nodes agree on the ID through the log. Each node includes it in the member description that it publishes
+//! (see `publish.rs`), and generates an ID only if no member has one. A node that has applied such an entry
+//! is *settled*, and saves the ID to disk. Every peer connection carries the sender's [`Claim`], and these
+//! rules apply:
 //!
-//! - Two nodes that are settled on different IDs refuse each other. The one that cannot reach a majority any
-//!   more halts.
-//! - A settled node follows and elects only nodes that have its ID. By leader completeness, every later
-//!   leader has it.
-//! - A node halts if it has executed as much as its leader had when that settled, and has met no ID. This
-//!   finds folders of releases without IDs.
+//! - Nodes that are settled on different IDs reject each other. A node that loses its quorum this way halts.
+//! - A settled node follows and votes for only nodes that have its ID. By leader completeness, every later
+//!   leader has the ID.
+//! - A node halts if it has applied its log up to the index at which its leader settled, and still has no ID.
+//!   This catches stale directories from releases that predate cluster IDs.
 //!
-//! Those releases send no claim, and are trusted. Left out: an old folder that is elected in the moment
-//! between the first election of a cluster and the commit of its ID.
+//! Peers that run those releases send no claim, and are trusted. One case goes undetected: a node with a
+//! stale directory wins an election before the new cluster has committed its ID.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -30,7 +30,7 @@ use sha2::{Digest as _, Sha256};
 
 use crate::levels;
 
-/// The file in the data folder.
+/// The name of the file in the data directory that stores the cluster ID.
 const FILE: &str = "cluster-id";
 
 /// The ID of a cluster.
@@ -38,20 +38,21 @@ const FILE: &str = "cluster-id";
 pub(crate) struct ClusterId(pub(crate) u128);
 
 impl ClusterId {
-    /// The ID that any of these members has published.
+    /// Returns the cluster ID from the members' published descriptions, or `None` if no member has published
+    /// one.
     pub(crate) fn of(members: &Membership) -> Option<ClusterId> {
         members.nodes().into_iter().find_map(|node| levels::published(members, node).cluster_id())
     }
 }
 
-/// What a node knows of the ID of its cluster.
+/// A node's current knowledge of its cluster ID, which it sends to peers when it connects.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Claim {
-    /// Its log has none.
+    /// The node's log contains no cluster ID.
     Unknown,
-    /// Its log has this one, which may not be committed.
+    /// The node's log contains this ID, but the entry may not be committed yet.
     Proposed(ClusterId),
-    /// This one is committed, at this index or before.
+    /// The ID was committed at or before the given log index.
     Settled(ClusterId, Index),
 }
 
@@ -59,7 +60,8 @@ pub(crate) enum Claim {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Trust {
     All,
-    /// The peer may have yet to learn the ID. Until then it cannot be a rightful leader.
+    /// The peer may not have replicated the cluster ID yet. It can't be a legitimate leader until it has, so
+    /// drop the messages that it sends as a leader or candidate.
     OnlyAsFollower,
     /// The peer belongs to another cluster.
     None,
@@ -81,7 +83,7 @@ impl Trust {
 }
 
 impl Claim {
-    /// The header in which a link names it.
+    /// The gRPC header that carries the claim on a peer connection.
     pub(crate) const HEADER: &str = "cluster-id";
 
     /// Parses the output of `Display`.
@@ -95,7 +97,8 @@ impl Claim {
         }
     }
 
-    /// How far a node with this claim trusts a peer. Releases without IDs have no claim.
+    /// Decides which messages to accept from a peer, by comparing cluster IDs. `peer` is `None` if the peer
+    /// runs a release without cluster IDs.
     pub(crate) fn trusts(self, peer: Option<Claim>) -> Trust {
         let (Claim::Settled(own, _), Some(peer)) = (self, peer) else { return Trust::All };
         match peer {
@@ -116,7 +119,7 @@ impl fmt::Display for Claim {
     }
 }
 
-/// The claim of this node, and what its peers have said.
+/// Tracks this node's cluster ID, and any evidence from peers that they belong to a different cluster.
 #[derive(Debug)]
 pub(crate) struct Claims {
     folder: PathBuf,
@@ -126,14 +129,15 @@ pub(crate) struct Claims {
 #[derive(Debug)]
 struct State {
     own: Claim,
-    /// The indexes at which members had settled.
+    /// For each peer, the log index by which it reports that the cluster ID was committed.
     settled_at: BTreeMap<NodeId, Index>,
-    /// The peers that refuse this node as a member of another cluster.
+    /// The peers that reject this node because its cluster ID differs from theirs.
     foreign: BTreeSet<NodeId>,
 }
 
 impl Claims {
-    /// Reads the saved claim. Without it, the node settles again when it executes its log.
+    /// Loads the saved cluster ID. If the file is missing or corrupt, the node learns the ID again when it
+    /// applies its log.
     pub(crate) fn open(folder: &Path) -> Claims {
         let text = fs::read_to_string(folder.join(FILE)).unwrap_or_default();
         let saved = text.lines().next().and_then(Claim::parse).filter(|claim| file_text(*claim) == text);
@@ -150,7 +154,8 @@ impl Claims {
         self.state().own
     }
 
-    /// Takes the ID from the membership of the whole log, or from that of its executed part.
+    /// Updates this node's claim after a membership change. An ID in the applied membership (`executed`) is
+    /// final, and is saved. An ID that is only in `latest` counts as proposed.
     pub(crate) fn follow(&self, latest: &Membership, executed: &replica::Members) {
         let mut state = self.state();
         if matches!(state.own, Claim::Settled(..)) {
@@ -161,8 +166,9 @@ impl Claims {
             return;
         };
         state.own = Claim::Settled(id, executed.since);
-        let (folder, claim) = (self.folder.clone(), state.own);
-        // A stuck disk must hold up neither the node nor its end.
+        let folder = self.folder.clone();
+        let claim = state.own;
+        // Save on a detached thread, so that a hung disk blocks neither the event loop nor shutdown.
         std::thread::spawn(move || {
             if let Err(error) = save(&folder, claim) {
                 tracing::warn!(%error, "cannot save the cluster ID; retrying at the next start");
@@ -170,7 +176,7 @@ impl Claims {
         });
     }
 
-    /// Records the claim of a peer that has linked.
+    /// Records the claim that a peer sent when it connected.
     pub(crate) fn note_peer(&self, peer: NodeId, claim: Option<Claim>) {
         let mut state = self.state();
         match claim {
@@ -179,7 +185,7 @@ impl Claims {
         };
     }
 
-    /// Records whether a peer has just refused this node as a member of another cluster.
+    /// Records whether a peer rejected the latest connection attempt because of a cluster ID mismatch.
     pub(crate) fn note_refusal(&self, peer: NodeId, is_foreign: bool) {
         let mut state = self.state();
         if is_foreign {
@@ -189,7 +195,8 @@ impl Claims {
         }
     }
 
-    /// Why this node must halt, if its folder belongs to another cluster than its peers.
+    /// Returns an error message if this node must halt because its data directory is from a different
+    /// cluster.
     pub(crate) fn mismatch(&self, members: &Membership, status: &replica::Status) -> Option<String> {
         let state = self.state();
         let is_foreign = if let Claim::Settled(..) = state.own {
@@ -210,14 +217,16 @@ impl Claims {
     }
 }
 
-/// The content of the file. A flipped bit must not turn the ID into another one.
+/// Formats the `cluster-id` file. It has a checksum, so that a corrupt ID is not mistaken for another
+/// cluster's ID.
 fn file_text(claim: Claim) -> String {
     let digest = Sha256::digest(claim.to_string());
     let sum = u32::from_be_bytes([digest[0], digest[1], digest[2], digest[3]]);
     format!("{claim}\nchecksum {sum:08x}\n")
 }
 
-/// A file that a crash has left incomplete is ignored, so no draft is needed.
+/// Writes and syncs the `cluster-id` file. No atomic rename is needed, because a torn file fails its checksum
+/// and is ignored.
 fn save(folder: &Path, claim: Claim) -> io::Result<()> {
     let mut file = File::create(folder.join(FILE))?;
     file.write_all(file_text(claim).as_bytes())?;

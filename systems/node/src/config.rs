@@ -18,7 +18,7 @@ pub struct Config {
     pub folder: PathBuf,
     /// Whether unsynced writes survive when the process is killed.
     pub disk: DiskKind,
-    /// Added to the duration of every sync; zero except in measurements.
+    /// An artificial delay for every disk sync, to simulate a slow disk in benchmarks. Normally zero.
     pub sync_delay: Duration,
     /// The directory through which the harness injects clock and disk faults. `None` in production.
     pub fault_dir: Option<PathBuf>,
@@ -29,7 +29,7 @@ pub struct Config {
     pub peers: BTreeMap<NodeId, String>,
     /// Maps a member's address to the one to dial instead, such as that of a proxy.
     pub detours: BTreeMap<String, Uri>,
-    /// The description that this node publishes in the membership.
+    /// This node's name and URLs, which it publishes to the other members through the log.
     pub about: About,
     /// The capacity of the replica's queue of client calls and peer messages.
     pub queue: usize,

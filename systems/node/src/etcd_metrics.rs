@@ -1,4 +1,4 @@
-//! The figures of disk and links under the names that etcd's alerts and dashboard use.
+//! Exports disk and peer metrics under etcd's names, so that etcd's alerts and dashboards work.
 
 use std::sync::Arc;
 
@@ -8,7 +8,7 @@ use crate::metrics::MetricsPage;
 use crate::peers::Link;
 use crate::shared::Shared;
 
-/// The name, the description and the value of a counter that each link has.
+/// A per-peer counter: its name, its help text, and the function that reads it.
 type OfLink = (&'static str, &'static str, fn(&Link) -> u64);
 
 const OF_LINKS: [OfLink; 2] = [
@@ -16,7 +16,7 @@ const OF_LINKS: [OfLink; 2] = [
     ("etcd_network_peer_sent_failures_total", "Failed connections and dropped messages", Link::failures),
 ];
 
-/// Adds them to a page. `member_id` gives the ID by which etcd's clients know a node.
+/// Adds the etcd-compatible metrics to `page`. `member_id` maps a node ID to its etcd member ID, for labels.
 pub(crate) fn add(page: &mut MetricsPage, shared: &Shared, member_id: &dyn Fn(NodeId) -> u64) {
     let counters = &shared.counters;
     page.counter("etcd_server_proposals_failed_total", "Failed writes", counters.failed_writes.get());

@@ -42,7 +42,8 @@ pub(crate) struct EventLoop<M: StateMachine> {
     pub(crate) reclaiming: Vec<Reclaimed>,
     /// Writes that wait for the next batch.
     pub(crate) writes: Batch<(CallId, Call<M::Query>)>,
-    /// The latest and the applied membership, as of the last update of the links.
+    /// The latest membership in the log and the applied membership, as last seen by `follow_members`. Used to
+    /// detect changes.
     pub(crate) followed: Option<(Arc<Membership>, Arc<Membership>)>,
     pub(crate) levels: Levels,
     /// The applied index at the last callback, and the callback to run when that index advances.
@@ -82,7 +83,7 @@ impl<R> Callers<R> {
 struct Turn<M: StateMachine> {
     requests: Vec<Request<M>>,
     reports: Vec<Report>,
-    /// A peer says that this node was removed.
+    /// True if a peer reported that this node was removed from the cluster.
     removed: bool,
 }
 
@@ -140,7 +141,8 @@ impl<M: Machine> EventLoop<M> {
             turn.requests.push(request);
         }
         if turn.requests.len() == TURN {
-            // There may be more. Sockets are served by this thread too, so they get a turn first.
+            // The batch is full, so the queue may never run dry. Yield, to avoid starving the socket tasks on
+            // this thread.
             tokio::task::yield_now().await;
         }
         Ok(())
@@ -185,8 +187,7 @@ impl<M: Machine> EventLoop<M> {
         for (id, write) in self.writes.take_due(is_replicating, now.mono) {
             self.deliver(now, Event::Call(id, write), effects);
         }
-        // Timers come last: a heartbeat that was waiting in the queue resets the election timer before that
-        // is checked.
+        // Fire timers last, so that a heartbeat in this batch resets the election timer before it can expire.
         for (timer, wait) in std::mem::take(&mut effects.arm) {
             self.timers.arm(timer, wait, now.mono);
         }
@@ -204,13 +205,15 @@ impl<M: Machine> EventLoop<M> {
         }
     }
 
-    /// Rejects commands that some member's version cannot execute. Returns the rest of the event, if any.
+    /// Rejects commands that some member is too old to execute. Returns `None` for a rejected local write. A
+    /// peer message is returned with any rejected commands removed.
     fn admit(
         &mut self,
         mut event: Event<M::Query>,
         effects: &mut Effects<M::Reply>,
     ) -> Option<Event<M::Query>> {
-        let (machine, raft) = (self.replica.machine(), self.replica.raft());
+        let machine = self.replica.machine();
+        let raft = self.replica.raft();
         match &mut event {
             Event::Call(id, Call::Write { command, .. }) => {
                 if let Err(why) = self.levels.admit(machine, command) {
@@ -269,7 +272,8 @@ impl<M: Machine> EventLoop<M> {
 
     /// Opens links to new members, and closes those to former members.
     fn follow_members(&mut self) {
-        let (latest, executed) = (self.replica.raft().membership(), &self.replica.members().now);
+        let latest = self.replica.raft().membership();
+        let executed = &self.replica.members().now;
         let same = |(before, known): &(Arc<Membership>, Arc<Membership>)| {
             Arc::ptr_eq(before, latest) && Arc::ptr_eq(known, executed)
         };
@@ -287,7 +291,8 @@ impl<M: Machine> EventLoop<M> {
         let status = self.replica.status();
         let before = self.shared.publish(status, halted);
         if status.role == Role::Leader {
-            // Each new entry is stamped with the leader's wall clock, which counts as a use of that clock.
+            // Report one timestamp per new log entry to the test harness, which tracks whether clock faults
+            // were exercised.
             self.clock.used(status.last.index.0.saturating_sub(before.last.index.0), 0);
         }
         if (before.term, before.role, before.leader) != (status.term, status.role, status.leader) {
@@ -296,8 +301,8 @@ impl<M: Machine> EventLoop<M> {
         }
     }
 
-    /// Stops accepting requests and finishes the writes that are under way. The outcome of calls that still
-    /// wait is unknown.
+    /// Stops accepting requests, and waits for pending disk writes. Client writes that are still waiting get
+    /// an unknown outcome.
     async fn close(mut self, mut effects: Effects<M::Reply>) -> End {
         self.queue.close();
         let now = self.clock.now();

@@ -5,7 +5,7 @@ use futures_util::future::BoxFuture;
 use http::{StatusCode, Uri};
 use tonic::Status;
 
-/// The part of a server that other nodes and monitors reach through its node: see
+/// Server-specific handlers for peer requests and for HTTP requests on the metrics port. Register them with
 /// [`Handle::extend`](crate::Handle::extend).
 pub trait Extension: Send + Sync {
     /// Handles a request that another node sent with [`ask_peer`](crate::Handle::ask_peer). An unknown topic

@@ -1,28 +1,28 @@
-//! Writes the data folder of a node whose cluster begins with an existing state.
+//! Atomically creates the data directory for a node that starts from existing state, such as a restored
+//! backup.
 
 use std::fs::{self, File};
 use std::io;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
-/// The file that marks a folder on which no node has run yet. It contains the name that the folder was made
-/// for.
+/// The marker file in a prepared data directory that no node has run on yet. It contains the directory's
+/// final name.
 const UNSTARTED: &str = "unstarted";
 
-/// Whether a folder was written by a [`DraftFolder`], and no node has run on it since.
+/// True if the directory was created by a [`DraftFolder`], and no node has run on it since.
 pub(crate) fn is_unstarted(folder: &Path) -> bool {
     folder.join(UNSTARTED).exists()
 }
 
-/// Must be called before the node votes or acknowledges anything.
+/// Durably removes the `unstarted` marker. Must be called before the node votes or acknowledges anything.
 pub(crate) fn mark_started(folder: &Path) -> io::Result<()> {
     fs::remove_file(folder.join(UNSTARTED))?;
     File::open(folder)?.sync_all()
 }
 
-/// A new data folder under a temporary name. A partial folder would look like a node without data, so it gets
-/// its name only when it is complete. Otherwise it is removed: when this value is dropped, or by the next
-/// attempt.
+/// A data directory that is built under a temporary name and renamed when complete, so that a node never
+/// starts on partial data. An unfinished directory is removed on drop or, after a crash, by the next attempt.
 #[derive(Debug)]
 pub struct DraftFolder {
     draft: PathBuf,
@@ -30,13 +30,13 @@ pub struct DraftFolder {
 }
 
 impl DraftFolder {
-    /// Creates the draft of this folder.
+    /// Creates the temporary directory `TARGET.draft`.
     ///
     /// # Errors
     /// The draft cannot be created.
     pub fn of(target: &Path) -> io::Result<DraftFolder> {
-        // The last step is a rename, which can neither follow a link nor replace a mount point. Without a
-        // trailing slash, or the draft would be inside the folder.
+        // Resolve symlinks and reject mount points, because the final rename can't handle either. Also strip
+        // any trailing slash, so that the draft is a sibling of the target.
         let target: PathBuf = fs::canonicalize(target).unwrap_or_else(|_| target.components().collect());
         let device = |folder: &Path| fs::metadata(folder).map(|metadata| metadata.dev()).ok();
         if device(&target).is_some_and(|own| Some(own) != device(&target.join(".."))) {
@@ -54,21 +54,21 @@ impl DraftFolder {
             fs::remove_dir_all(&draft)?;
         }
 
-        // This creates it as a node would, and syncs its parents.
+        // Create the directory the same way as a starting node, which also syncs the parent directories.
         wal::FolderDisk::open(&draft, |_, _| {}).map_err(io::Error::other)?;
         fs::write(draft.join(UNSTARTED), name)?;
         Ok(DraftFolder { draft, target })
     }
 
-    /// Where the files are written.
+    /// The temporary directory, into which the caller writes the files.
     pub fn path(&self) -> &Path {
         &self.draft
     }
 
-    /// Gives the folder its name. Its files must be synced.
+    /// Renames the directory to its final name. The caller must have synced the files in it.
     ///
     /// # Errors
-    /// It cannot be renamed.
+    /// The directory cannot be renamed or synced.
     pub fn finish(self) -> io::Result<()> {
         File::open(&self.draft)?.sync_all()?;
         fs::rename(&self.draft, &self.target)?;
@@ -91,7 +91,8 @@ mod tests {
     #[test]
     fn only_an_earlier_draft_is_removed() {
         let parent = tempfile::tempdir().unwrap();
-        let (target, draft) = (parent.path().join("data"), parent.path().join("data.draft"));
+        let target = parent.path().join("data");
+        let draft = parent.path().join("data.draft");
         fs::create_dir(&draft).unwrap();
         fs::write(draft.join("state"), "a backup").unwrap();
         assert!(DraftFolder::of(&target).unwrap_err().to_string().contains("in the way"));
@@ -106,7 +107,8 @@ mod tests {
     #[test]
     fn link_to_an_empty_folder_is_followed() {
         let parent = tempfile::tempdir().unwrap();
-        let (link, folder) = (parent.path().join("link"), parent.path().join("folder"));
+        let link = parent.path().join("link");
+        let folder = parent.path().join("folder");
         fs::create_dir(&folder).unwrap();
         std::os::unix::fs::symlink(&folder, &link).unwrap();
         DraftFolder::of(&link).unwrap().finish().unwrap();

@@ -49,7 +49,7 @@ pub enum ReclaimError {
     /// The new snapshot could not be written. The node keeps running with its old files.
     #[error("cannot write a snapshot: {0}")]
     Disk(wal::Failure),
-    /// The node stopped first.
+    /// The node stopped before the space was freed.
     #[error("the node has stopped")]
     Stopped,
 }
@@ -59,7 +59,7 @@ pub(crate) type Queue<M> = mpsc::Sender<Request<M>>;
 
 /// How long to retry a membership change that is temporarily rejected.
 const RETRY_FOR: Duration = Duration::from_secs(5);
-/// The wait between two attempts.
+/// The delay between attempts at a membership change.
 const RETRY_WAIT: Duration = Duration::from_millis(20);
 
 /// Returns true if a membership change was rejected for a temporary reason. The leader did not append it to
@@ -82,7 +82,7 @@ pub struct Handle<M: StateMachine> {
     pub(crate) shared: Arc<Shared>,
     pub(crate) stop: CancellationToken,
     pub(crate) end: watch::Receiver<Option<End>>,
-    /// The result of checking this node's own peer port.
+    /// An error if this node's own peer port would accept remote callers that aren't cluster members.
     pub(crate) peer_port: Result<(), OpenPeerPortError>,
 }
 
@@ -137,8 +137,8 @@ impl<M: StateMachine> Handle<M> {
 
     /// Like [`write`](Handle::write), but ignores the request ID unless its session is open.
     ///
-    /// After a restart, or while it is behind, a node has not executed all committed entries, so it may not
-    /// know an open session. It catches up first, as for a linearizable read.
+    /// The node first catches up with the leader, as for a linearizable read. Otherwise a lagging node could
+    /// miss a session that was opened recently.
     pub async fn write_if_open(&self, command: Command, request: RequestId) -> Outcome<M::Reply> {
         self.shared.counters.writes.add(1);
         match self.members().await {
@@ -206,7 +206,8 @@ impl<M: StateMachine> Handle<M> {
         link.ask(topic, question).await
     }
 
-    /// The node's clocks, for all times that users or other nodes rely on.
+    /// The node's clocks. Use them for timestamps and expiry instead of the system clock, so that injected
+    /// clock faults apply.
     pub fn clock(&self) -> &Clock {
         &self.shared.clock
     }
@@ -221,7 +222,7 @@ impl<M: StateMachine> Handle<M> {
         self.shared.replica_status()
     }
 
-    /// How long a sync has taken on average since the node started. `None` before the first one.
+    /// The mean duration of a disk sync since the node started, or `None` if there has been no sync yet.
     pub fn mean_sync_time(&self) -> Option<Duration> {
         let syncs = &self.shared.disk.syncs;
         let nanoseconds = syncs.total().as_nanos().checked_div(syncs.count().into())?;
@@ -255,7 +256,8 @@ impl<M: StateMachine> Handle<M> {
         }
     }
 
-    /// Transfers leadership to a node, or to the one with the most complete log. Only the leader can do that.
+    /// Transfers leadership to `to` or, if that is `None`, to the node with the most complete log. Fails
+    /// unless this node is the leader.
     pub async fn transfer(&self, to: Option<NodeId>) -> Outcome<M::Reply> {
         self.call(Call::Transfer(to), Outcome::Unknown(Unknown::Halted)).await
     }

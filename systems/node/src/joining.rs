@@ -20,7 +20,7 @@ use crate::tls::Route;
 const JOIN_TIMEOUT: Duration = Duration::from_secs(15);
 /// The timeout of one request.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(6);
-/// The pause between two rounds.
+/// The delay before trying all peers again.
 const PAUSE: Duration = Duration::from_millis(200);
 
 /// Asks each of `peers` in turn to add a learner at `url`, until a request succeeds.
@@ -61,7 +61,8 @@ async fn ask(
     let request = MemberAddRequest { peer_urls: vec![url.to_owned()], is_learner: true };
     match ClusterClient::new(channel).member_add(security.password.request(request)).await {
         Ok(_) => Ok(()),
-        // An earlier request succeeded, but its response was lost.
+        // The URL is already a member's. Treat that as success, because an earlier attempt may have added it
+        // and lost the response.
         Err(status) if status.message() == Rejected::UrlTaken.to_string() => Ok(()),
         Err(status) => Err(status.message().to_owned()),
     }

@@ -19,14 +19,16 @@ use wire::peer::About;
 
 use crate::cluster_id::ClusterId;
 
-/// The fields of a member's description that follow those of [`About`].
+/// Extra fields that a member publishes about itself. They are encoded after [`About`], with distinct
+/// protobuf tags, so older releases ignore them.
 #[derive(Clone, PartialEq, Message)]
 pub(crate) struct Published {
     #[prost(uint32, tag = "5")]
     level: u32,
     #[prost(bytes = "vec", tag = "6")]
     cluster_id: Vec<u8>,
-    /// True if the member's peer port would bypass authentication.
+    /// True if the member's peer port accepts remote callers that aren't members, who could use it to bypass
+    /// client authentication.
     #[prost(bool, tag = "7")]
     pub(crate) has_open_peer_port: bool,
 }
@@ -42,7 +44,7 @@ impl Published {
     }
 }
 
-/// The description of a member, as the membership stores it.
+/// Encodes a member's description, for storage in the Raft membership.
 pub(crate) fn describe(about: &About, published: &Published) -> Bytes {
     // Protobuf reads two concatenated messages as one.
     [about.encode_to_vec(), published.encode_to_vec()].concat().into()
@@ -62,7 +64,7 @@ pub(crate) fn outdated_member<R>(written: &Outcome<R>) -> Option<NodeId> {
     }
 }
 
-/// Tells a client which member cannot execute its request, and what to do.
+/// Formats the client error for a request that `member` is too old to execute, including the fix.
 pub(crate) fn advice(members: &Membership, member: NodeId) -> String {
     format!(
         "this request needs a later version than member {} is known to run: upgrade and start that member, or remove it",
@@ -70,7 +72,7 @@ pub(crate) fn advice(members: &Membership, member: NodeId) -> String {
     )
 }
 
-/// The name by which operators know a member.
+/// Returns a member's name for messages. Falls back to its peer URL, and then to its node ID.
 pub(crate) fn display_name(members: &Membership, member: NodeId) -> String {
     let about = members.context(member).and_then(|context| About::decode(&context[..]).ok());
     let About { name, peer_urls, .. } = about.unwrap_or_default();
@@ -79,17 +81,17 @@ pub(crate) fn display_name(members: &Membership, member: NodeId) -> String {
     known_as.unwrap_or_else(|| member.to_string())
 }
 
-/// Decides which commands may be proposed.
+/// Tracks the lowest feature level among the members, and rejects commands that need a higher level.
 #[derive(Debug)]
 pub(crate) struct Levels {
-    /// The lowest level, and a member that has it.
+    /// The lowest feature level in the cluster, and a member at that level.
     lowest: (u32, NodeId),
     /// True if a rejection has been logged since `lowest` last changed.
     has_warned: bool,
 }
 
 impl Levels {
-    /// Starts at level 0, until the membership is known.
+    /// Assumes feature level 0 until `follow` supplies the membership.
     pub(crate) fn new(own: NodeId) -> Levels {
         Levels { lowest: (0, own), has_warned: false }
     }
@@ -133,8 +135,8 @@ impl Levels {
         (!ids.is_empty()).then(|| raft::Message::Refused { ids, why: self.refusal() })
     }
 
-    /// Returns the rejection reason. It reuses `Unchanged::Behind`, which earlier releases can decode and
-    /// which writes never get for any other reason.
+    /// Returns the error for a command that a member is too old to execute. It reuses the membership error
+    /// `Unchanged::Behind`, because older releases can decode that and writes never produce it otherwise.
     fn refusal(&self) -> Refusal {
         Refusal::Change(Unchanged::Behind(self.lowest.1))
     }

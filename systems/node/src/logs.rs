@@ -37,7 +37,7 @@ pub enum Format {
 ///
 /// Panics are logged too, whatever the level, and with a backtrace if `RUST_BACKTRACE` asks for one.
 pub fn start(level: &str, format: Format) {
-    // Without the writing thread, only `last_words` writes anything.
+    // If the writer thread can't be spawned, run without logging. `last_words` still prints the exit message.
     let Ok(output) = Output::start(std::io::stderr(), format) else { return };
     if OUTPUT.set(Arc::clone(&output)).is_err() {
         return;
@@ -55,7 +55,7 @@ pub fn start(level: &str, format: Format) {
     };
     std::panic::set_hook(Box::new(move |panic| {
         output.push(describe(panic).into_bytes());
-        // The process may end with this panic.
+        // Flush now, because the process may exit before the writer thread gets to the panic message.
         output.flush(FLUSH_TIMEOUT);
     }));
 }
@@ -67,7 +67,8 @@ pub fn filter(text: &str) -> Option<Targets> {
 }
 
 fn describe(panic: &PanicHookInfo<'_>) -> String {
-    // Not `Backtrace::capture`: it prefers `RUST_LIB_BACKTRACE`, which is not about panics.
+    // Check `RUST_BACKTRACE` directly. `Backtrace::capture` would let `RUST_LIB_BACKTRACE` override it, which
+    // shouldn't affect panics.
     if std::env::var_os("RUST_BACKTRACE").is_none_or(|asked| asked == "0") {
         return format!("{panic}\n");
     }
@@ -105,7 +106,7 @@ impl<'a> MakeWriter<'a> for Lines {
     }
 }
 
-/// Receives one event, in a single write.
+/// A writer for one log event. `tracing_subscriber` passes the whole formatted line in a single `write`.
 struct Line<'a>(&'a Output);
 
 impl std::io::Write for Line<'_> {

@@ -11,11 +11,11 @@ use raft::NodeId;
 /// An initial member of a cluster.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Member {
-    /// Its node ID.
+    /// The member's node ID.
     pub node: NodeId,
-    /// Its name.
+    /// The member's name.
     pub name: String,
-    /// Where other members connect to it.
+    /// The URLs at which other members connect to this member.
     pub peer_urls: Vec<String>,
 }
 

@@ -62,7 +62,7 @@ impl Password {
         is_same.then_some(()).ok_or(WrongPassword)
     }
 
-    /// A request that carries the digest.
+    /// Wraps `message` in a gRPC request, with the password's digest in a header.
     pub(crate) fn request<T>(&self, message: T) -> Request<T> {
         let mut request = Request::new(message);
         if let Some(digest) = self.digest() {

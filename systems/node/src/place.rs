@@ -39,26 +39,28 @@ const JOIN_TIMEOUT: Duration = Duration::from_secs(15);
 /// The settings that determine a node's identity and cluster.
 #[derive(Clone, Debug)]
 pub struct Start {
-    /// Its node ID, if the cluster is new.
+    /// This node's ID according to `--initial-cluster`. A node that joins a running cluster gets its real ID
+    /// from that cluster.
     pub node: NodeId,
-    /// Its name.
+    /// This node's name.
     pub name: String,
-    /// Whether the cluster is new. Otherwise it is running, and has added this node.
+    /// True if this node bootstraps a new cluster, and false if it joins a running cluster.
     pub is_new: bool,
-    /// All members, if the cluster is new; otherwise nodes that know them.
+    /// The nodes in `--initial-cluster`. For a new cluster, they are the initial members. When joining, they
+    /// are the nodes to ask for the member list.
     pub members: Members,
     /// Where the other members connect to this node.
     pub peer_urls: Vec<String>,
     /// Maps a member's address to the one to dial instead.
     pub detours: BTreeMap<String, Uri>,
-    /// Its data directory.
+    /// This node's data directory.
     pub data_dir: PathBuf,
 }
 
 /// A node's identity and its initial view of the cluster.
 #[derive(Debug)]
 pub struct Place {
-    /// Its identity.
+    /// The node's ID and name, and the name of its cluster.
     pub identity: Identity,
     /// The members at the beginning of the log.
     pub membership: Membership,
@@ -85,7 +87,8 @@ pub enum Misplaced {
         /// The parse error.
         source: BadMembers,
     },
-    /// The member has run before, and its data is not here.
+    /// This member has run before, but its data directory is empty or freshly restored, so its votes and log
+    /// are lost.
     #[error(
         "according to --initial-cluster, this node is {node} at {url}, a member that has already run in \
          this cluster, but {folder} holds none of its data: the votes and entries that it acknowledged are \
@@ -95,7 +98,7 @@ pub enum Misplaced {
     Blank {
         /// The member.
         node: NodeId,
-        /// Its address.
+        /// The member's peer URL.
         url: String,
         /// The data directory.
         folder: String,
@@ -111,7 +114,7 @@ pub enum Misplaced {
         cluster: String,
         /// The member.
         node: NodeId,
-        /// Its address.
+        /// The member's peer URL.
         url: String,
     },
     /// No member has this node's address.
@@ -121,7 +124,7 @@ pub enum Misplaced {
     NotAdded {
         /// This node's address.
         url: String,
-        /// The members.
+        /// The current members and their addresses, formatted for the message.
         members: String,
     },
     /// No node returned the member list.
@@ -227,12 +230,13 @@ async fn place_in_new_cluster(plan: &Start, security: &Security, folder: String)
     let members = &plan.members;
     let cluster = members.token().to_owned();
     let answers = ask_all(&cluster, &plan.others(), &plan.detours, security).await;
-    // A peer that rejects our password or certificate may know that this member has run before. Fail now,
-    // because later starts skip this check.
+    // Fail if no peer responded and one rejected our password or certificate. That peer might know that this
+    // member has run before and lost its data, which is only checked on the first start.
     check_admitted(&answers)?;
     let (rosters, _) = answers;
     for roster in rosters {
-        let (node, url) = (plan.node, plan.peer_urls[0].clone());
+        let node = plan.node;
+        let url = plan.peer_urls[0].clone();
         let was_removed = roster.last >= node && !roster.members.contains_key(&node);
         if was_removed || roster.cluster != cluster {
             return Err(Misplaced::NotNew { cluster: roster.cluster, node, url });
@@ -243,7 +247,8 @@ async fn place_in_new_cluster(plan: &Start, security: &Security, folder: String)
     Ok(Place { told: urls(members, plan.node), membership: first_membership(members), identity })
 }
 
-/// Fetches the other members' addresses. A node that joined may have stopped before its log contained them.
+/// Asks the running nodes for the other members' addresses. A node that joined an existing cluster needs this
+/// after a restart, because it may not have replicated the membership yet.
 async fn others(plan: &Start, security: &Security, own: NodeId) -> BTreeMap<NodeId, String> {
     let (rosters, _) = ask_all(plan.members.token(), &plan.others(), &plan.detours, security).await;
     rosters.iter().flat_map(|roster| urls_from_roster(roster, own)).collect()
@@ -283,11 +288,12 @@ pub fn first_identity(members: &Members, node: NodeId, name: &str) -> Identity {
     Identity { cluster: members.token().to_owned(), name: name.to_owned(), node, members: lines(members) }
 }
 
-/// The membership at the beginning of the log. All members produce the same bytes.
+/// Builds a new cluster's initial membership. It depends only on `members`, so it is identical on every node.
 pub fn first_membership(members: &Members) -> Membership {
     let membership = Membership::of(members.iter().map(|member| member.node));
     members.iter().fold(membership, |membership, member| {
-        let (name, peer_urls) = (member.name.clone(), member.peer_urls.clone());
+        let name = member.name.clone();
+        let peer_urls = member.peer_urls.clone();
         let about = About { name, peer_urls, ..About::default() };
         membership.described(member.node, Bytes::from(about.encode_to_vec()))
     })

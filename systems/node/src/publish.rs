@@ -22,7 +22,7 @@ use crate::cluster_id::{Claim, ClusterId};
 use crate::handle::{Handle, Machine};
 use crate::levels::{self, Published};
 
-/// How often the membership is compared while a change is needed.
+/// The initial interval between checks of whether this node's entry in the membership needs updating.
 const SHORT_WAIT: Duration = Duration::from_millis(100);
 /// The maximum interval between checks, used when the entry is up to date or the change keeps failing.
 const LONG_WAIT: Duration = Duration::from_secs(2);
@@ -31,8 +31,8 @@ const LONG_WAIT: Duration = Duration::from_secs(2);
 pub(crate) async fn publish<M: Machine>(handle: Handle<M>, own: NodeId, about: About, level: u32) {
     let mut wait = SHORT_WAIT;
     let mut last = String::new();
-    // Every node generates a candidate ID. Only one is ever committed, because a change takes effect only if
-    // the membership is still the same.
+    // Generate a cluster ID to propose if no member has published one. Every node does this, but only the
+    // first proposal commits, because a membership change is a compare-and-swap.
     let drawn = ClusterId(rand::random());
     let decide = |members: &Membership| {
         let cluster_id = match handle.shared.links.claims().own() {
@@ -76,7 +76,8 @@ enum NoChange {
     NotAMember,
 }
 
-/// The change that this node's entry in the membership needs.
+/// Returns the next change that this node should request: an update of its published details, or its
+/// promotion to voter.
 fn needed_change(
     members: &Membership,
     own: NodeId,

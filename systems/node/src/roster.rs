@@ -35,7 +35,7 @@ const PAUSE: Duration = Duration::from_millis(100);
 /// The members of a cluster.
 #[derive(Clone, PartialEq, Debug)]
 pub struct Roster {
-    /// The cluster's name, with the suffixes that recoveries added.
+    /// The cluster's name, including any suffix that was added when recovering from a loss of quorum.
     pub cluster: String,
     /// True if the list comes from a linearizable read.
     pub fresh: bool,
@@ -70,8 +70,8 @@ pub(crate) fn check_admitted((rosters, errors): &Answers) -> Result<(), Silence>
     }
 }
 
-/// Asks all nodes at `peers` at the same time, and again until one of them returns an up-to-date list or
-/// `timeout` is over. `detours` maps addresses to those to dial instead; see
+/// Requests the member list from all `peers` concurrently, and retries until one returns an up-to-date list
+/// or `timeout` expires. `detours` maps addresses to those to dial instead; see
 /// [`Config::detours`](crate::Config::detours).
 ///
 /// # Errors
@@ -104,7 +104,8 @@ pub(crate) async fn ask_until(
         let strangers = known == 0 && errors.iter().all(|(code, _)| *code == Code::PermissionDenied);
         if strangers || start.elapsed() >= timeout {
             let last = errors.into_iter().next_back().map_or("no leader is known".to_owned(), |(_, why)| why);
-            let (asked, seconds) = (peers.join(", "), start.elapsed().as_secs());
+            let asked = peers.join(", ");
+            let seconds = start.elapsed().as_secs();
             let why =
                 format!("no up-to-date member list from {asked} within {seconds} s; last response: {last}");
             return Err(Silence { why, strangers });
@@ -116,7 +117,7 @@ pub(crate) async fn ask_until(
 /// The member lists that nodes returned, including stale lists, and the errors from the other nodes.
 pub type Answers = (Vec<Roster>, Vec<(Code, String)>);
 
-/// Asks all nodes once.
+/// Requests the member list from all `peers` concurrently, without retrying.
 pub fn rosters<'a>(
     cluster: &'a str,
     peers: &'a [String],
@@ -132,7 +133,8 @@ pub(crate) async fn ask_all(
     security: &Security,
 ) -> Answers {
     let answers: FuturesUnordered<_> = peers.iter().map(|url| ask(cluster, url, detours, security)).collect();
-    let (mut rosters, mut errors) = (Vec::new(), Vec::new());
+    let mut rosters = Vec::new();
+    let mut errors = Vec::new();
     for answer in answers.collect::<Vec<_>>().await {
         match answer {
             Ok(answer) => rosters.push(read(answer)),
@@ -142,7 +144,7 @@ pub(crate) async fn ask_all(
     (rosters, errors)
 }
 
-/// Asks one node.
+/// Requests the member list from the node at `url`, with a timeout.
 async fn ask(
     cluster: &str,
     url: &str,

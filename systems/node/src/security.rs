@@ -19,7 +19,8 @@ pub struct Security {
     pub peers: Option<Tls>,
     /// TLS at the port for health and metrics.
     pub metrics: Option<Tls>,
-    /// TLS at the server's client port. The node only uses it to tell whether a client could act as a peer.
+    /// The TLS settings of the server's client port. The node only uses them to check that a client's
+    /// certificate wouldn't also be accepted on the peer port.
     pub clients: Option<Tls>,
 }
 
@@ -29,8 +30,8 @@ impl Default for Security {
     }
 }
 
-/// A peer port accepts calls from hosts that aren't nodes. A peer can read and write all data, so that would
-/// bypass authentication.
+/// The error for a peer port that accepts callers other than cluster members. Peers can read and write all
+/// data, so such a port would bypass client authentication.
 #[derive(Clone, Debug, thiserror::Error)]
 #[error("authentication needs protected peer ports, but {0}")]
 pub struct OpenPeerPortError(Exposure);
@@ -84,8 +85,9 @@ impl Security {
     }
 }
 
-/// Returns the number of extra descriptors that a port gets for TLS handshakes. The regular shares are so
-/// small that a flood of connections could evict a legitimate caller during its handshake.
+/// Returns the number of extra descriptors that a port gets for TLS handshakes. The normal connection limits
+/// of the peer and metrics ports are so low that a flood of connections could evict a legitimate caller
+/// during its handshake.
 pub(crate) fn handshakes(tls: Option<&Tls>, limit: usize) -> usize {
     if tls.is_some() { MAX_HANDSHAKES.min(limit / 8) } else { 0 }
 }

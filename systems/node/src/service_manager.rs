@@ -25,7 +25,8 @@ fn send(address: &OsStr, message: &[u8]) -> io::Result<()> {
         None => SocketAddr::from_pathname(address)?,
     };
     let socket = UnixDatagram::unbound()?;
-    // The manager's queue can be full during a boot, but a stuck manager must not block the server forever.
+    // Block for a limited time: systemd's socket can be briefly full during boot, but must not hang the
+    // server.
     socket.set_write_timeout(Some(std::time::Duration::from_secs(5)))?;
     socket.send_to_addr(message, &address)?;
     Ok(())

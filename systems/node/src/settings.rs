@@ -1,7 +1,7 @@
 //! Turns the configuration of another server, such as etcd or Redis, into flags.
 //!
-//! A setting becomes the flag of the same name, unless the command line has that flag. The server decides
-//! what happens to the others.
+//! A setting becomes the flag of the same name, unless the command line has that flag. Each server decides
+//! how to handle settings that have no matching flag.
 
 use std::ffi::OsString;
 use std::fs::File;
@@ -13,7 +13,7 @@ use clap::{Arg, Command};
 /// The size limit for a configuration file, in MiB. A larger file was probably named by mistake.
 const MAX_FILE_MIB: u64 = 16;
 
-/// The flag with this name or alias.
+/// Finds a flag by its long name or an alias. Only flags that take a value are considered.
 pub fn flag_named<'a>(command: &'a Command, name: &str) -> Option<&'a Arg> {
     let is_named = |flag: &&Arg| names_of(flag).any(|known| known == name);
     command.get_arguments().filter(|flag| flag.get_action().takes_values()).find(is_named)

@@ -19,7 +19,7 @@ pub struct Status {
     pub replica: replica::Status,
     /// The peers to which this node's outgoing link is up. The state of the reverse links is unknown.
     pub reachable: BTreeSet<NodeId>,
-    /// Why it has halted, if it has.
+    /// The reason why the node has halted, or `None` if it hasn't.
     pub halted: Option<Halt>,
 }
 
@@ -67,11 +67,11 @@ impl Counters {
 /// Disk statistics for the metrics.
 pub(crate) struct DiskFigures {
     pub(crate) syncs: Arc<SyncTimes>,
-    /// How many bytes a kill would lose. `None` if a kill loses none.
+    /// The number of unsynced bytes that killing the process would lose. Only `DiskKind::Lossy` tracks this.
     pub(crate) unsynced: Option<Arc<AtomicU64>>,
 }
 
-/// Written by the event loop, read by all other tasks.
+/// The node state that the event loop shares with handles, peer connections and the admin port.
 pub(crate) struct Shared {
     standing: RwLock<(replica::Status, Option<Halt>)>,
     /// The applied membership, and the latest membership in the log.
@@ -80,7 +80,8 @@ pub(crate) struct Shared {
     pub(crate) counters: Counters,
     pub(crate) disk: DiskFigures,
     pub(crate) clock: Clock,
-    /// Weak, since the server holds a handle to its node.
+    /// The server's request handlers. The reference is weak to avoid a cycle, because the server holds a
+    /// handle to this node.
     pub(crate) extension: OnceLock<Weak<dyn Extension>>,
 }
 
@@ -92,7 +93,8 @@ impl Shared {
         disk: DiskFigures,
         clock: Clock,
     ) -> Shared {
-        let (standing, members) = (RwLock::new((status, None)), RwLock::new([Arc::clone(&members), members]));
+        let standing = RwLock::new((status, None));
+        let members = RwLock::new([Arc::clone(&members), members]);
         Shared {
             standing,
             members,

@@ -6,17 +6,17 @@ use tokio::signal::unix::{SignalKind, signal};
 /// The reason why a node stopped.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum End {
-    /// It was asked to stop, and closed its log.
+    /// The node was asked to stop, and closed its log cleanly.
     #[error("stopped")]
     Stopped,
-    /// It was asked to stop, but the disk failed while it was closing the log. This loses no acknowledged
-    /// writes.
+    /// The node was asked to stop, but the disk failed while it was closing the log. This loses no
+    /// acknowledged writes.
     #[error("stopped, but closing the log failed: {0}")]
     Untidy(wal::Failure),
-    /// It stopped itself: its state can no longer be trusted, or the cluster has removed it.
+    /// The node stopped itself: its state can no longer be trusted, or the cluster has removed it.
     #[error("halted: {0}")]
     Halted(Halt),
-    /// One of its tasks has panicked. The message of the panic names the place in the code.
+    /// One of the node's tasks panicked.
     #[error("stopped by a bug in this program: see the panic above")]
     Broken,
 }
@@ -39,7 +39,8 @@ impl End {
 
 /// Waits for a request to stop: SIGTERM or SIGINT (Ctrl-C).
 pub async fn asked_to_stop() -> std::io::Result<()> {
-    let (mut terminate, mut interrupt) = (signal(SignalKind::terminate())?, signal(SignalKind::interrupt())?);
+    let mut terminate = signal(SignalKind::terminate())?;
+    let mut interrupt = signal(SignalKind::interrupt())?;
     tokio::select! {
         _ = terminate.recv() => tracing::info!("stopping: SIGTERM received"),
         _ = interrupt.recv() => tracing::info!("stopping: SIGINT received"),

@@ -40,8 +40,8 @@ impl Signals {
         }
     }
 
-    /// Sets the alarm to no later than `deadline`. Most iterations only postpone timers, so an earlier alarm
-    /// is kept. It causes a harmless spurious wake-up.
+    /// Ensures that the event loop wakes by `deadline`. An earlier alarm is left in place, because one
+    /// spurious wake-up is cheaper than resetting the alarm whenever a timer is postponed.
     pub(crate) fn wake_by(&mut self, deadline: Mono, clock: &Clock) {
         if self.alarm_at.is_none_or(|alarm_at| deadline < alarm_at) {
             let clock = clock.clone();

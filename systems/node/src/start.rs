@@ -102,7 +102,7 @@ pub async fn start_secured<M: Machine>(
 ) -> Result<Handle<M>, StartError> {
     let (report, reports) = mpsc::unbounded_channel();
     let report = move |ticket, result| {
-        // The receiver is gone once the loop has ended.
+        // Ignore the error, which only means that the event loop has already stopped.
         let _ = report.send((ticket, result));
     };
     let folder = config.folder.clone();

@@ -17,7 +17,7 @@ const NEAR: i128 = 1_000_000_000;
 /// How long a jump must persist before it is accepted.
 const SETTLE_TIME: Duration = Duration::from_mins(1);
 
-/// The wall clock of a process.
+/// A filter that ignores a jump of the wall clock until it has lasted for `SETTLE_TIME`.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Steady {
     /// How far the wall clock is ahead of the monotonic clock, in nanoseconds.
@@ -51,7 +51,8 @@ impl Steady {
             Some(jump) if is_near(jump.ahead) => {
                 if now.mono >= jump.since.after(SETTLE_TIME) {
                     tracing::warn!(seconds, "the clock has been stable since it jumped, so it is used again");
-                    (self.ahead, self.jump) = (ahead, None);
+                    self.ahead = ahead;
+                    self.jump = None;
                 }
             }
             _ => {

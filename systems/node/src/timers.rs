@@ -8,7 +8,7 @@ use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use replica::{Timer, Wait};
 
-/// At most one deadline for each timer: arming it again replaces the old one.
+/// The deadlines of the armed timers. Arming a timer again replaces its deadline.
 pub(crate) struct Timers {
     deadlines: BTreeMap<Timer, Mono>,
     random: StdRng,

@@ -23,7 +23,7 @@ use tonic::codegen::http::HeaderValue;
 use tonic::codegen::http::uri::PathAndQuery;
 use tower::Layer;
 
-/// Wraps the services of a listener in [`Named`], with the server's name.
+/// A Tower layer that wraps gRPC services in [`Named`]. The field is the server's name, for error messages.
 #[derive(Clone, Copy, Debug)]
 pub struct Names(pub &'static str);
 
@@ -41,8 +41,8 @@ pub struct Named<S>(S, &'static str);
 
 type Response = http::Response<Body>;
 
-/// The future response, the request's path and the server's name. They are joined without a box, whose
-/// allocation for each call would be measurable.
+/// The future that awaits the inner service's response and passes it to `named`. The type is spelled out to
+/// avoid boxing a future for every call.
 type Asked<F, E> = Map<Join<F, Ready<Context>>, fn((Result<Response, E>, Context)) -> Result<Response, E>>;
 type Answer<F, E> = Either<Asked<F, E>, Ready<Result<Response, E>>>;
 /// The request's path (`None` for a `GET`), and the server's name.

@@ -9,7 +9,7 @@ use tonic::transport::Uri;
 
 use crate::members::Members;
 
-/// Whether this address asks for TLS.
+/// True if the URL starts with `https://`.
 pub fn is_https(url: &str) -> bool {
     url.starts_with("https://")
 }
@@ -50,8 +50,8 @@ pub fn listen(url: &str) -> Result<SocketAddr, String> {
     found.next().ok_or_else(|| "the host name does not resolve to an address".to_owned())
 }
 
-/// Parses rules `NAME=URL`: the address to dial instead of that member's own. The result is keyed by the
-/// member's own addresses.
+/// Parses `--peer-dial` rules of the form `NAME=URL`. Returns a map from each of the named member's peer URLs
+/// to the URL to dial instead.
 ///
 /// # Errors
 /// Returns `(rule, None)` if a rule is malformed or does not name another member, and `(url, Some(reason))`

@@ -1,9 +1,9 @@
 //! Links to deletions, in `$ce-CATEGORY` and `$et-$deleted`.
 //!
 //! A link's revision is the number of links before it, and subscribers and groups store revisions as
-//! checkpoints. Releases at level 1 don't link deletions, so linking an old deletion would renumber every
-//! later link. Instead, a log entry of level 2 enables these links, and only deletions after that entry get
-//! one.
+//! checkpoints. Releases at feature level 1 don't link deletions, so linking an old deletion would renumber
+//! every later link. Instead, a log entry of level 2 enables these links, and only deletions after that entry
+//! get one.
 //!
 //! The entry is in the log and its position is in every later snapshot, so all nodes number links in the same
 //! way. A level 1 node can read neither, and halts before it can serve different revisions.
@@ -17,7 +17,7 @@ use crate::reply::Reply;
 use crate::store::{Store, TOMBSTONE};
 use crate::view::View;
 
-/// The type under which deletions are indexed.
+/// The event type under which deletions are indexed, as in `$et-$deleted`.
 pub(super) const DELETED_TYPE: &[u8] = b"$deleted";
 
 /// Encodes the command that enables links for all later deletions. Applying it again has no effect.
@@ -45,7 +45,8 @@ pub fn deleted_stream<'a>(stream: &'a [u8], event: &NewEvent) -> Option<&'a [u8]
 }
 
 impl View {
-    /// True if this event would get a link if it were a deletion.
+    /// True if deletion links were already enabled at this event's position. Doesn't check that the event is
+    /// a deletion.
     pub(super) fn links_deletion(&self, event: &Event) -> bool {
         self.deletion_links_from.is_some_and(|first| event.position >= first)
     }

@@ -1,13 +1,14 @@
-//! Finds the events of a category or a type without reading the others.
+//! An index that finds the events of a [`Selection`], such as a category or an event type, without a full
+//! scan.
 //!
-//! The index has a [segment](super::segment) for each event file, and one for the events in memory. A segment
-//! is a function of the events alone, so it is not replicated: each node computes it when it is first needed,
-//! and stores it if it can. A stored segment that is missing or damaged is computed again. So the index costs
-//! an append nothing, and data of earlier versions has it, too. Enabling [links to
-//! deletions](super::deletions) affects only later events, so it doesn't invalidate any segment.
+//! The index has a [segment](super::segment) for each event file, and one for each in-memory tail. A segment
+//! depends only on its events, so it is not replicated. Each node builds it on first use, caches it on disk
+//! if possible, and rebuilds it if that copy is missing or corrupt. Appends therefore do no indexing work,
+//! and data from older releases needs no migration. Enabling [links to deletions](super::deletions) affects
+//! only later events, so it doesn't invalidate any segment.
 //!
-//! The events of a selection are numbered from 0. The running totals of the files tell which segment has a
-//! number.
+//! The events of a selection are numbered from 0. To find the segment with event number N, a reader searches
+//! the cumulative event counts of the files.
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
@@ -22,36 +23,38 @@ use crate::file::cache::Cache;
 use crate::file::{Archive, Damaged, Files};
 use crate::view::View;
 
-/// How much memory the cached segments and the running totals may use, in bytes.
+/// The memory limits of the segment cache and of the cache of cumulative counts, in bytes.
 const SEGMENTS: usize = 32 << 20;
 const TOTALS: usize = 8 << 20;
-/// How many segments can be under construction. There is more than one while full tails wait for their files.
+/// The maximum number of partly built segments to keep. Each tail (a run of in-memory events) needs one, and
+/// several tails exist while full ones wait to be written to disk.
 const MAX_BUILDERS: usize = 4;
 
-/// What a node has in memory of the index.
+/// The in-memory part of a node's index.
 #[derive(Debug)]
 pub(crate) struct Index {
     segments: Cache<Segment>,
-    /// By the number of the file that the events will be in.
+    /// The partly built segments for in-memory events, keyed by the number of their future event file.
     builders: Mutex<BTreeMap<u64, Builder>>,
     totals: Mutex<Totals>,
-    /// How many files [`Archive::extend_index`] has done.
+    /// The number of event files that [`Archive::extend_index`] has processed.
     extended: AtomicU64,
 }
 
-/// For recently used selections: how many of their events are in the first file, in the first two, and so on.
+/// A cache of cumulative event counts. For each recently used selection, element N is the number of matching
+/// events in the first N event files.
 #[derive(Debug, Default)]
 struct Totals {
     known: FxHashMap<Key, Arc<[u64]>>,
-    /// The approximate size of all that was added, in bytes.
+    /// The approximate memory use of this cache, in bytes.
     size: usize,
 }
 
-/// An event file, or a tail.
+/// The range of events that one index segment covers: an event file, or an in-memory tail.
 struct Part {
     number: u64,
     positions: RangeInclusive<u64>,
-    /// The hash of the file, once there is one.
+    /// The hash of the event file, or `None` if the events are still in memory.
     hash: Option<[u8; 32]>,
 }
 
@@ -66,7 +69,7 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// The files and tails of a view, after so many files.
+/// Iterates over the view's event files, omitting the first `skipped`, and then over its in-memory tails.
 fn parts(view: &View, skipped: usize) -> impl Iterator<Item = Part> {
     let files = (skipped..view.files.len()).filter_map(|place| {
         let file = view.files.get(place)?;
@@ -87,11 +90,11 @@ fn parts(view: &View, skipped: usize) -> impl Iterator<Item = Part> {
 }
 
 impl<F: Files> Archive<F> {
-    /// Indexes one more event file, or else the events in memory, so that the next reader need not. Returns
-    /// whether there is more to do.
+    /// Builds the index ahead of time, so that readers don't have to. Each call indexes one event file and
+    /// returns true. Once no file is left, it indexes the in-memory events and returns false.
     ///
     /// # Errors
-    /// The file cannot be read. The next call goes on with the file after it.
+    /// The file cannot be read. The next call continues with the following file.
     pub fn extend_index(&self, view: &View) -> Result<bool, Damaged> {
         let done = usize::try_from(self.links.extended.load(Ordering::Relaxed)).unwrap_or(usize::MAX);
         for part in parts(view, done) {
@@ -104,7 +107,7 @@ impl<F: Files> Archive<F> {
         Ok(false)
     }
 
-    /// How many events of a selection there are up to a position.
+    /// Counts the events of a selection up to and including `position`.
     pub(crate) fn count(&self, view: &View, selection: &Selection, position: u64) -> Result<u64, Damaged> {
         let key = selection.key();
         let whole_files = view.files.partition_point(|file| file.last <= position);
@@ -117,8 +120,9 @@ impl<F: Files> Archive<F> {
         Ok(count)
     }
 
-    /// The positions of events of a selection, from number `from` towards number `to`, which may be lower.
-    /// There is at least one, and at most `most`. The selection must have all of these numbers.
+    /// Returns the positions of a selection's events, from event number `from` towards `to`, in either
+    /// direction. All numbers in that range must exist. The result may stop short of `to`: it has between 1
+    /// and `most` positions.
     pub(crate) fn selected(
         &self,
         view: &View,
@@ -132,7 +136,8 @@ impl<F: Files> Archive<F> {
         let mut index = usize::try_from(from - totals[files_before]).unwrap_or(usize::MAX);
         let wanted = usize::try_from(most.min(from.abs_diff(to) + 1)).unwrap_or(usize::MAX);
 
-        // The event is in the first part, unless there are several tails.
+        // The cumulative counts only cover files, so the loop may have to skip in-memory tails to reach event
+        // `from`.
         for part in parts(view, files_before) {
             let position = |offset: &u32| part.positions.start() + u64::from(*offset);
             let found =
@@ -151,8 +156,8 @@ impl<F: Files> Archive<F> {
         Ok(Vec::new())
     }
 
-    /// How many events of a selection are in no file at all, in the first file, in the first two, and so on.
-    /// The list may go beyond the files of this view.
+    /// Returns a selection's cumulative counts: element N is the number of its events in the first N event
+    /// files. A cached list may cover more files than this view has.
     fn totals(&self, view: &View, key: &Key) -> Result<Arc<[u64]>, Damaged> {
         let known = lock(&self.links.totals).known.get(key).cloned().unwrap_or_else(|| Arc::new([0]));
         if known.len() > view.files.len() {
@@ -174,7 +179,7 @@ impl<F: Files> Archive<F> {
         Ok(totals)
     }
 
-    /// How many events of a selection a part has.
+    /// Counts the events of the selection `key` in one event file or tail.
     fn count_in(&self, view: &View, part: &Part, key: &Key) -> Result<u64, Damaged> {
         let count = match part.hash.and_then(|hash| Counts::load(self.files(), part.number, &hash)) {
             Some(counts) => counts.range(key).len(),
@@ -183,7 +188,8 @@ impl<F: Files> Archive<F> {
         Ok(count as u64)
     }
 
-    /// Shows a function the events of a selection in a part, as distances from the part's first position.
+    /// Calls `look` with the offsets of the events in `part` that belong to the selection `key`. An offset is
+    /// relative to the part's first position.
     fn with_offsets<T>(
         &self,
         view: &View,
@@ -206,7 +212,7 @@ impl<F: Files> Archive<F> {
         let builder = builders.entry(part.number).or_default();
         self.complete(builder, view, part)?;
 
-        // A reader with a later view may have added events that this view lacks.
+        // The builder is shared with readers that have newer views, so cut off the events beyond this view.
         let length = part.positions.end() + 1 - part.positions.start();
         let offsets = builder.offsets(key);
         let visible = offsets.partition_point(|offset| u64::from(*offset) < length);
@@ -226,7 +232,7 @@ impl<F: Files> Archive<F> {
         Ok(segment)
     }
 
-    /// Adds the events of a part that a builder does not have yet.
+    /// Feeds `builder` the events of `part` that it hasn't indexed yet.
     fn complete(&self, builder: &mut Builder, view: &View, part: &Part) -> Result<(), Damaged> {
         loop {
             let next = part.positions.start() + builder.length();

@@ -1,8 +1,9 @@
-//! Links: events that stand for an event of another stream.
+//! Links: events that point to an event in another stream.
 //!
-//! A link has the type `$>` and the data `REVISION@STREAM`. Clients can append links, and groups park events
-//! as links. The streams `$ce-CATEGORY`, `$et-TYPE` and `$streams` also consist of links, but those are not
-//! stored. An index has the positions of their targets, and a reader makes each link from its target.
+//! A link has the type `$>` and the data `REVISION@STREAM`. Clients can append links, and consumer groups use
+//! them to record parked events. The streams `$ce-CATEGORY`, `$et-TYPE` and `$streams` consist of *computed*
+//! links, which are not stored. A reader finds their targets in an index, and builds each link from its
+//! target.
 
 pub mod deletions;
 pub(crate) mod index;
@@ -23,40 +24,42 @@ use crate::recent::hash;
 use crate::store::TOMBSTONE;
 use crate::view::View;
 
-/// The type of links.
+/// The event type of a link.
 const LINK: &[u8] = b"$>";
 /// The revision that `KurrentDB` gives every tombstone, and therefore writes in a link to one.
 const TOMBSTONE_REVISION: u64 = i64::MAX as u64;
 
-/// An event as a reader gets it. If it is a link, its target may have been looked up.
+/// An event that a read returns, together with its target if the event is a resolved link.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Item {
     pub(crate) event: Event,
     pub(crate) target: Target,
 }
 
-/// What a link has led to.
+/// The result of resolving a link.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Target {
-    /// The event is no valid link, or the reader does not resolve links.
+    /// The event is not a valid link, or the reader did not ask to resolve links.
     Unresolved,
-    /// The event that caused a computed link is hidden, deleted or erased, or the reader may not see the
-    /// target.
+    /// The target of a computed link (as in `$ce-CATEGORY`) is hidden, deleted or erased. Also used for any
+    /// link whose target the reader has no permission to read.
     Gone,
     /// A stored link names an event that is hidden, deleted or erased.
     Removed,
-    /// A stored link names an event that hasn't been written yet, or a computed link.
+    /// A stored link points to an event that isn't in the store: it hasn't been written yet, or is itself a
+    /// computed link.
     NotStored,
     Found(Box<Event>),
 }
 
 impl Item {
-    /// The event of the stream that is read.
+    /// The event as it appears in the stream being read. For a link, this is the link and not its target.
     pub fn event(&self) -> &Event {
         &self.event
     }
 
-    /// The event for the client, and the link that led to it. A link whose target is gone has no event.
+    /// Returns `(event, link)` for the client. For a resolved link, `event` is the target, or `None` if the
+    /// target is unavailable. For any other item, `link` is `None`.
     pub fn into_parts(self) -> (Option<Event>, Option<Event>) {
         match self.target {
             Target::Unresolved => (Some(self.event), None),
@@ -73,7 +76,7 @@ impl Item {
         }
     }
 
-    /// The size of its events, in bytes.
+    /// The size of the event plus that of its resolved target, in bytes.
     pub(crate) fn size(&self) -> usize {
         match &self.target {
             Target::Found(target) => self.event.size() + target.size(),
@@ -82,10 +85,10 @@ impl Item {
     }
 }
 
-/// Makes items of stored events, for the reader of one source.
+/// Converts stored events to the [`Item`]s that a read returns, by building and resolving links as needed.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Resolver {
-    /// The name and the content of the source, if it is a stream of links that are not stored.
+    /// For a stream of computed links such as `$ce-order`: its name, and the events that it links to.
     pub(crate) computed: Option<(Bytes, Selection)>,
     /// Whether the reader wants the targets of links.
     pub(crate) resolves: bool,
@@ -95,12 +98,12 @@ pub(crate) struct Resolver {
 }
 
 impl Resolver {
-    /// For a reader of this source.
+    /// Creates the resolver for a read or a catch-up subscription on `source`.
     pub(crate) fn of(view: &View, source: &Source, resolves: bool) -> Resolver {
         Resolver { resolves_deletions: false, ..Resolver::new(source, is_computed(view, source), resolves) }
     }
 
-    /// Creates the resolver of a group.
+    /// Creates the resolver for a consumer group.
     pub(crate) fn new(source: &Source, is_computed: bool, resolves: bool) -> Resolver {
         let computed = match source {
             Source::Stream(name) if is_computed => {
@@ -111,7 +114,8 @@ impl Resolver {
         Resolver { computed, resolves, resolves_deletions: true }
     }
 
-    /// The item for an event that has this position or revision in the source.
+    /// Converts a stored event to an [`Item`]. In a stream of computed links, `place` becomes the link's
+    /// revision.
     pub(crate) fn item(
         &self,
         view: &View,
@@ -131,8 +135,8 @@ impl Resolver {
         } else if is_deletion && self.resolves_deletions {
             Target::Found(Box::new(event))
         } else if is_deletion && !selection.is_category() {
-            // A link in `$et-$deleted` names the deleted stream, even if a metadata event recorded the
-            // deletion.
+            // A link in `$et-$deleted` points into the deleted stream itself, never at its metadata, so it
+            // has no readable target.
             Target::Gone
         } else if selection.is_category() && parse(&event).is_some() {
             look_up(view, archive, &event, now)?
@@ -143,29 +147,32 @@ impl Resolver {
     }
 }
 
-/// A link to an event, with this metadata.
+/// Creates a link event. `target` has the form `REVISION@STREAM`.
 pub(crate) fn link(id: EventId, target: &[u8], metadata: Bytes) -> NewEvent {
     let kind = Bytes::from_static(LINK);
     let data = Bytes::copy_from_slice(target);
     NewEvent { id, kind, is_json: false, metadata, data }
 }
 
-/// The data of a link to this event.
+/// Formats `REVISION@STREAM`, the data of a link that points to `target`.
 pub(crate) fn address(target: &Event) -> String {
     format!("{}@{}", target.revision, String::from_utf8_lossy(&target.stream))
 }
 
-/// The revision and the stream that a link names. None if the event is no valid link.
+/// Returns the revision and stream that a link points to, or `None` if the event is not a valid link.
 pub(crate) fn parse(link: &Event) -> Option<(u64, &str)> {
     if link.sent.kind != LINK {
         return None;
     }
     let (revision, stream) = str::from_utf8(&link.sent.data).ok()?.split_once('@')?;
-    Some((revision.parse().ok()?, stream)).filter(|_| stream.len() <= LONGEST_NAME)
+    if stream.len() > LONGEST_NAME {
+        return None;
+    }
+    Some((revision.parse().ok()?, stream))
 }
 
-/// Creates the link with this revision in a computed stream. It is the same on all nodes, and has the
-/// position of the event that caused it.
+/// Builds the link for the stored event `cause` in a computed stream such as `$ce-order`. The link takes its
+/// position and timestamp from `cause`, so it is identical on all nodes.
 fn computed_link(stream: &Bytes, selection: &Selection, revision: u64, cause: &Event) -> Event {
     let id = u128::from(hash(stream)) << 64 | u128::from(cause.position);
     let (data, fields) = link_content(selection, cause);
@@ -175,8 +182,9 @@ fn computed_link(stream: &Bytes, selection: &Selection, revision: u64, cause: &E
     Event { position, revision, stamp, stream: stream.clone(), is_last: true, sent }
 }
 
-/// Returns the data of a computed link and its additional metadata fields, as `KurrentDB` writes them. `$o`
-/// names the stream that belongs to the category.
+/// Returns the data of a computed link and its extra JSON metadata fields, as `KurrentDB` writes them. If a
+/// category's link doesn't point at an ordinary event of the category, the field `$o` names the originating
+/// stream.
 fn link_content(selection: &Selection, cause: &Event) -> (String, String) {
     let origin =
         |stream: &[u8]| format!(r#","$o":{}"#, serde_json::Value::from(String::from_utf8_lossy(stream)));
@@ -193,7 +201,7 @@ fn link_content(selection: &Selection, cause: &Event) -> (String, String) {
         );
     }
     match parse(cause) {
-        // Readers resolve only one link, so a category links directly to the original event.
+        // `cause` is itself a link. Readers follow only one hop, so point directly at its target.
         Some((revision, stream)) if selection.is_category() => {
             (format!("{revision}@{stream}"), origin(&cause.stream))
         }
@@ -214,12 +222,13 @@ fn look_up(view: &View, archive: &Archive<impl Files>, link: &Event, now: Wall) 
     Ok(visible.map_or(Target::Removed, |target| Target::Found(Box::new(target))))
 }
 
-/// A link must not show an event that a reader of its own stream cannot see.
+/// Returns `target` as found only if it is visible in its own stream, so that a link can't expose a hidden
+/// event.
 fn if_visible(view: &View, target: Event, now: Wall) -> Target {
     if is_visible(view, &target, now) { Target::Found(Box::new(target)) } else { Target::Gone }
 }
 
-/// Whether a reader of an event's stream sees the event.
+/// True if the event is visible in its own stream: it is not deleted, erased, truncated or expired.
 pub(crate) fn is_visible(view: &View, event: &Event, now: Wall) -> bool {
     let State::Present(last) = view.state(&event.stream) else { return false };
     if view.is_erased(event) {
@@ -229,14 +238,15 @@ pub(crate) fn is_visible(view: &View, event: &Event, now: Wall) -> bool {
     rules.is_none_or(|rules| event.revision >= rules.first(last) && !rules.is_old(event.stamp, now))
 }
 
-/// Whether a source consists of computed links. Earlier versions let clients write streams of these names, so
-/// such a stream takes precedence until it is deleted.
+/// True if `source` is a stream of computed links, such as `$ce-order`. Older releases let clients write to
+/// these names, so a stored stream with the same name takes precedence until it is deleted.
 pub fn is_computed(view: &View, source: &Source) -> bool {
     let Source::Stream(name) = source else { return false };
     Selection::of_stream(name).is_some() && !matches!(view.state(name), State::Present(_))
 }
 
-/// The position or revision of the last event of a source, even if that is hidden. None if it has no events.
+/// Returns the last revision of a stream, or the last position of `$all`, including hidden events. Returns
+/// `None` if there are no events.
 ///
 /// # Errors
 /// The source consists of computed links, and events that are not indexed yet cannot be read.

@@ -5,8 +5,8 @@
 //!
 //! ```text
 //! both       magic "evt-idx1", SHA-256 of the event file (32), crc32c u32 of what follows
-//! counts     for each selection, in the order of their keys: key (16), the number u32 of its offsets and all before
-//! offsets    for each selection, in the same order: the distance u32 of each of its events from the file's first position
+//! counts     per selection, sorted by key: key (16), cumulative number of offsets u32
+//! offsets    per selection, in the same order: each event's offset u32 from the file's first position
 //! ```
 
 use std::ops::Range;
@@ -21,7 +21,8 @@ use crate::view::View;
 
 const MAGIC: &[u8] = b"evt-idx1";
 
-/// Collects the offsets of consecutive events, by selection.
+/// Builds a [`Segment`] incrementally, by recording each event's offset under every selection that contains
+/// it.
 #[derive(Debug, Default)]
 pub(super) struct Builder {
     /// The number of events added so far.
@@ -34,9 +35,10 @@ impl Builder {
         self.length.into()
     }
 
-    /// Adds the next events.
+    /// Indexes `events`, which must directly follow those already added.
     pub(super) fn extend(&mut self, view: &View, events: &[Event]) {
-        // Most events share their names with their neighbours, so each name is hashed only once.
+        // Group by category or type name first, so that the costly SHA-256 key is computed once per name and
+        // not per event.
         let mut by_name: FxHashMap<_, Vec<u32>> = FxHashMap::default();
         for event in events {
             for selection in selections_of(event, view.links_deletion(event)) {
@@ -67,7 +69,8 @@ impl Builder {
     }
 }
 
-/// The key of each selection, in order, and the end of its offsets.
+/// A segment's lookup table, sorted by key. Each row has a selection's key, and the end of its range in the
+/// segment's list of offsets.
 #[derive(Debug)]
 pub(super) struct Counts(Vec<(Key, u32)>);
 

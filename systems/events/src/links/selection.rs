@@ -14,29 +14,29 @@ pub(super) type Key = [u8; 16];
 /// The property that the events of a selection share.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub(super) enum Kind {
-    /// The name of the stream before its first dash.
+    /// The category: the part of the stream name before the first dash.
     Category = 0,
-    /// The type.
+    /// The event type.
     Type = 1,
-    /// Each is the first event of its stream.
+    /// The event is the first in its stream.
     First = 2,
-    /// Each is the deletion of a stream in the category.
+    /// The event records the deletion of a stream in a given category.
     Deletion = 3,
 }
 
-/// A set of events with an index.
+/// An indexed set of events, such as all events of one category or type.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Selection {
     kind: Kind,
     /// The category or the type.
     name: Bytes,
-    /// True for streams of links. As in `KurrentDB`, the `$idx-` indexes omit deletions, so their readers
-    /// skip them.
+    /// True if the selection includes the events that record stream deletions. As in `KurrentDB`, `$ce-` and
+    /// `$et-` streams include them, and `$idx-` indexes don't.
     has_deletions: bool,
 }
 
 impl Selection {
-    /// The targets of the links in `$ce-CATEGORY`, `$et-TYPE` or `$streams`.
+    /// Parses the stream name `$ce-CATEGORY`, `$et-TYPE` or `$streams`. Returns `None` for other names.
     pub(crate) fn of_stream(stream: &Bytes) -> Option<Selection> {
         if stream == "$streams" {
             return Some(Selection { kind: Kind::First, name: Bytes::new(), has_deletions: false });
@@ -44,7 +44,7 @@ impl Selection {
         Selection::after(b"$", stream).map(|selection| Selection { has_deletions: true, ..selection })
     }
 
-    /// The events of the index `$idx-ce-CATEGORY` or `$idx-et-TYPE`.
+    /// Parses the index name `$idx-ce-CATEGORY` or `$idx-et-TYPE`. Returns `None` for other names.
     pub(crate) fn of_index(index: &Bytes) -> Option<Selection> {
         Selection::after(b"$idx-", index)
     }
@@ -58,8 +58,8 @@ impl Selection {
         Some(Selection { kind, name: Bytes::copy_from_slice(name), has_deletions: false })
     }
 
-    /// True if the event belongs to the selection. This assumes that links to deletions are enabled, which at
-    /// worst wakes a subscription that has nothing to read.
+    /// True if the event may belong to the selection. A deletion can match even though deletion links are not
+    /// enabled yet. Such a false positive only wakes a subscription that has nothing to read.
     pub(crate) fn contains(&self, event: &Event) -> bool {
         selections_of(event, self.has_deletions).any(|(kind, name)| kind == self.kind && name == self.name)
     }
@@ -70,7 +70,7 @@ impl Selection {
             .any(|(kind, name)| kind == self.kind && name == self.name)
     }
 
-    /// The deletions among the events of a category. `None` for other selections.
+    /// For a category, returns the selection of only its stream deletions. Returns `None` for other kinds.
     pub(crate) fn category_deletions(&self) -> Option<Selection> {
         self.is_category().then(|| Selection {
             kind: Kind::Deletion,

@@ -268,7 +268,8 @@ fn group_does_not_reveal_the_revisions_of_a_forbidden_stream() {
     let mut node = with_forbidden_stream();
     node.remove_stream("job-secret", false);
     node.append(&[("job-secret", "t", "secret")]);
-    // The targets are deleted, visible and not written yet.
+    // Link to a deleted event (0), a live event (1) and an unwritten event (2). `app` must not be able to
+    // tell them apart.
     let targets = ["0@job-secret", "1@job-secret", "2@job-secret"];
     node.append(&targets.map(|target| ("links-1", "$>", target)));
     for source in ["links-1", "$ce-links"] {

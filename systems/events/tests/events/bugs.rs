@@ -1,4 +1,5 @@
-//! Each bug has the effect that it describes, and without the bug there is no such effect.
+//! Checks that each switchable bug causes its documented misbehavior, and that the store is correct with the
+//! bug off.
 #![cfg(feature = "bugs")]
 #![expect(clippy::unwrap_used, reason = "a test ends where something is missing")]
 
@@ -12,7 +13,7 @@ use events::{
 use raft::machine::Attachment;
 use raft::{Entry, EntryId, Payload, StateMachine as _, Wall};
 
-/// A store that seals its tail after four events.
+/// Creates a store that starts a new event file after every four events.
 fn store(bug: Option<Bug>) -> Store {
     Store::with(Limits { events: 4, bytes: u64::MAX }).with_bugs(Bugs::of(bug))
 }
@@ -23,7 +24,7 @@ fn append(expected: Expected, ids: &[u8]) -> Append {
     Append { writes: vec![write], checks: Vec::new() }
 }
 
-/// Applies an append at this second of the log's time.
+/// Applies an append as a log entry whose timestamp, in seconds, is `second`.
 fn apply(store: &mut Store, second: u64, append: Append) -> Reply {
     let payload = Payload::Command(Command::Append(append).encode());
     let stamp = Wall(second * 1_000_000_000);
@@ -74,7 +75,8 @@ fn expectation_before_log() {
     let seen = store.view();
     let checked = || append(Expected::Exactly(0), &[2]).checked_before_log(&seen);
     assert!(matches!(apply(&mut store, 2, checked().unwrap()), Reply::Done { .. }));
-    // The stream has changed since the view was taken.
+    // This append expects a revision that is now stale. The store rejects it, unless the bug has checked it
+    // against the old view `seen`.
     let late = Append { writes: append(Expected::Exactly(0), &[3]).writes, checks: Vec::new() };
     assert!(matches!(apply(&mut store, 3, late.clone()), Reply::Refused(Refusal::Unexpected { .. })));
     assert!(matches!(apply(&mut store, 4, late.checked_before_log(&seen).unwrap()), Reply::Done { .. }));
@@ -156,7 +158,8 @@ fn end_at_damage() {
     let read = |bug| {
         let mut store = filled(bug, 1..=6);
         store.stored(Attachment { length: 1000, hash: [0; 32] });
-        // `NoFiles` reports a temporary error, and no damage.
+        // The bug only swallows corruption errors, so the transient error from `NoFiles` must still fail the
+        // read.
         read(&store.view(), &Archive::new(NoFiles)).unwrap_err();
         read(&store.view(), &Archive::new(Broken)).map(|page| (ids(&page), page.is_last))
     };

@@ -70,8 +70,8 @@ fn op() -> impl Strategy<Value = Op> {
     ]
 }
 
-/// The expected state of `user-1`. Each number is the revision before which events exist, are deleted, and so
-/// on.
+/// The expected state of `user-1`. Each field is an exclusive upper bound on revisions. For example,
+/// `deleted: 3` means that revisions 0 to 2 are deleted.
 #[derive(Default)]
 struct Model {
     appended: usize,
@@ -209,7 +209,8 @@ fn marker_that_precedes_the_stream_deletes_its_events_only_with_the_guard() {
         node.append(&[("$$a", "$metadata", "{}"), ("$$a", "$metadata", "{}")]);
         assert_eq!(node.payloads(stream("a")).len(), if has_guard { 0 } else { 2 });
 
-        // The start of the stream is replicated state, which an old log must reproduce.
+        // Provoke a rejection to read `since`, the first revision after the deletion. Without the guard it
+        // must stay 0, so that old logs replay to the same state.
         let append = Append { writes: Vec::new(), checks: vec![("a".into(), Expected::NoStream)] };
         let reply = node.apply(&Command::Append(append).encode());
         let Reply::Refused(Refusal::Unexpected { since, .. }) = reply else { panic!("{reply:?}") };
@@ -259,7 +260,8 @@ fn deleted_settings_are_erased_after_a_metadata_write() {
 fn guard_needs_level_4_and_a_snapshot_that_older_releases_reject() {
     let command = delete_guard::enable_command();
     assert_eq!(command, Bytes::from_static(&[1, 6]));
-    // A scavenged store has level 3, at which the lower levels are no longer checked.
+    // Start from a scavenged store, which is already at feature level 3. The command must still require
+    // level 4.
     let mut node = Node::new(100).scavenged();
     let machine = AuthStore::from(node.store.clone());
     assert_eq!(machine.level_of(&command), 4);

@@ -80,7 +80,8 @@ fn deletions_are_linked_as_in_kurrentdb() {
     assert_eq!(kinds, ["born", "born", "reborn"]);
 }
 
-/// The file size decides whether both deletions share an index segment.
+/// Runs with several file sizes, so that the deletions before and after enabling links fall both in the same
+/// index segment and in different ones.
 #[test]
 fn deletions_before_the_switch_never_get_links() {
     for events_per_file in 1..8 {
@@ -100,7 +101,8 @@ fn deletions_before_the_switch_never_get_links() {
         assert_eq!(expected[..2], ["0@person-1 {} -", "0@person-2 {} -"]);
         assert!(expected.len() == 3 && expected[2].contains("@person-2 {\"$deleted"), "{expected:?}");
 
-        // Another node builds its own index from a snapshot.
+        // Drop the index and restart from a snapshot, like a new node. The rebuilt index must give the same
+        // links.
         node.store_files();
         node.archive.files().index.borrow_mut().clear();
         node.restart();

@@ -1,5 +1,5 @@
-//! The bytes of all disk formats. A change needs a new version of the format, and the old one must stay
-//! readable.
+//! Pins the exact bytes of the on-disk formats. Changing a format requires a new version number, and the old
+//! version must stay readable.
 
 use bytes::Bytes;
 use events::{Append, Command, EventId, Expected, Limits, NewEvent, Store, Write};
@@ -9,7 +9,7 @@ use sha2::{Digest as _, Sha256};
 
 const SMALL: Limits = Limits { bytes: 1 << 20, events: 2 };
 
-/// Event 1 of stream `b`, events 2 and 3 of `a`, and the metadata of `a`.
+/// Creates a store with four events: one in stream `b`, two in `a`, and one that sets the metadata of `a`.
 fn store(limits: Limits) -> Store {
     let mut store = Store::with(limits);
     for (index, stream, data) in
@@ -55,7 +55,7 @@ fn event_file_format_stays_the_same() {
         expected += &["0100", stream, &number(0), "01000000", "01000000", distance].concat();
     }
     let filter = expected.len() / 2;
-    // Ten bits for each stream, rounded up to whole words.
+    // Copy the Bloom filter from the actual file. It has ten bits per stream, rounded up to 8 bytes.
     expected += &hex(&file[filter..filter + 8]);
     let marks = expected.len() / 2;
     expected += &["01000000", &number(58), &number(1), &number(101)].concat();
@@ -92,7 +92,8 @@ fn snapshot_format_stays_the_same() {
          00040300242461010078000000000f0000007b22246d6178436f756e74223a357d",
     ];
     assert_eq!(pieces, expected);
-    // Version 2 does not contain the end of the full tail.
+    // Rewrite the header as version 2, which doesn't list where full tails end. It must restore to the same
+    // state.
     let mut pieces: Vec<Bytes> = store.freeze().collect();
     pieces[0] = [&[2][..], &pieces[0][1..17]].concat().into();
     let mut old = Store::new();
@@ -127,7 +128,7 @@ fn limits_come_with_the_commands() {
     assert_eq!(ends, [4_u64.to_le_bytes()], "the fourth event ends the first file, and the second is open");
 }
 
-/// Version 1 only has the records of all events.
+/// A version 1 snapshot consists only of event records, from which the rest of the state is rebuilt.
 #[test]
 fn snapshot_of_version_1_is_read() {
     let expected = store(Limits::default());
@@ -148,7 +149,8 @@ fn damaged_snapshot_causes_no_panic() {
             let mut pieces = pieces.clone();
             pieces[place].truncate(byte);
             let whole = Store::new().restore(&mut pieces.clone().into_iter());
-            // A piece stays valid if it is cut between two items, or after its kind.
+            // Only a truncated header (piece 0) must always fail. Other pieces stay valid if they are cut at
+            // an item boundary.
             assert!(whole.is_err() || place > 0, "{byte} bytes of piece {place}");
             for bit in 0..8 {
                 let mut changed = store.freeze().collect::<Vec<Bytes>>();

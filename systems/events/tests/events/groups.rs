@@ -1,4 +1,4 @@
-//! Consumer groups deliver each event until it is finished, also across a change of the leader.
+//! Checks that consumer groups redeliver each event until it is acked or parked, even across leader changes.
 
 use std::time::Duration;
 
@@ -15,18 +15,19 @@ use crate::testing::Node;
 
 mod backlog;
 
-/// A node that leads, with one group.
+/// A simulated leader that runs the dispatcher of one consumer group.
 struct Leader {
     node: Node,
     id: GroupId,
     dispatcher: Dispatcher,
     now: Now,
-    /// The commands of the dispatcher so far, and whether they are applied.
+    /// Every command that the dispatcher has proposed. While `is_cut_off` is true, commands are recorded here
+    /// but not applied.
     written: Vec<Bytes>,
     is_cut_off: bool,
 }
 
-/// An event as a consumer has got it.
+/// An event that a consumer received.
 #[derive(Debug)]
 struct Got {
     id: EventId,
@@ -46,7 +47,7 @@ fn definition(source: &str, change: impl FnOnce(&mut Settings)) -> Definition {
 }
 
 impl Leader {
-    /// A group on the stream `jobs`, which has an event for each of these letters.
+    /// Creates a group on the stream `jobs`, and appends one event per letter.
     fn with_jobs(letters: &str, change: impl FnOnce(&mut Settings)) -> Leader {
         let mut leader = Leader::new(definition("jobs", change));
         for letter in letters.chars() {
@@ -73,7 +74,7 @@ impl Leader {
         self.is_cut_off = false;
     }
 
-    /// Takes all steps that are due.
+    /// Steps the dispatcher until it has nothing more to do at the current time.
     fn settle(&mut self) {
         loop {
             let step = self.dispatcher.step(&self.node.store.view(), &self.node.archive, self.now).unwrap();
@@ -115,7 +116,7 @@ impl Leader {
         }
     }
 
-    /// What a new consumer gets.
+    /// Connects a new consumer, and returns the concatenated data of the events that it receives.
     fn receive_anew(&mut self) -> String {
         let consumer = self.connect(100);
         data(&self.receive(consumer))
@@ -313,7 +314,8 @@ fn slow_commit_confirms_a_checkpoint_that_was_sent_again() {
     leader.answer(consumer, &got, &park());
     leader.is_cut_off = true;
     for _ in 0..2 {
-        // The last copy but one is applied.
+        // Simulate a slow commit: wait until the dispatcher has resent its command, and then apply the
+        // second-to-last copy.
         leader.wait(3);
         leader.wait(3);
         leader.node.apply(&leader.written[leader.written.len() - 2].clone());
@@ -403,7 +405,7 @@ fn parked_event_holds_the_checkpoint_until_it_is_stored() {
     leader.fail_over();
     assert_eq!(leader.receive_anew(), "ab");
 
-    // The entries of the deposed leader arrive after all, and park the event once.
+    // Apply the deposed leader's commands late, including its retries. The event must be parked only once.
     assert!(leader.written.len() > 1);
     for command in leader.written.clone() {
         leader.node.apply(&command);
@@ -467,7 +469,7 @@ fn truncation_discards_the_oldest_parked_events_and_keeps_the_checkpoint() {
     leader.wait(2);
     leader.wait(2);
 
-    // Nodes of the release that introduced groups must be able to apply the command.
+    // The command must need only feature level 1, so that every release that supports groups can apply it.
     let command = leader.node.store.view().group(&leader.id).unwrap().truncate_parked(2);
     assert_eq!(leader.node.store.level_of(&command), 1);
     leader.node.apply(&command);
@@ -538,7 +540,7 @@ fn update_moves_the_start_only_before_a_checkpoint() {
     assert_eq!((data(&got), leader.receive_anew()), ("b".to_owned(), "cd".to_owned()));
 }
 
-/// The texts are those of stored logs and snapshots, so they must stay readable.
+/// Existing logs and snapshots contain JSON in exactly this form, so it must stay readable.
 #[test]
 fn stored_formats_of_groups_are_read() {
     const DEFINITION: &str = r#"{"id":{"source":"jobs","name":"workers"},"filter":null,"settings":{"start":{"At":0},"resolves_links":true,"strategy":"RoundRobin","timeout_ms":30000,"max_retries":10,"checkpoint_after_ms":2000,"max_checkpoint_count":1000,"max_consumers":0,"measures_times":false,"min_checkpoint_count":10,"live_buffer_size":500,"history_buffer_size":500,"read_batch_size":20}}"#;
@@ -578,7 +580,7 @@ fn links_to_deleted_events_are_skipped() {
         let got = leader.receive(consumer);
         assert_eq!(data(&got), "b");
 
-        // This target disappears while its link is already in the window.
+        // Delete the target of a link that is already in flight. The retry must skip that link.
         leader.node.remove_stream("job-2", false);
         leader.answer(consumer, &got, &Action::Retry);
         assert_eq!(data(&leader.receive(consumer)), "");

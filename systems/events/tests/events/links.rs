@@ -1,4 +1,5 @@
-//! Categories and types have the same events as a search through all events, and links lead to their targets.
+//! Checks that category and type indexes return the same events as a full scan, and that links resolve
+//! correctly.
 
 use events::cursor::{Begin, Request, Source};
 use events::filter::Field;
@@ -35,8 +36,8 @@ fn targets(items: Vec<Item>) -> Vec<(u64, u64)> {
     items.into_iter().map(|item| (item.event().revision, item.into_parts().0.unwrap().position)).collect()
 }
 
-/// Compares reads of one selection with the events that it should have, from several places and in both
-/// directions.
+/// Checks that the link stream `name` returns exactly the events that match `wanted`, from several starting
+/// points and in both directions.
 fn compare(node: &Node, name: &str, wanted: impl Fn(&Event) -> bool) {
     let all = node.read(Request::new(Source::All, Begin::Start));
     let selected =
@@ -70,7 +71,8 @@ fn compare(node: &Node, name: &str, wanted: impl Fn(&Event) -> bool) {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(25))]
 
-    /// This holds whether tails wait for their files or not, after restarts, and with a damaged index.
+    /// Link streams must match a full scan, whether events are in memory or in files, after restarts, and
+    /// with corrupt index files.
     #[test]
     fn computed_streams_have_the_selected_events(
         appends in prop::collection::vec((prop::collection::vec((0..6_usize, 0..2_usize), 1..5), 0..6_u8), 1..20),

@@ -1,4 +1,4 @@
-//! Reads return the same events as a search through a list of all events.
+//! Checks reads against a simple model: a list of all appended events.
 #![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 
 use bytes::Bytes;
@@ -23,7 +23,7 @@ impl Files for &Folder {
     }
 }
 
-/// Stores all full tails as event files.
+/// Writes all of the store's pending event files.
 fn store_files(store: &mut Store, folder: &mut Folder) {
     while let Some(pieces) = store.unstored() {
         let pieces: Vec<Bytes> = pieces.collect();
@@ -34,7 +34,7 @@ fn store_files(store: &mut Store, folder: &mut Folder) {
     }
 }
 
-/// The events of all pages of a read.
+/// Runs a read to completion, and returns the events of all its pages.
 fn read(view: &View, folder: &Folder, source: Source, begin: Begin, is_back: bool, most: u64) -> Vec<Event> {
     let Ok(mut cursor) = Cursor::read(view, source, begin, is_back, most, None) else {
         return Vec::new();
@@ -49,7 +49,8 @@ fn read(view: &View, folder: &Folder, source: Source, begin: Begin, is_back: boo
     }
 }
 
-/// Compares reads of all sources, from several places and in both directions.
+/// Checks reads of `$all` and of each stream against the expected events `all`, from several starting points
+/// and in both directions.
 fn compare(view: &View, folder: &Folder, all: &[Event]) {
     let mut sources = vec![(Source::All, all.to_vec())];
     for stream in STREAMS {
@@ -84,8 +85,8 @@ fn event(id: u64, size: usize) -> NewEvent {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(60))]
 
-    /// This also holds if the store is restored from a snapshot after any append, and if events do not fit on
-    /// one page.
+    /// Reads must return exactly the appended events, including after a snapshot restore and across page
+    /// boundaries.
     #[test]
     fn reads_show_what_was_appended(
         appends in prop::collection::vec((0..3_usize, 0..3_usize, 1..4_u64, 0..40_000_usize, any::<bool>()), 1..25),
@@ -130,8 +131,8 @@ proptest! {
     }
 }
 
-/// Any revision of a long stream is found. A subscription gets each event once, however many there were when
-/// it began.
+/// A subscription must receive each event exactly once and in order while the stream grows. Afterwards, a
+/// lookup must find every revision of the stream.
 #[test]
 fn long_streams_are_followed_without_a_gap() {
     let mut store = Store::new();

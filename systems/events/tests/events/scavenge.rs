@@ -229,7 +229,7 @@ fn only_readable_metadata_keeps_its_custom_keys() {
             (name, "t", ""),
             (&format!("$${name}"), "$metadata", r#"{"$acl":{"$r":"hr"},"owner":"secret"}"#),
         ]);
-        // This copies the metadata into a new event.
+        // A soft delete copies the metadata, including the secret, into a new metadata event.
         old.remove_stream(name, false);
     }
     old.append(&[("$$replaced", "$metadata", r#"{"owner":"public"}"#)]);
@@ -245,7 +245,8 @@ fn only_readable_metadata_keeps_its_custom_keys() {
         "",
     ];
     let mut found = new.payloads(request(Source::All));
-    // Without the delete guard, replacing the metadata has made the first event visible again.
+    // The event in `replaced` survives: the delete guard is off here, so overwriting the metadata undid the
+    // soft delete.
     assert_eq!(found.remove(0), "");
     assert_eq!(found, remaining);
 }

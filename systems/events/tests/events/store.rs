@@ -1,4 +1,4 @@
-//! Commands have the documented effects.
+//! Tests for appends, deletes and retries in the state machine, and for their encodings.
 
 use bytes::Bytes;
 use events::cursor::{Absent, Begin, Source};
@@ -133,7 +133,8 @@ fn append_with_a_repeated_id_is_known_only_as_a_whole() {
     }
 }
 
-/// As in `KurrentDB`. Otherwise, a late retry would recreate a deleted stream.
+/// A retry is recognized even after its stream was deleted, as in `KurrentDB`. Otherwise, a late retry would
+/// recreate the stream.
 #[test]
 fn retried_append_gets_the_first_reply_after_a_deletion() {
     for expected in [Expected::Any, Expected::NoStream] {
@@ -146,7 +147,8 @@ fn retried_append_gets_the_first_reply_after_a_deletion() {
     }
 }
 
-/// Version 2 commands are no longer written, but must still treat the events of a deleted stream as new.
+/// Old logs can contain version 2 commands. For those, appending the same event IDs after a delete must still
+/// add new events, instead of counting as a retry.
 #[test]
 fn commands_of_version_2_keep_their_effect() {
     let mut store = Store::new();

@@ -57,7 +57,7 @@ pub(crate) struct Node {
     pub(crate) archive: Archive<Disk>,
     /// The time of new entries and of reads.
     pub(crate) now: Wall,
-    /// The index of the last entry, and the id of the last event.
+    /// A counter that supplies both log indexes and unique event IDs.
     last: u64,
 }
 
@@ -78,7 +78,7 @@ impl Node {
         self.store.apply(&entry, command)
     }
 
-    /// An append of new events, each with its stream, its type and its data.
+    /// Builds an append from `(stream, type, data)` tuples, with fresh event IDs. Doesn't apply it.
     pub(crate) fn events(&mut self, events: &[(&str, &str, &str)]) -> MultiAppend {
         let mut append = MultiAppend::default();
         for (stream, kind, data) in events {
@@ -96,7 +96,7 @@ impl Node {
         assert!(matches!(self.apply(&command), Reply::Done { .. }));
     }
 
-    /// Stores all full tails as event files.
+    /// Writes all of the store's pending event files to the in-memory disk.
     pub(crate) fn store_files(&mut self) {
         while let Some(pieces) = self.store.unstored() {
             self.store.stored(self.archive.files().add(pieces));
@@ -127,14 +127,15 @@ impl Node {
         events
     }
 
-    /// The content of the snapshot and all event files, for searching.
+    /// Returns the event files and a snapshot as one string, so that a test can check whether some data is
+    /// still stored.
     pub(crate) fn stored_text(&self) -> String {
         let mut pieces = self.archive.files().events.borrow().clone();
         pieces.extend(self.store.freeze());
         String::from_utf8_lossy(&pieces.concat()).into_owned()
     }
 
-    /// Starts again from a snapshot, with nothing else in memory.
+    /// Simulates a restart: restores the store from its own snapshot, and drops all caches.
     pub(crate) fn restart(&mut self) {
         let mut restored = Store::new();
         restored.restore(&mut self.store.freeze()).unwrap();

@@ -27,7 +27,7 @@ const PREFACE: usize = PREFACE_TEXT.len();
 const FRAME_HEAD: usize = 9;
 /// The type of the frame that begins a request.
 const HEADERS: u8 = 1;
-/// The largest frame that is rewritten. It is also the library's limit by default.
+/// The size of the largest frame to rewrite. By default, the HTTP/2 library rejects larger frames anyway.
 const MAX_FRAME: usize = 16 << 10;
 /// The flag of a frame with padding; its first byte is the length of the padding.
 const PADDED: u8 = 0x08;
@@ -36,13 +36,15 @@ const PRIORITY: u8 = 0x20;
 /// The index of `:authority` in HPACK's static table.
 const AUTHORITY: usize = 1;
 
-/// Filters the bytes between a socket and the library.
+/// Sits between a socket and the HTTP/2 library, and replaces invalid `:authority` headers in the incoming
+/// bytes.
 #[derive(Debug)]
 pub(crate) struct Rewriter {
     bytes: BytesMut,
     /// How many of `bytes` have been processed and may be passed on.
     seen: usize,
-    /// How many more bytes to skip: the rest of a frame of another type.
+    /// The number of upcoming bytes to pass through unexamined: the rest of the preface, or of a frame that
+    /// needs no rewriting.
     pass: usize,
     /// True once an invalid authority was found, in which case later requests must be examined too.
     found_invalid: bool,
@@ -71,7 +73,9 @@ impl Rewriter {
     /// Adds bytes from the socket. An empty slice means end of stream.
     pub(crate) fn push(&mut self, bytes: &[u8]) {
         self.bytes.extend_from_slice(bytes);
-        if let Some(read) = PREFACE.checked_sub(self.pass).filter(|_| !self.has_preface) {
+        if !self.has_preface
+            && let Some(read) = PREFACE.checked_sub(self.pass)
+        {
             // A connection without the preface is HTTP/1, and needs no rewriting.
             self.done |= !PREFACE_TEXT[read..].starts_with(&bytes[..bytes.len().min(self.pass)]);
             self.has_preface = bytes.len() >= self.pass;
@@ -92,7 +96,7 @@ impl Rewriter {
         given
     }
 
-    /// Processes the next frame. Returns whether there may be another one.
+    /// Processes the next frame in the buffer. Returns false if more input is needed first.
     fn process_frame(&mut self) -> bool {
         let next = &mut self.bytes[self.seen..];
         if self.pass > 0 {
@@ -169,7 +173,7 @@ fn authority(mut scan: Scan<'_>) -> Option<(Range<usize>, Vec<u8>)> {
             0x40..0x80 => scan.number(6)?,
             0x00..0x20 => scan.number(4)?,
         };
-        // Without an index, the name is a literal, too.
+        // Name index 0 means that the header name follows as a literal string.
         let is_authority = if name == 0 { scan.text()? == b":authority" } else { name == AUTHORITY };
         let start = scan.at;
         let value = scan.text()?;

@@ -1,4 +1,4 @@
-//! An accepted connection, which is closed if it stays silent.
+//! An accepted connection, which is closed if the client doesn't start sending in time.
 
 use std::io;
 use std::pin::Pin;
@@ -16,14 +16,14 @@ use super::Share;
 use super::authority::Rewriter;
 use crate::tls::{Session, Stream};
 
-/// How long a connection may be silent after it was opened.
+/// How long a client has to send its first bytes before the connection is closed.
 const SILENCE_TIMEOUT: Duration = Duration::from_secs(10);
 /// A connection counts as silent until it has sent this many bytes, the length of the HTTP/2 preface.
 pub(super) const GREETING: usize = 24;
 /// The size of the read buffer while requests are being rewritten.
 const CHUNK: usize = 8 << 10;
 
-/// A connection. It counts towards its share until it is dropped.
+/// An accepted connection. It counts against its listener's connection limit ([`Share`]) until it is dropped.
 pub struct Accepted {
     stream: Stream<TcpStream>,
     /// `None` once the client has sent `GREETING` bytes.
@@ -87,15 +87,16 @@ pub struct Other {
     /// The socket, from which no application data has been read. On a TLS port, use [`Other::into_parts`]
     /// instead.
     pub stream: std::net::TcpStream,
-    /// Must be kept while the connection is open.
+    /// The connection's slot in the connection limit. Keep it for as long as the connection is open.
     pub permit: Permit,
 }
 
-/// Counts one connection towards its share until it is dropped.
+/// Holds one slot in a connection limit ([`Share`]) until it is dropped.
 #[derive(Debug)]
 pub struct Permit {
     _held: OwnedSemaphorePermit,
-    /// The connection's TLS state, for which [`Other`] has no field. The mutex keeps this type unwind-safe.
+    /// The connection's TLS state, which is kept here until [`Other::into_parts`] reunites it with the
+    /// socket. The mutex only serves to keep this type unwind-safe.
     session: Mutex<Option<Box<Session>>>,
 }
 
@@ -155,7 +156,7 @@ impl AsyncRead for Accepted {
 }
 
 impl Accepted {
-    /// Reads through the rewriter. Most connections need this only until their first request.
+    /// Reads through the `:authority` rewriter. Most connections bypass it after their first request.
     #[cold]
     fn poll_rewritten(&mut self, context: &mut Context<'_>, into: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         while !self.rewriter.is_done() {

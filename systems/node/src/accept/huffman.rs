@@ -2,19 +2,19 @@
 //!
 //! The code is canonical: the codes of one length are consecutive numbers, in the order of their symbols.
 
-/// The symbols of the codes with up to 13 bits, in the order of the codes. They include all that a host name
-/// may have.
+/// The symbols whose codes have at most 13 bits, in code order. They cover every character that is valid in a
+/// host name.
 const SYMBOLS: &[u8] =
     b"012aceiost %-./3456789=A_bdfghlmnpru:BCDEFGHIJKLMNOPQRSTUVWYjkqvwxyz&*,;XZ!\"()?'+|#>\0$@[]~";
-/// How many codes have 1, 2, 3 … bits.
+/// `COUNTS[i]` is the number of codes that are `i + 1` bits long.
 const COUNTS: [usize; 30] =
     [0, 0, 0, 0, 10, 26, 32, 6, 0, 5, 3, 2, 6, 2, 3, 0, 0, 0, 3, 8, 13, 26, 29, 12, 4, 15, 19, 29, 0, 4];
 
-/// Decodes a string. Each symbol with a longer code becomes a zero byte.
+/// Decodes a Huffman-encoded string. A symbol that is not in `SYMBOLS` becomes a zero byte.
 pub(super) fn decode(bytes: &[u8]) -> Vec<u8> {
     let mut text = Vec::new();
-    // The bits that were read of a symbol, their distance from the first code of that length, and the shorter
-    // codes.
+    // For the symbol being decoded, `length` counts the bits consumed, `distance` is the offset from the
+    // first code of the current length, and `shorter` counts all codes of smaller lengths.
     let (mut length, mut distance, mut shorter) = (0, 0, 0);
     for bit in bytes.iter().flat_map(|byte| (0..8).rev().map(move |place| byte >> place & 1)) {
         distance = 2 * distance + usize::from(bit);

@@ -81,42 +81,45 @@ struct Inner {
     kind: &'static str,
     size: usize,
     free: Arc<Semaphore>,
-    /// Silent connections, the oldest first. Cancelling the token closes the connection.
+    /// The connections whose clients have yet to send their first bytes, oldest first. Cancelling a token
+    /// closes its connection.
     silent: Mutex<VecDeque<Weak<CancellationToken>>>,
     /// True if a warning about this share has been logged, so that it is not repeated.
     is_known_full: AtomicBool,
 }
 
 impl Share {
-    /// Creates the share for client connections, given the process's descriptor limit.
+    /// Creates the limit for client connections, given the process's file descriptor limit.
     pub fn of_clients(descriptors: usize) -> Share {
         Share::new("clients", clients_of(descriptors))
     }
 
-    /// Creates a share of `size` connections, for a server that takes over each connection after its TLS
-    /// handshake.
+    /// Creates a limit of `size` concurrent TLS handshakes, for a server that manages established connections
+    /// itself.
     pub fn of_handshakes(size: usize) -> Share {
         Share::new("TLS handshakes", size)
     }
 
-    /// Creates the share for incoming peer connections. Each peer has one, or briefly two while it
-    /// reconnects.
+    /// Creates the limit for incoming peer connections, with `handshakes` extra slots for TLS handshakes. It
+    /// can be small, because a peer needs only one connection, or two while it reconnects.
     pub(crate) fn of_peers(descriptors: usize, handshakes: usize) -> Share {
         Share::new("peers", reserve(descriptors) * 2 / 5 + handshakes)
     }
 
-    /// Creates the share for connections to the metrics and health endpoints.
+    /// Creates the limit for connections to the metrics and health endpoints.
     pub(crate) fn of_admin(descriptors: usize, handshakes: usize) -> Share {
         Share::new("metrics and health", reserve(descriptors) / 10 + handshakes)
     }
 
     fn new(kind: &'static str, size: usize) -> Share {
         let size = size.clamp(1, Semaphore::MAX_PERMITS);
-        let (silent, is_known_full) = (Mutex::default(), AtomicBool::new(false));
+        let silent = Mutex::default();
+        let is_known_full = AtomicBool::new(false);
         Share(Arc::new(Inner { kind, size, free: Arc::new(Semaphore::new(size)), silent, is_known_full }))
     }
 
-    /// Waits for a connection permit. If the share is full, evicts the oldest silent connection, if any.
+    /// Waits for a connection permit. At the limit, makes room by closing the oldest connection whose client
+    /// hasn't started sending, if there is one.
     async fn enter(&self) -> OwnedSemaphorePermit {
         let Inner { kind, size, free, is_known_full, .. } = &*self.0;
         if let Ok(permit) = Arc::clone(free).try_acquire_owned() {
@@ -152,7 +155,7 @@ impl Share {
     }
 }
 
-/// A listener with a limited share of the descriptors.
+/// A listener that limits its number of open connections, and optionally performs TLS handshakes.
 #[derive(Debug)]
 pub struct Accept {
     address: SocketAddr,
@@ -175,12 +178,12 @@ pub(crate) struct Listener {
 }
 
 impl Listener {
-    /// Accepts the next connection, and waits until the share has room for it.
+    /// Accepts the next connection, and waits for a free slot in the connection limit.
     pub(crate) async fn next(&self) -> (Accepted, SocketAddr) {
         let (stream, address) = loop {
             match self.socket.accept().await {
                 Ok(accepted) => break accepted,
-                // The client has already closed it.
+                // The client hung up before its connection was accepted. Wait for the next connection.
                 Err(error) if error.kind() == io::ErrorKind::ConnectionAborted => {}
                 Err(error) => {
                     if !self.share.0.is_known_full.swap(true, Ordering::Relaxed) {
@@ -190,7 +193,7 @@ impl Listener {
                 }
             }
         };
-        // Best effort: without it, the connection is only slower.
+        // Ignore errors, because a connection without `TCP_NODELAY` still works.
         let _ = stream.set_nodelay(true);
         // HTTP/1 has no pings, so use TCP keepalive to detect dead clients.
         let _ = SockRef::from(&stream)
@@ -234,7 +237,7 @@ impl Accept {
         match &mut self.source {
             Source::Plain(listener) => listener.next().await,
             Source::Secured(secured) => {
-                secured.recv().await.expect("handshakes go on while they are received")
+                secured.recv().await.expect("the handshake task outlives its receiver")
             }
         }
     }
@@ -269,7 +272,7 @@ mod tests {
     use super::connection::GREETING;
     use super::*;
 
-    /// Enough bytes not to count as silent.
+    /// Enough bytes for a connection to count as active, which protects it from eviction.
     const WORDS: [u8; GREETING] = [7; GREETING];
 
     fn accept(size: usize) -> (Accept, SocketAddr) {

@@ -4,7 +4,7 @@ use std::fs::File;
 use std::io::{self, Read as _};
 use std::path::{Path, PathBuf};
 
-/// A larger file was probably named by mistake.
+/// The size limit for a password file. A larger file is probably the wrong file.
 const MAX_FILE_BYTES: u64 = 4096;
 
 /// The reason why a password file can't be used. It never quotes the file's contents.
@@ -44,7 +44,7 @@ fn read(path: &Path) -> Result<String, Problem> {
 }
 
 fn parse(bytes: &[u8]) -> Result<String, Problem> {
-    // PowerShell redirects output as UTF-16.
+    // Accept UTF-16 with a byte order mark, because PowerShell's `>` writes files that way.
     let text = match bytes {
         [0xff, 0xfe, rest @ ..] => decode_utf16(rest, u16::from_le_bytes),
         [0xfe, 0xff, rest @ ..] => decode_utf16(rest, u16::from_be_bytes),

@@ -37,7 +37,8 @@ struct Inner {
 
 type Digest = [u8; 32];
 
-/// The recently used digests. When `current` is full, it replaces `previous`.
+/// An approximate LRU set of successful password checks. When `current` is full, it replaces `previous`. A
+/// hit in `previous` moves the entry back to `current`.
 #[derive(Default)]
 struct Cache {
     current: HashSet<Digest>,
@@ -91,7 +92,8 @@ impl PasswordHasher {
             return Ok(());
         }
 
-        // A new client often sends many calls at once, and only the first of them needs to be hashed.
+        // Wait for this client's earlier checks, and then look in the cache again. A new client often sends
+        // many concurrent calls, and only the first needs to run bcrypt.
         let turn = self.turn(client).await?;
         if self.cache().contains(&digest) {
             return Ok(());
@@ -118,7 +120,7 @@ impl PasswordHasher {
         Ok(turn.await)
     }
 
-    /// Runs a slow function on another thread, once no other one is running.
+    /// Runs `work` on a blocking thread. Only one such job runs at a time.
     async fn run<T: Send + 'static>(
         &self,
         work: impl FnOnce() -> T + Send + 'static,

@@ -20,7 +20,8 @@ pub use hasher::PasswordHasher;
 const MAX_PASSWORD_BYTES: usize = 72;
 /// The cost of new hashes, which is also etcd's default.
 const COST: u32 = 10;
-/// Each step doubles the time, so a hash with a much higher cost would block all other logins.
+/// The bcrypt costs that a stored hash may have. Each increment doubles the hashing time, so checking a
+/// costlier hash would stall all other logins.
 const ACCEPTED_COSTS: RangeInclusive<u32> = 4..=14;
 
 /// The reason why a password was not accepted.

@@ -1,4 +1,4 @@
-//! Lets clients take turns at hashing, so that one client's attempts can't lock the others out.
+//! Fair queueing for password checks, so that one client's attempts can't lock the others out.
 //!
 //! A request first waits behind the other requests from its own address, and then behind at most one request
 //! from each other address. Both queues are bounded.
@@ -9,11 +9,12 @@ use std::sync::{Arc, Mutex, PoisonError, Weak};
 
 use tokio::sync::{Mutex as AsyncMutex, OwnedMutexGuard};
 
-/// A client may send this many requests before its first password has been checked.
+/// The maximum number of password checks that one client address can have running or queued.
 const MAX_REQUESTS_PER_ADDRESS: usize = 256;
 const MAX_ADDRESSES: usize = 256;
 
-/// One queue for each address that has requests in progress. `None` stands for requests without an address.
+/// The password check queues, one per client address with requests in progress. Requests with no known
+/// address share the key `None`.
 #[derive(Default)]
 pub(super) struct Turns(Mutex<HashMap<Option<IpAddr>, Weak<AsyncMutex<()>>>>);
 
@@ -24,7 +25,8 @@ impl Turns {
     /// Joins the queue of an address. Returns `None` if there is no room.
     pub(super) fn join(&self, client: Option<IpAddr>) -> Option<impl Future<Output = Turn> + use<>> {
         let mut queues = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        // Each request holds a reference to its queue, so a cancelled request frees its place too.
+        // Remove empty queues. Each pending request holds an `Arc` to its queue, so the strong count is the
+        // queue's length, even after cancellations.
         queues.retain(|_, queue| queue.strong_count() > 0);
         if !queues.contains_key(&client) && queues.len() >= MAX_ADDRESSES {
             return None;

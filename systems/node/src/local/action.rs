@@ -23,7 +23,8 @@ pub(super) enum Action {
 pub(super) enum Target {
     Number(u32),
     Leader,
-    /// The node that executes the writes of the examples. Except in the cache, that is the leader.
+    /// The node that handles writes to the key in the printed example commands: the key's shard primary in
+    /// `cache-server`, and the Raft leader in the other servers.
     Primary,
     FirstDown,
     FirstPaused,

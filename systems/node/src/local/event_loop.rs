@@ -18,8 +18,8 @@ use super::supervisor::{Changed, PendingChange, Supervisor};
 use super::view::View;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
-/// The timeout of the startup and of `wait`. It is longer than the 30 s that the cache waits before it takes
-/// over a shard by force.
+/// How long startup and the `wait` action wait for the cluster to be ready. This must exceed the 30 s that
+/// `cache-server` can wait before a forced shard failover.
 const WAIT_TIMEOUT: Duration = Duration::from_mins(1);
 
 /// The signals that stop the cluster. SIGHUP arrives when the terminal is closed.
@@ -79,7 +79,7 @@ pub(super) async fn run(cluster: Supervisor<'_>, signals: Signals) -> Result<(),
     drop(view);
     cluster.stop().await;
     match result {
-        // A reader such as `head` has seen enough.
+        // The reader of stdout, such as `head`, has closed the pipe. That is not an error.
         Err(ClusterError::System(error)) if error.kind() == io::ErrorKind::BrokenPipe => Ok(()),
         Ok(()) if has_failed && is_script => Err(ClusterError::ActionFailed),
         result => result,
@@ -101,7 +101,8 @@ impl Session<'_> {
                 result = self.task.changed() => {
                     self.task = Task::None;
                     let result = result.and_then(|change| self.cluster.finish(change));
-                    // Tell a person when the change is complete. A script asks for that with `wait`.
+                    // In a terminal, wait for the cluster to be ready again, so that the user sees when the
+                    // change is complete. Scripts use an explicit `wait`.
                     if result.is_ok() && self.view.is_interactive() {
                         self.task = Task::Wait(Instant::now() + WAIT_TIMEOUT);
                     }
@@ -150,7 +151,8 @@ impl Session<'_> {
         match self.task {
             _ if self.should_quit => false,
             Task::None => true,
-            // A person may have to fix the cluster before it can become ready.
+            // In a terminal, accept actions during a wait: the cluster may never become ready unless the user
+            // restarts a node.
             Task::Wait(_) => self.view.is_interactive(),
             Task::Change(_) => false,
         }

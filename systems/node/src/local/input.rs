@@ -5,7 +5,7 @@ use std::io::{ErrorKind, Read as _};
 
 use tokio::sync::mpsc;
 
-/// No action is this long, so the rest of a longer line is dropped.
+/// The maximum length of an input line, in bytes. The rest of a longer line is dropped.
 const MAX_LINE: usize = 200;
 /// The reader waits while this many lines are queued.
 const MAX_QUEUED: usize = 64;
@@ -66,7 +66,8 @@ impl Input {
                 BACKSPACE | DELETE => drop(self.current.pop()),
                 CTRL_U => self.current.clear(),
                 CTRL_D if self.current.is_empty() => self.lines.push_back("quit".to_owned()),
-                // An arrow key sends a whole sequence in one chunk, and none of it is text.
+                // Discard escape sequences, such as those from arrow keys. A terminal delivers each sequence
+                // as one chunk.
                 ESCAPE if !chunk.contains(&b'\n') => return,
                 _ if self.current.len() < MAX_LINE => self.current.push(byte),
                 _ => {}
@@ -75,13 +76,13 @@ impl Input {
     }
 
     fn end_line(&mut self) {
-        // Editors on Windows start a file with a byte order mark.
+        // Strip the byte order mark that Windows editors put at the start of a script.
         let line = self.typed().trim_start_matches('\u{feff}').to_owned();
         self.lines.push_back(line);
         self.current.clear();
     }
 
-    /// The incomplete line.
+    /// The text typed so far on the current line.
     pub(super) fn typed(&self) -> String {
         String::from_utf8_lossy(&self.current).into_owned()
     }

@@ -23,9 +23,11 @@ const DEFAULT_NODES: u8 = 3;
 #[derive(Debug, Serialize, Deserialize)]
 struct Manifest {
     server: String,
-    /// Random, so that the nodes of two clusters reject each other even if they use the same ports.
+    /// The cluster token. It is random, so that nodes of different clusters reject each other even if they
+    /// use the same ports.
     token: String,
-    /// The highest number that a node has had. Names are never reused, because a removed node can't return.
+    /// The highest node number assigned so far, such as 3 for `n3`. Numbers are never reused, because a
+    /// removed node can't rejoin.
     last_number: u32,
     members: Vec<Member>,
 }
@@ -37,7 +39,8 @@ pub(super) struct Member {
     pub(super) node: Node,
     initial_cluster: String,
     is_founder: bool,
-    /// True if the node was removed, but has not exited yet. It may still have data to hand over, and a vote.
+    /// True if the node's removal was accepted, but it hasn't exited yet. Until then, it may still be voting
+    /// or handing over data.
     pub(super) is_leaving: bool,
 }
 
@@ -48,8 +51,8 @@ pub(super) struct Layout {
     directory: PathBuf,
     first_port: u16,
     ports: BTreeMap<u32, Vec<Port>>,
-    /// The next node to add. It keeps its ports if adding fails, because the cluster may have added it
-    /// anyway.
+    /// The next node to add. After a failed `add`, the retry reuses this node and its ports, because the
+    /// failed request may have taken effect.
     candidate: Option<Node>,
     lock: File,
     temporary: Option<TempDir>,
@@ -188,7 +191,7 @@ impl Layout {
         self.directory.join(format!("{}.log", node.name()))
     }
 
-    /// The flags that all three servers take.
+    /// Returns the node's name, data directory and cluster flags, which have the same form for every server.
     pub(super) fn flags(&self, member: &Member) -> Vec<std::ffi::OsString> {
         let mut data_dir = std::ffi::OsString::from("--data-dir=");
         data_dir.push(self.directory.join(member.node.name()));
@@ -234,7 +237,7 @@ fn lock(directory: &Path) -> Result<File, ClusterError> {
     }
 }
 
-/// Returns `None` if the directory is empty.
+/// Reads `cluster.json`. Returns `None` if the directory is empty.
 fn read_manifest(directory: &Path) -> Result<Option<Manifest>, ClusterError> {
     let path = directory.join(MANIFEST);
     match fs::read(&path) {
@@ -247,7 +250,8 @@ fn read_manifest(directory: &Path) -> Result<Option<Manifest>, ClusterError> {
             Ok(Some(manifest))
         }
         Err(error) if error.kind() == io::ErrorKind::NotFound => {
-            // Someone else's files could have the names of our nodes.
+            // Without a manifest, require an empty directory, so that node data can't overwrite unrelated
+            // files.
             let entries = fs::read_dir(directory)
                 .map_err(|error| ClusterError::Directory(directory.to_owned(), error))?;
             if entries.flatten().any(|entry| entry.file_name() != DRAFT && entry.file_name() != "lost+found")

@@ -35,11 +35,11 @@ use self::supervisor::Supervisor;
 use crate::settings::name_in;
 use crate::table::escape;
 
-/// More nodes would only compete for this machine's CPUs.
+/// The maximum size of a local cluster. More nodes would only compete for this machine's CPUs.
 const MAX_NODES: u8 = 9;
 
-/// Flags that would change a node's identity or addresses, or lock this command out. An entry that ends in a
-/// dash is a prefix.
+/// Flags that the user may not pass to the nodes, because they would change a node's identity or addresses,
+/// or stop this command from connecting. An entry that ends in a dash is a prefix.
 const RESERVED_FLAGS: &str = "name data-dir port bind config-file etcd-env requirepass aclfile user include listen- advertise- \
     initial- cluster-announce- peer- tls- cert-file certificate-file sentinel sentinel-";
 
@@ -106,7 +106,8 @@ impl ClusterCommand {
         }
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
         runtime.block_on(async {
-            // From here on, a signal must not kill this process before it has cleaned up.
+            // Install signal handlers before creating directories or processes, so that Ctrl-C can't skip
+            // their cleanup.
             let signals = event_loop::Signals::install()?;
             let first_port = self.port.unwrap_or_else(|| server.default_port());
             let layout = Layout::open(

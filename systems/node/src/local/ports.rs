@@ -19,8 +19,8 @@ pub(super) struct Port {
     /// Bound but not listening. The kernel then doesn't use the port for outgoing connections, and a node can
     /// still bind it, because both sockets set `SO_REUSEADDR`.
     _socket: Socket,
-    /// For the same reason, `_socket` doesn't keep another `cluster` command away. An abstract Unix socket
-    /// does.
+    /// An abstract Unix socket named after the port, which acts as a lock against other `cluster` commands.
+    /// `_socket` can't exclude them, because they also set `SO_REUSEADDR`.
     _lock: UnixDatagram,
 }
 

@@ -16,9 +16,10 @@ use crate::service_manager::NOTIFY_SOCKET;
 
 /// The environment variable that tells a node the process ID of its `cluster` command.
 const PARENT: &str = "LOCAL_CLUSTER_PID";
-/// Variables that are meant for a server that the user starts, and not for these nodes.
+/// Environment variables that the nodes must not inherit, because they are meant for a server that the user
+/// starts directly.
 const UNSET: [&str; 2] = [NOTIFY_SOCKET, "CACHE_REQUIREPASS"];
-/// The number of bytes at the end of a log that may explain an exit.
+/// The number of bytes to read from the end of a node's log, to show why the node exited.
 const LOG_TAIL: u64 = 4096;
 
 /// Makes the kernel kill this process when the `cluster` command that started it dies. Does nothing in other
@@ -42,7 +43,7 @@ pub(super) struct Process {
     log_start: u64,
 }
 
-/// The way a process has ended.
+/// A process's exit status, which displays as a phrase such as "exited with code 1".
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Exit(ExitStatus);
 
@@ -59,14 +60,16 @@ impl Process {
         let log_start = output.metadata().map_err(failure)?.len();
 
         let mut command = Command::new(program);
-        // `harness` contains all servers, and selects one by this name.
+        // Set `argv[0]` to the server's name, because the multi-call `harness` binary uses it to choose which
+        // server to run.
         command.arg0(name).args(flags);
         command.env(PARENT, std::process::id().to_string());
         for variable in UNSET {
             command.env_remove(variable);
         }
         command.stdin(Stdio::null()).stdout(output.try_clone().map_err(failure)?).stderr(output);
-        // Ctrl-C must only reach the `cluster` command, or it would report that the nodes have exited.
+        // Give the node its own process group, so that Ctrl-C reaches only the `cluster` command, which then
+        // stops the nodes itself.
         command.process_group(0);
         let child = command.spawn().map_err(|error| ClusterError::Spawn(program.to_owned(), error))?;
         Ok(Process { child, log, log_start })
@@ -77,13 +80,13 @@ impl Process {
     }
 
     pub(super) fn signal(&mut self, signal: Signal) {
-        // Once a process has been reaped, its ID may belong to another one.
+        // Don't signal a process that has been reaped, because its PID may have been reused.
         if self.exit().is_none() {
             let _ = kill(Pid::from_raw(self.child.id().cast_signed()), signal);
         }
     }
 
-    /// Returns `None` while the process runs.
+    /// Returns the exit status, or `None` if the process is still running.
     pub(super) fn exit(&mut self) -> Option<Exit> {
         self.child.try_wait().ok().flatten().map(Exit)
     }
@@ -113,12 +116,14 @@ impl Drop for Process {
 }
 
 impl Exit {
-    /// True if the node has exited with an error, which its log explains.
+    /// True if the process exited with a nonzero code, as opposed to exiting cleanly or being killed by a
+    /// signal.
     pub(super) fn is_error(self) -> bool {
         self.0.code().is_some_and(|code| code != 0)
     }
 
-    /// The exit code for a command that has failed because of this exit.
+    /// The exit code for the `cluster` command when this node fails to start: the node's own code if it is
+    /// nonzero, and otherwise 1.
     pub(super) fn failure_code(self) -> u8 {
         self.0.code().and_then(|code| u8::try_from(code).ok()).unwrap_or(1).max(1)
     }

@@ -39,8 +39,7 @@ impl Size {
         }
     }
 
-    /// The number of rows that these lines take. The terminal wraps long lines, so that a copied command
-    /// stays one line.
+    /// Counts the terminal rows that `lines` occupy, allowing for long lines that wrap.
     pub(super) fn rows_for(self, lines: &[String]) -> usize {
         lines.iter().map(|line| line.width().div_ceil(self.columns).max(1)).sum()
     }
@@ -54,13 +53,14 @@ impl Screen {
             return Ok(None);
         }
 
-        // The terminal's own echo would be overwritten by each redraw. Ctrl-C still sends SIGINT.
+        // Turn off echo and line buffering, because each redraw prints the typed input itself. Ctrl-C still
+        // sends SIGINT.
         let original = termios::tcgetattr(io::stdin())?;
         let mut modes = original.clone();
         modes.local_modes.remove(LocalModes::ICANON | LocalModes::ECHO);
         modes.special_codes[SpecialCodeIndex::VMIN] = 1;
         modes.special_codes[SpecialCodeIndex::VTIME] = 0;
-        // Ctrl-Z would leave the shell on the alternate screen.
+        // Disable Ctrl-Z, because suspending would leave the shell on the alternate screen.
         modes.special_codes[SpecialCodeIndex::VSUSP] = 0;
         termios::tcsetattr(io::stdin(), OptionalActions::Now, &modes)?;
 
@@ -96,7 +96,7 @@ impl Drop for Screen {
     }
 }
 
-/// Writes with one system call, so that the terminal doesn't flicker.
+/// Writes `text` to stdout and flushes it. Callers pass a whole update in one string, to reduce flicker.
 fn write(text: &str) -> io::Result<()> {
     let mut output = io::stdout().lock();
     output.write_all(text.as_bytes())?;

@@ -35,7 +35,8 @@ pub trait Server {
     /// Lines that tell the user how to write and read a value.
     fn examples(&self, clients: &Clients) -> Vec<String>;
 
-    /// The key of the examples, if keys have a primary that differs from the leader.
+    /// For a sharded server, the key that the example commands use. The view shows which node is that key's
+    /// primary. `None` if all writes go to the Raft leader.
     fn example_key(&self) -> Option<&'static str> {
         None
     }
@@ -63,7 +64,7 @@ pub trait Server {
             let status = connect(&node, login).await.ok()?.status().await.ok()?;
             let role = Role::from_status(&status);
             let summary = match role {
-                // The command announces the leader itself.
+                // Leave the summary empty, because the supervisor logs leader changes separately.
                 Role::Leader => String::new(),
                 Role::Leaderless => "has no leader".to_owned(),
                 Role::Follower | Role::Learner => format!("is a {}", role.name()),
@@ -147,8 +148,8 @@ pub struct Clients {
     pub addresses: String,
     /// The [extra addresses](Node::extra_address) of all nodes, separated by commas.
     pub extra_addresses: String,
-    /// An address for clients that take only one. If possible, its node is running and is not the primary, so
-    /// the address still works after `kill`.
+    /// The address to show for clients that accept only a single address. If possible, its node is running
+    /// and is not the primary, so the address still works after `kill`.
     pub running: SocketAddr,
     /// The command that starts this program from any directory, quoted for a shell.
     pub program: String,
@@ -170,7 +171,8 @@ pub struct Observation {
     pub term: u64,
     /// True if the node is the Raft leader.
     pub is_leader: bool,
-    /// True if the node executes the writes of the examples.
+    /// True if the node handles the writes from [`Server::examples`]: it is the primary of the example key,
+    /// or else the Raft leader.
     pub is_primary: bool,
     /// True if the node is a full member that can serve clients.
     pub is_ready: bool,

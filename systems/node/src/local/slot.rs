@@ -39,7 +39,7 @@ pub(super) struct Slot {
     pub(super) state: State,
     /// The latest response. Only a running node has one.
     pub(super) observation: Option<Observation>,
-    /// True if the observation was requested after the last action, which it therefore reflects.
+    /// True if `observation` comes from a poll that started after the last action, such as a kill or restart.
     pub(super) is_current: bool,
     pub(super) is_polling: bool,
     has_missed_poll: bool,
@@ -68,7 +68,7 @@ impl Slot {
         self.node().name()
     }
 
-    /// Changes the state, and forgets what the node reported before. A node that is down loses its process.
+    /// Changes the state, and discards the node's last reported status. `State::Down` also kills the process.
     pub(super) fn set_state(&mut self, state: State) {
         self.state = state;
         self.observation = None;
@@ -82,7 +82,8 @@ impl Slot {
     pub(super) fn observe(&mut self, observation: Option<Observation>) -> Option<String> {
         let has_missed_poll = std::mem::replace(&mut self.has_missed_poll, observation.is_none());
         let Some(observation) = observation else {
-            // A node closes its port shortly before it exits, so a single missed poll isn't worth a line.
+            // Only report a running node as unresponsive after two missed polls in a row. A single miss is
+            // normal just before a node exits.
             if self.state != State::Running || !has_missed_poll {
                 return None;
             }
@@ -90,7 +91,8 @@ impl Slot {
             return (!self.member.is_leaving).then(|| "is not responding".to_owned());
         };
 
-        // Waiting for a second identical summary skips the many brief states of a rebalancing.
+        // Log a summary only once two consecutive polls agree, which skips transient states such as those of
+        // shard rebalancing.
         let is_stable = self.observation.as_ref().is_some_and(|last| last.summary == observation.summary);
         let summary = observation.summary.clone();
         self.state = State::Running;
@@ -102,7 +104,8 @@ impl Slot {
         (!summary.is_empty()).then_some(summary)
     }
 
-    /// The node's row in the table, with this many cells from its observation.
+    /// Builds the node's table row: name, address, PID and state, followed by `columns` server-specific
+    /// cells.
     pub(super) fn row(&self, columns: usize) -> Vec<String> {
         let pid = self.process.as_ref().map_or("-".to_owned(), |process| process.id().to_string());
         let state =

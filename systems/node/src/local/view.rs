@@ -40,7 +40,8 @@ impl View {
         Ok(())
     }
 
-    /// Prints the client commands once, unless the page shows them.
+    /// In non-interactive mode, prints the data directory and the example commands. The interactive screen
+    /// always shows them.
     pub(super) fn introduce(&self, cluster: &Supervisor<'_>) -> io::Result<()> {
         if self.is_interactive() {
             return Ok(());
@@ -48,19 +49,19 @@ impl View {
         writeln!(io::stdout(), "{}", introduction(cluster).join("\n"))
     }
 
-    /// Updates the page, if there is one. `typed` is the action that the user is typing.
+    /// Redraws the screen in interactive mode. `typed` is the user's unfinished input line.
     pub(super) fn draw(&mut self, cluster: &Supervisor<'_>, typed: &str) -> io::Result<()> {
         let Some(screen) = &mut self.screen else { return Ok(()) };
         let size = Size::of_terminal();
 
         let mut top = introduction(cluster);
-        // Wrapped rows would be unreadable.
+        // Truncate table rows to the terminal's width, because wrapped rows would be unreadable.
         top.extend(cluster.table().lines().map(|row| row.chars().take(size.columns).collect::<String>()));
         top.extend([String::new(), cluster.headline(), String::new()]);
         let mut events: Vec<String> = self.recent.iter().cloned().collect();
         let bottom = [String::new(), HELP.to_owned(), format!("> {}", escape(typed))];
 
-        // A page that is too tall would scroll. Old events are dropped first, and then lines from the top.
+        // Drop lines until everything fits without scrolling: old events first, and then lines from the top.
         while size.rows_for(&top) + size.rows_for(&events) + size.rows_for(&bottom) > size.rows {
             if events.len() > 1 || (top.is_empty() && !events.is_empty()) {
                 events.remove(0);

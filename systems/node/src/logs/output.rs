@@ -33,8 +33,8 @@ struct Waiting {
 
 struct Line {
     text: Vec<u8>,
-    /// The number of lines to count as lost if this write fails. A report of lost lines stands for all of
-    /// them.
+    /// The number of lines to count as lost if this write fails: 1 for a normal line, and N for a notice that
+    /// N lines were dropped.
     lines: u64,
 }
 
@@ -182,11 +182,12 @@ mod tests {
     #[test]
     fn lines_lost_on_full_disk_are_counted() {
         let (output, allow, text) = gated();
-        // All lines are queued before the first write fails. Otherwise a report could come between them.
+        // Queue all lines before any write fails, so that no notice about dropped lines is inserted between
+        // them.
         for line in ["first\n", "second\n", "third\n"] {
             output.push(line.into());
         }
-        // The rest of the second line and the whole third one are rejected.
+        // Accept the first line and four bytes of the second, and then fail as a full disk would.
         for answer in [Ok(100), Ok(4), full(), full()] {
             allow.send(answer).unwrap();
         }

@@ -56,7 +56,7 @@ impl<M: Machine> Operators<M> {
         let mut list: Vec<pb::Member> =
             members.nodes().into_iter().map(|node| self.member(node, members)).collect();
         list.sort_unstable_by_key(|member| member.id); // as etcd
-        // The revision is 0, as in etcd: members are not part of the store.
+        // Report revision 0, as etcd does, because the membership is not part of the key-value store.
         Members { header: self.header(0), list }
     }
 
@@ -127,7 +127,7 @@ impl<M: Machine> Cluster for Operators<M> {
             Ok(Change::AddLearner { context: Bytes::from(about.encode_to_vec()) })
         };
         let Members { header, list: members } = self.change(add).await?;
-        // Addresses are unique, so the first one identifies the new member.
+        // Find the new member by its first peer URL, which no other member can have.
         let first = request.peer_urls.first().map(|url| url.trim_end_matches('/'));
         let is_it = |url: &String| Some(&url[..]) == first;
         let member = members.iter().find(|member| member.peer_urls.iter().any(is_it)).cloned();
@@ -173,7 +173,7 @@ impl<M: Machine> Cluster for Operators<M> {
 }
 
 impl<M: Machine> Operators<M> {
-    /// The member with this id.
+    /// Maps an etcd member ID to a node ID.
     fn node(&self, id: u64, members: &Membership) -> Result<NodeId, Rejected> {
         self.ids.node(id, members).ok_or(Rejected::NoMember)
     }

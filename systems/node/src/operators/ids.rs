@@ -7,34 +7,34 @@
 use raft::{Membership, NodeId};
 use sha2::{Digest, Sha256};
 
-/// The ids of a cluster.
+/// Derives the 64-bit cluster and member IDs that etcd clients see from the cluster's name.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Ids {
     cluster: String,
 }
 
 impl Ids {
-    /// The ids of the cluster with this name.
+    /// Creates the ID mapping for the cluster with this name.
     pub fn of(cluster: impl Into<String>) -> Ids {
         Ids { cluster: cluster.into() }
     }
 
-    /// The cluster's name, with the suffixes that recoveries added.
+    /// The cluster's name, including any suffix that was added when recovering from a loss of quorum.
     pub fn name(&self) -> &str {
         &self.cluster
     }
 
-    /// The cluster's id.
+    /// Returns the etcd cluster ID.
     pub fn cluster(&self) -> u64 {
         self.hash(b"cluster", 0)
     }
 
-    /// A member's id.
+    /// Returns a node's etcd member ID.
     pub fn member(&self, node: NodeId) -> u64 {
         self.hash(b"member", node.0)
     }
 
-    /// The member with this id.
+    /// Maps an etcd member ID to a node ID. Returns `None` if no current member has that ID.
     pub fn node(&self, id: u64, members: &Membership) -> Option<NodeId> {
         members.nodes().into_iter().find(|node| self.member(*node) == id)
     }
@@ -57,7 +57,8 @@ mod tests {
 
     #[test]
     fn ids_differ_between_members_and_between_clusters() {
-        let (one, other) = (Ids::of("one"), Ids::of("other"));
+        let one = Ids::of("one");
+        let other = Ids::of("other");
         let ids = [
             one.cluster(),
             one.member(NodeId(1)),

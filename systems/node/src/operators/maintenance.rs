@@ -37,8 +37,7 @@ impl<M: Machine> Operators<M> {
 
     /// Transfers leadership to another member.
     ///
-    /// # Errors
-    /// This node is not the leader, or the other one cannot become the leader.
+    /// # Errors This node is not the leader, or `target` cannot become the leader.
     pub async fn transfer(&self, target: u64) -> Result<Response<pb::MoveLeaderResponse>, Status> {
         let members = self.handle.known_members();
         let to = self.ids.node(target, &members).ok_or(Rejected::BadTransferee)?;

@@ -22,7 +22,7 @@ pub enum Rejected {
     /// The request must be sent to the leader.
     #[error("etcdserver: not leader")]
     NotLeader,
-    /// That member cannot become the leader.
+    /// The target of a leadership transfer cannot become the leader.
     #[error("etcdserver: bad leader transferee")]
     BadTransferee,
 }
@@ -38,8 +38,8 @@ impl From<Rejected> for Status {
     }
 }
 
-/// Returns the error for a request that definitely had no effect. The message tells the client so, except for
-/// a read timeout: etcd uses the same message for writes whose outcome is unknown.
+/// Returns the gRPC error for a request that definitely had no effect. A read timeout gets etcd's generic
+/// timeout message, which is also used for writes with an unknown outcome.
 pub fn failed(why: Failed) -> Status {
     match why {
         Failed::NoLeader | Failed::LeaderChanged | Failed::Overwritten | Failed::NotSent | Failed::Halted => {
@@ -73,7 +73,8 @@ fn refused(why: Refusal) -> Status {
         Refusal::Full => Status::resource_exhausted("etcdserver: too many requests"),
         Refusal::BadTransferee(_) => Rejected::BadTransferee.into(),
         Refusal::Change(why) => change_refused(why),
-        // The target may still become the leader later.
+        // Report a timeout and not a definite failure, because the transfer's target may still become the
+        // leader.
         Refusal::Untransferred => {
             Status::unavailable("etcdserver: request timed out, leader transfer took too long")
         }

@@ -1,4 +1,4 @@
-//! The receiving side of links.
+//! Accepts connections from peers, checks their identity, and passes their Raft messages to the event loop.
 
 use std::collections::VecDeque;
 use std::net::SocketAddr;
@@ -56,7 +56,7 @@ pub(crate) struct Incoming<M: StateMachine> {
     tasks: Tasks,
 }
 
-/// Decides which links are accepted.
+/// Checks that an incoming peer connection is from this cluster and is meant for this node.
 #[derive(Clone, Debug)]
 struct Gate {
     identity: wal::Identity,
@@ -97,7 +97,8 @@ impl Gate {
 
     /// Returns the sender of these frames if it belongs to this cluster.
     fn admit(&self, frames: &Frames, members: &Membership) -> Result<NodeId, Status> {
-        let (id, cluster) = (self.identity.node, &self.identity.cluster);
+        let id = self.identity.node;
+        let cluster = &self.identity.cluster;
         let sender = u16::try_from(frames.from).map(NodeId);
         let name = sender.map_or_else(|_| frames.from.to_string(), |sender| sender.to_string());
         if frames.cluster != *cluster {
@@ -186,7 +187,9 @@ impl<M: Machine> Peer for Incoming<M> {
         claims.note_peer(peer, claim);
         self.shared.links.introduce(peer, &first.peer_urls);
         let (answer, answers) = mpsc::channel(1);
-        let (gate, queue, shared) = (self.gate.clone(), self.queue.clone(), Arc::clone(&self.shared));
+        let gate = self.gate.clone();
+        let queue = self.queue.clone();
+        let shared = Arc::clone(&self.shared);
         self.tasks.spawn(async move {
             let end = receive::<M>(&gate, (peer, claim), first, &mut frames, &queue, &shared).await;
             if let Err(status) = end {
@@ -225,7 +228,8 @@ fn roster(cluster: &str, members: &Membership, stale: bool) -> RosterResponse {
         learner: members.learners().contains(&node),
         about: members.context(node).and_then(|context| About::decode(&context[..]).ok()),
     };
-    let (cluster, last) = (cluster.to_owned(), u32::from(members.last_id().0));
+    let cluster = cluster.to_owned();
+    let last = u32::from(members.last_id().0);
     RosterResponse { cluster, members: members.nodes().into_iter().map(member).collect(), stale, last }
 }
 
@@ -266,7 +270,8 @@ async fn receive<M: StateMachine>(
                 return Ok(());
             }
         }
-        // A silent peer must learn of its removal, too.
+        // While waiting for the next frame, check periodically whether the peer was removed, so that an idle
+        // peer also gets the error.
         next = loop {
             tokio::select! {
                 biased;
@@ -288,7 +293,8 @@ fn http2_only(mut accept: Accept, connected: Connected, tasks: Tasks) -> Connect
     tasks.clone().spawn(async move {
         loop {
             let (accepted, _) = accept.next().await;
-            let (sender, connected) = (sender.clone(), Arc::clone(&connected));
+            let sender = sender.clone();
+            let connected = Arc::clone(&connected);
             tasks.spawn(async move {
                 match accepted.sort().await {
                     Ok(Sorted::Http2(accepted)) => {
@@ -296,7 +302,7 @@ fn http2_only(mut accept: Accept, connected: Connected, tasks: Tasks) -> Connect
                         let _ = sender.send(Ok(accepted)).await;
                     }
                     Ok(Sorted::Other(other)) => connected(other),
-                    // The client has closed it, or sent nothing.
+                    // The client hung up, or timed out before its first byte. Drop the connection.
                     Err(_) => {}
                 }
             });
@@ -376,7 +382,8 @@ mod tests {
 
     #[test]
     fn link_from_another_cluster_is_rejected_with_both_names() {
-        let (gate, members) = (gate(), Membership::of([1, 2, 3].map(NodeId)));
+        let gate = gate();
+        let members = Membership::of([1, 2, 3].map(NodeId));
         assert_eq!(gate.admit(&frames("ours", 2), &members).unwrap(), NodeId(2));
         let other = gate.admit(&frames("theirs", 2), &members).unwrap_err();
         assert!(other.message().contains("ours") && other.message().contains("theirs"), "{other}");
@@ -397,7 +404,8 @@ mod tests {
     }
 
     fn gate() -> Gate {
-        let (cluster, name) = ("ours".into(), "n1".into());
+        let cluster = "ours".into();
+        let name = "n1".into();
         Gate { identity: wal::Identity { cluster, name, node: NodeId(1), members: Vec::new() } }
     }
 }

@@ -1,4 +1,4 @@
-//! The sending side of a link.
+//! An outgoing connection to one peer, which sends queued Raft messages and reconnects after failures.
 
 use std::convert::Infallible;
 use std::pin::Pin;
@@ -47,10 +47,11 @@ pub(crate) struct Introduction {
     boot: u64,
     /// This node's addresses, in case the peer's log does not contain them yet.
     peer_urls: Vec<String>,
-    /// Sent in a header, before the first frame.
+    /// The cluster password, whose digest is sent in a request header.
     password: Password,
     pub(crate) tls: Option<Tls>,
-    /// The cluster ID claims. This node's claim is also sent in a header.
+    /// Tracks this node's cluster ID, which is sent in a request header so that the peer can detect a
+    /// different cluster.
     pub(crate) claims: Arc<Claims>,
 }
 
@@ -58,7 +59,8 @@ impl Introduction {
     pub(crate) fn new(config: &Config, security: &Security) -> Introduction {
         let SessionId(boot) = config.replica.boot;
         let cluster = config.replica.identity.cluster.clone();
-        let (password, tls) = (security.password, security.peers.clone());
+        let password = security.password;
+        let tls = security.peers.clone();
         Introduction {
             cluster,
             from: config.id(),
@@ -171,8 +173,8 @@ impl Link {
         self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The frames for a new connection. The first has no messages; it introduces the sender. Earlier
-    /// connections get no more frames.
+    /// Creates the outgoing frame stream for a new RPC, and makes earlier streams end. The first frame only
+    /// identifies the sender.
     fn frames(self: &Arc<Link>, claim: Claim) -> FrameStream {
         let mut waiting = self.waiting();
         waiting.connection += 1;
@@ -181,11 +183,14 @@ impl Link {
 
     fn frame(&self, envelope: Vec<Bytes>) -> Frames {
         let Introduction { cluster, from, boot, .. } = &self.introduction;
-        let (cluster, from, boot) = (cluster.clone(), u32::from(from.0), *boot);
+        let cluster = cluster.clone();
+        let from = u32::from(from.0);
+        let boot = *boot;
         Frames { cluster, from, boot, envelope, ..Frames::default() }
     }
 
-    /// Dials, and sends until the connection ends. `Ok` if the peer had accepted the link.
+    /// Connects to the peer, and sends messages until the connection closes. Returns an error only if the
+    /// connection was never accepted.
     async fn connect(self: &Arc<Link>, route: &Route) -> Result<(), Status> {
         self.dials.fetch_add(1, Ordering::Relaxed);
         let tune = |endpoint: Endpoint| {
@@ -225,8 +230,8 @@ impl Link {
         Ok((claim, answers.into_inner()))
     }
 
-    /// Waits until the link closes. If this node's claim changes, starts a new RPC once the peer has read all
-    /// frames of the previous RPC.
+    /// Waits until the link closes. This node's cluster ID claim is in the RPC's headers, so when the claim
+    /// changes, the RPC ends and this function starts another on the same connection.
     async fn hold(
         self: &Arc<Link>,
         channel: &Channel,
@@ -282,7 +287,8 @@ pub(crate) async fn keep(link: Arc<Link>, retry: Retry, removed: CancellationTok
                 tracing::warn!(%from, peer = %link.peer, uri = %route.uri, reason = status.message(), "cannot connect to peer; retrying");
                 status.message().clone_into(&mut last);
             }
-            // A short-lived link may have been rejected, so it does not reset the backoff.
+            // Keep backing off after a repeated error or a short-lived connection, which the peer may have
+            // dropped on purpose.
             Ok(()) | Err(_) => {}
         }
         tokio::time::sleep(wait).await;
@@ -317,7 +323,8 @@ pub(crate) fn chain(error: &dyn std::error::Error) -> String {
 struct FrameStream {
     link: Arc<Link>,
     connection: u64,
-    /// The claim that was sent with this RPC. The stream ends when the node's claim changes.
+    /// The cluster ID claim in this RPC's headers. The stream ends when it is outdated, so that a new RPC can
+    /// send the new claim.
     claim: Claim,
     introduced: bool,
 }

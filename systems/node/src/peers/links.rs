@@ -58,7 +58,7 @@ struct Inner {
 struct Open {
     link: Arc<Link>,
     urls: Vec<String>,
-    /// Ends the link when it is dropped.
+    /// Closes the link when this entry is dropped.
     _close: DropGuard,
 }
 
@@ -107,7 +107,8 @@ impl Links {
         if let Some(open) = inner.open.get(&envelope.to) {
             return open.link.send(envelope);
         }
-        // Not a member, or not known to be one yet.
+        // The recipient is not in this node's membership: it was removed, or was only just added. Open a
+        // temporary link.
         if let Some(link) = self.open(&mut inner, envelope.to) {
             link.send(envelope);
             self.close_later(envelope.to);
@@ -116,7 +117,8 @@ impl Links {
         }
     }
 
-    /// Remembers the addresses that a caller sent. Those in the log take precedence.
+    /// Records the addresses that a peer announced when it connected. They are used only if the log has none
+    /// for that peer.
     pub(crate) fn introduce(&self, peer: NodeId, peer_urls: &[String]) {
         let mut inner = self.inner();
         let room = inner.announced.contains_key(&peer) || inner.announced.len() < ANNOUNCED;
@@ -157,7 +159,7 @@ impl Links {
         }
     }
 
-    /// Opens a link, and replaces an existing one.
+    /// Opens a link to `peer`, replacing any existing link. Returns `None` if no valid address is known.
     fn open(self: &Arc<Links>, inner: &mut Inner, peer: NodeId) -> Option<Arc<Link>> {
         let urls = inner.urls(peer)?.clone();
         let routes: Vec<Route> = urls.iter().filter_map(|url| Route::to(url, &self.detours)).collect();
@@ -166,7 +168,8 @@ impl Links {
         }
         let link = Arc::new(Link::new(self.introduction.clone(), peer, routes));
         let close = CancellationToken::new();
-        let (keeping, closed) = (keep(Arc::clone(&link), self.retry, self.removed.clone()), close.clone());
+        let keeping = keep(Arc::clone(&link), self.retry, self.removed.clone());
+        let closed = close.clone();
         self.tasks.spawn(async move {
             tokio::select! {
                 () = keeping => {}

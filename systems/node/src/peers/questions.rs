@@ -19,10 +19,10 @@ use tower::Service;
 
 use crate::shared::Shared;
 
-/// The topic that every node answers, to measure a round trip.
+/// The topic of a no-op request, which is used to measure round-trip times.
 pub(super) const PING: &str = "ping";
 
-/// Passes questions to the server's [`Extension`](crate::Extension).
+/// The gRPC service that passes direct peer requests to the server's [`Extension`](crate::Extension).
 #[derive(Clone)]
 pub(super) struct Questions(pub(super) Arc<Shared>);
 
@@ -43,7 +43,8 @@ impl Service<http::Request<Body>> for Questions {
         let extension = self.0.extension();
         let topic = request.uri().path().rsplit('/').next().unwrap_or_default().to_owned();
         let answer = tower::service_fn(move |question: Request<Bytes>| {
-            let (extension, topic) = (extension.clone(), topic.clone());
+            let extension = extension.clone();
+            let topic = topic.clone();
             async move {
                 if topic == PING {
                     return Ok(Response::new(Bytes::new()));
@@ -57,7 +58,7 @@ impl Service<http::Request<Body>> for Questions {
     }
 }
 
-/// Sends a question over `channel` and returns the response.
+/// Sends a direct request on `topic` to a peer, and returns the response.
 pub(super) async fn ask(channel: Channel, topic: &str, question: Request<Bytes>) -> Result<Bytes, Status> {
     let path = format!("/{}/{topic}", Questions::NAME);
     let path = path.parse().map_err(|_| Status::internal(format!("invalid topic {topic:?}")))?;

@@ -30,7 +30,7 @@ struct MemberStatus {
     status: Result<pb::StatusResponse, RemoteError>,
 }
 
-/// None of the given nodes has responded.
+/// The error returned when none of the given nodes reports its status.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
 pub struct StatusError(RemoteError);
@@ -58,8 +58,8 @@ impl ClusterStatus {
 
         let first_id = first.header.map(|header| header.member_id);
         let query = async |member: pb::Member| {
-            // The user may have reached the first node through a tunnel, and its advertised address may not
-            // work here.
+            // Reuse the first node's status instead of dialing its advertised address, which may be
+            // unreachable if the user connected through a tunnel.
             let status = if first_id == Some(member.id) {
                 Ok(first.clone())
             } else {
@@ -82,7 +82,7 @@ impl ClusterStatus {
     pub fn to_text(&self) -> String {
         let mut headings =
             vec!["NAME", "ID", "ADDRESS", "ROLE", "TERM", "COMMIT", "APPLIED", "REVISION", "SIZE"];
-        // Only a key-value store has revisions.
+        // Omit the REVISION and SIZE columns if no member reports a revision. Only the key-value store does.
         if self.responses().all(|(_, status)| revision(status) == 0) {
             headings.truncate(headings.len() - 2);
         }
@@ -115,7 +115,7 @@ impl ClusterStatus {
         self.members.iter().filter_map(|member| Some((member, member.status.as_ref().ok()?)))
     }
 
-    /// A deposed leader may not know it yet, so the highest term decides.
+    /// Returns the member that reports being the leader. If a deposed leader does too, the highest term wins.
     fn leader(&self) -> Option<&MemberStatus> {
         let leaders = self.responses().filter(|(_, status)| Role::from_status(status) == Role::Leader);
         leaders.max_by_key(|(_, status)| status.raft_term).map(|(member, _)| member)
@@ -129,7 +129,7 @@ impl ClusterStatus {
 }
 
 impl MemberStatus {
-    /// A member has no name until it has started.
+    /// Returns the member's name, or its ID if it has never started and so has no name yet.
     fn name(&self) -> String {
         if self.member.name.is_empty() { self.id() } else { self.member.name.clone() }
     }
@@ -150,7 +150,7 @@ impl MemberStatus {
 
     fn problems(&self) -> Vec<String> {
         match &self.status {
-            // The prefix is for etcd's clients.
+            // Strip the `etcdserver: ` prefix, which exists only for compatibility with etcd clients.
             Ok(status) => status.errors.iter().map(|error| error.replace("etcdserver: ", "")).collect(),
             Err(error) => vec![error.to_string()],
         }
@@ -189,7 +189,7 @@ impl MemberStatus {
     }
 }
 
-/// Returns the members that a node knows, and its own status.
+/// Fetches the member list and the node's own status from the node at `uri`.
 async fn introduce(
     uri: &Uri,
     tls: Option<&Tls>,
@@ -199,7 +199,7 @@ async fn introduce(
     Ok((node.members().await?, node.status().await?))
 }
 
-/// Tries all advertised addresses of a member concurrently.
+/// Fetches a member's status. Tries all its client URLs concurrently, and returns the first success.
 async fn status_of(
     member: &pb::Member,
     tls: Option<&Tls>,
@@ -211,7 +211,8 @@ async fn status_of(
     }
     let query = async |uri: Uri| {
         let status = Remote::connect(uri.clone(), tls, login).await?.status().await?;
-        // Members that advertise the same address, such as 0.0.0.0, must not all get one node's status.
+        // Check that the right member responded. Several members may advertise the same address, such as
+        // 0.0.0.0.
         if status.header.is_none_or(|header| header.member_id != member.id) {
             return Err(RemoteError::OtherNode(uri));
         }

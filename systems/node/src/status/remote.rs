@@ -14,7 +14,8 @@ use crate::tls::{self, Tls};
 
 /// The timeout for connecting, and for calls that a node serves from its own state.
 const QUERY_TIMEOUT: Duration = Duration::from_secs(3);
-/// The timeout for a membership change. It is longer than the node's own, whose error says more.
+/// The timeout for a membership change. It exceeds the server's timeout, so that the user sees the server's
+/// more specific error.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// The reason why a call failed.
@@ -161,7 +162,8 @@ fn is_denial(status: &Status) -> bool {
 
 fn describe(status: &Status) -> String {
     match std::error::Error::source(status) {
-        // A source means that the transport has failed, and that the server has not sent this status.
+        // A status with a source error comes from the local transport and not from the server, so suggest the
+        // usual causes.
         Some(cause) => format!("{}; is this a client port, and does it need --cacert?", chain(cause)),
         None => status.message().to_owned(),
     }

@@ -7,14 +7,15 @@ use clap::{Arg, ArgMatches, Command, Error, value_parser};
 
 use super::{BadTls, File, Identity, Settings, Tls};
 
-/// `--cacert`, `--cert` and `--cert-key`. Parsing them reads the files, so a wrong file is a wrong argument.
+/// The TLS flags of a client command: `--cacert`, `--cert` and `--cert-key`. The files are loaded during
+/// argument parsing, so an invalid file is reported as a usage error.
 ///
-/// The last is also called `--key`, unless the command has such a flag before these.
+/// `--key` is an alias for `--cert-key`, unless the command already defines `--key`.
 #[derive(Clone, Debug)]
 pub struct ClientFlags(Option<Tls>);
 
 impl ClientFlags {
-    /// `None` if the flags do not ask for TLS.
+    /// The loaded TLS configuration, or `None` if `--cacert` was not given.
     pub fn tls(&self) -> Option<&Tls> {
         self.0.as_ref()
     }

@@ -31,9 +31,10 @@ impl Route {
         Some(Route { uri: detour(detours, url).unwrap_or(own), host })
     }
 
-    /// Opens a connection. `tune` sets its options.
+    /// Opens a gRPC connection, after applying `tune` to the endpoint.
     ///
-    /// If this function were generic, each server that calls it would compile its own HTTP/2 client.
+    /// This takes a function pointer and boxes its future to save build time. A generic version would compile
+    /// the HTTP/2 client again in each server.
     pub(crate) fn connect(
         &self,
         tls: Option<&Tls>,
@@ -64,7 +65,8 @@ async fn connect(endpoint: Endpoint, host: String, tls: Option<Tls>) -> Result<C
         return Ok(endpoint.connect().await?);
     };
     let connector = tower::service_fn(move |uri: Uri| {
-        let (host, tls) = (host.clone(), tls.clone());
+        let host = host.clone();
+        let tls = tls.clone();
         async move { handshake(&uri, &host, &tls).await.map(TokioIo::new) }
     });
     Ok(endpoint.connect_with_connector(connector).await?)

@@ -48,7 +48,8 @@ impl Contents {
 }
 
 fn read(file: &File) -> Result<Content, BadTls> {
-    // A pipe could block the node, and could not be read a second time.
+    // Accept only regular files. Reading a pipe could block the node, and TLS files are reread for every
+    // connection.
     let metadata = fs::metadata(&file.path).map_err(|why| file.error(why))?;
     if !metadata.is_file() {
         return Err(file.error("not a regular file"));

@@ -73,7 +73,8 @@ pub(crate) fn start(
                 () = sender.closed() => return,
             };
             while handshakes.try_join_next().is_some() {}
-            let (port, sender) = (Arc::clone(&port), sender.clone());
+            let port = Arc::clone(&port);
+            let sender = sender.clone();
             handshakes.spawn(async move {
                 let (stream, silent_too_long) = accepted.stream_and_deadline();
                 let is_admitted = tokio::select! {
@@ -108,7 +109,7 @@ async fn grant_turns(mut requests: mpsc::UnboundedReceiver<oneshot::Sender<()>>)
 }
 
 impl Port {
-    /// Adds TLS to the stream. Returns whether the caller is admitted.
+    /// Performs the server side of the TLS handshake on `stream`. Returns true if it succeeded.
     async fn admit(&self, stream: &mut Stream<TcpStream>, caller: SocketAddr) -> bool {
         let why = match self.handshake(&mut stream.socket).await {
             Ok(session) => {
@@ -151,7 +152,7 @@ impl Port {
     /// Waits until this handshake may compute its next step.
     async fn turn(&self) {
         let (request, granted) = oneshot::channel();
-        // Both fail only while the runtime shuts down.
+        // Ignore channel errors, which occur only while the runtime is shutting down.
         let _ = self.turns.send(request);
         let _ = granted.await;
     }
@@ -193,7 +194,8 @@ mod tests {
 
     #[test]
     fn rejections_are_logged_at_a_bounded_rate() {
-        let (mut refusals, now) = (Refusals::default(), Instant::now());
+        let mut refusals = Refusals::default();
+        let now = Instant::now();
         let host = |number| IpAddr::from([10, 0, 0, number]);
         assert_eq!(refusals.record(now, host(0), "expired"), Some(0));
         assert_eq!(refusals.record(now, host(0), "expired"), None);

@@ -1,15 +1,14 @@
 //! TLS with client certificates, for every port of every server.
 //!
-//! A server translates its flags into [`Settings`], and loads them as a [`Tls`]. TLS is then a property of
-//! the byte
-//! [`Stream`]: a listener hands out a connection only after its handshake ([`Accept::with_tls`](crate::Accept::with_tls)),
-//! so application protocols never see a rejected client.
+//! A server translates its flags into [`Settings`], and loads them as a [`Tls`]. Encryption then happens
+//! inside the byte [`Stream`]. A [listener](crate::Accept::with_tls) returns a connection only after its
+//! handshake, so application protocols never see a rejected client.
 //!
-//! The files are reread for each new connection. Changed files take effect only if they are valid as a set.
-//! Until then the previous files stay in use, so a certificate and its key can be replaced one at a time.
-//! Sessions are never resumed, so certificates are verified on every connection.
+//! The certificate files are reread for each new connection. Changed files take effect only if they are valid
+//! as a set. Until then the previous files stay in use, so a certificate and its key can be replaced one at a
+//! time. Sessions are never resumed, so certificates are verified on every connection.
 //!
-//! Only `engine` uses `rustls`. Without the `tls` feature, it is replaced by a module that always fails to
+//! Only `engine` uses `rustls`. Without the `tls` feature, it is replaced by a stub that always fails to
 //! load.
 //!
 //! Users and permissions are out of scope, because each server has its own.
@@ -39,7 +38,7 @@ pub use stream::Stream;
 use engine::Context;
 use files::Contents;
 
-/// Certificates and rules for connections in both directions. Clones share them.
+/// A loaded TLS configuration for incoming and outgoing connections. Clones share the same state.
 #[derive(Clone)]
 pub struct Tls(Arc<Inner>);
 
@@ -71,7 +70,8 @@ impl Tls {
         self.0.settings.callers != Callers::Certified
     }
 
-    /// True if this port accepts certificates from a CA that the other port trusts, whatever names they have.
+    /// True if a client certificate for the port `other` could also be used on this port: the two ports share
+    /// a CA, and this port doesn't restrict certificate names.
     pub(crate) fn accepts_callers_of(&self, other: &Tls) -> bool {
         let Settings { common_names, host_names, .. } = &self.0.settings;
         let accepts_any_name = common_names.is_empty() && host_names.is_empty();
@@ -87,7 +87,8 @@ impl Tls {
         Ok(Stream::new(socket, Some(self.context().connect(host, Protocols::Other)?)))
     }
 
-    /// Logs a warning if nodes with these same settings would not accept this node at these addresses.
+    /// Warns if peers with the same TLS settings would reject this node's certificate, for example because it
+    /// doesn't cover a host in `peer_urls`.
     pub(crate) fn warn_if_peers_refuse(&self, peer_urls: &[String]) {
         for url in peer_urls {
             // Skip port 0, which a standalone node uses.
@@ -106,7 +107,8 @@ impl Tls {
         let (near, far) = UnixStream::pair()?;
         let mut ends =
             [(context.connect(host, Protocols::Other)?, near), (context.accept(Protocols::Other)?, far)];
-        // No version of TLS needs more than two round trips.
+        // Drive both ends alternately. Three rounds suffice, because a TLS handshake takes at most two round
+        // trips.
         for _ in 0..3 {
             for (session, socket) in &mut ends {
                 socket.set_nonblocking(true)?;

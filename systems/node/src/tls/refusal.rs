@@ -33,10 +33,12 @@ impl Route {
     async fn refusal_of(&self, tls: &Tls) -> Option<String> {
         let mut stream = match handshake(&self.uri, &self.host, tls).await {
             Ok(stream) => stream,
-            // Any other error can come from a proxy whose node is down.
+            // Only `InvalidData` means a TLS rejection. Other errors may just come from a proxy in front of a
+            // node that is down.
             Err(error) => return (error.kind() == ErrorKind::InvalidData).then(|| error.to_string()),
         };
-        // The peer port sends its HTTP/2 settings to every client that it accepts.
+        // Read one byte to see whether the peer accepted our certificate. If it did, it sends its HTTP/2
+        // settings unprompted.
         match stream.read_u8().await {
             Ok(_) => None,
             Err(error) if error.kind() == ErrorKind::InvalidData => Some(error.to_string()),

@@ -1,4 +1,4 @@
-//! What the flags of a server say about TLS, in terms that all servers share.
+//! The TLS settings that each server builds from its own command-line flags.
 
 use std::fmt;
 use std::path::{Path, PathBuf};
@@ -9,38 +9,38 @@ use std::path::{Path, PathBuf};
 pub struct BadTls(String);
 
 impl BadTls {
-    /// An error with this message, which names the flag.
+    /// Creates an error. The message should name the offending flag.
     pub fn new(message: impl Into<String>) -> BadTls {
         BadTls(message.into())
     }
 }
 
-/// The files and rules of TLS at one kind of port.
+/// The TLS settings for one kind of port, such as the client port or the peer port.
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct Settings {
-    /// What this side shows. Only a client can do without.
+    /// The certificate and key to present. Required for a server, and optional for a client.
     pub identity: Option<Identity>,
-    /// What this side shows instead when it is the caller.
+    /// A separate certificate and key for outgoing connections. Defaults to `identity`.
     pub caller_identity: Option<Identity>,
-    /// Files or folders with the certificates of the authorities that are trusted.
+    /// Files or directories that contain the trusted CA certificates.
     pub authorities: Vec<File>,
-    /// A file with lists of revoked certificates.
+    /// A file of certificate revocation lists (CRLs).
     pub revoked: Option<File>,
-    /// Who may connect.
+    /// Whether clients must present a certificate.
     pub callers: Callers,
-    /// If there are any, a caller's certificate must have one of these common names. `*.` stands for one
-    /// label.
+    /// The allowed common names of client certificates, or empty to allow all. A leading `*.` matches exactly
+    /// one DNS label.
     pub common_names: Vec<String>,
-    /// If there are any, a caller's certificate must be valid for one of these hosts.
+    /// If not empty, a client's certificate must be valid for one of these hosts.
     pub host_names: Vec<String>,
     /// The versions that are not offered.
     pub disabled_versions: Vec<Version>,
-    /// If there are any, only these cipher suites are offered in TLS 1.2. The names are those of IANA.
+    /// The IANA names of the allowed TLS 1.2 cipher suites, or empty to allow all.
     pub cipher_suites: Vec<String>,
 }
 
-/// Who may connect to a port.
+/// A port's policy on client certificates.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 #[non_exhaustive]
 pub enum Callers {
@@ -70,7 +70,7 @@ impl Version {
     pub const ALL: &[Version] = &[Version::Tls12, Version::Tls13];
 }
 
-/// A path, and the flag that gave it.
+/// The path of a TLS file, with the flag that specified it, for error messages.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct File {
     flag: &'static str,
@@ -78,12 +78,12 @@ pub struct File {
 }
 
 impl File {
-    /// The value of a flag, if it was given. `flag` is its name without dashes.
+    /// Wraps a flag's path, or returns `None` if the flag was not given. `flag` omits the leading `--`.
     pub fn of(flag: &'static str, path: Option<&Path>) -> Option<File> {
         path.map(|path| File { flag, path: path.to_owned() })
     }
 
-    /// An entry of this folder.
+    /// Returns the `File` for a `path` inside this directory, attributed to the same flag.
     pub(super) fn entry(&self, path: PathBuf) -> File {
         File { flag: self.flag, path }
     }
@@ -99,7 +99,7 @@ impl fmt::Display for File {
     }
 }
 
-/// A certificate, followed by its intermediates, and its private key.
+/// The paths of a certificate chain and its private key.
 #[derive(Clone, Debug)]
 pub struct Identity {
     pub(super) certificate: File,
@@ -107,7 +107,8 @@ pub struct Identity {
 }
 
 impl Identity {
-    /// The values of two flags, each with the flag's name. `None` if neither was given.
+    /// Combines a certificate flag and a key flag, each passed as `(flag name, path)`. Returns `None` if
+    /// neither was given.
     ///
     /// # Errors
     /// Only one of them was given.

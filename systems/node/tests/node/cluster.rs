@@ -304,7 +304,8 @@ async fn full_queue_rejects_calls_immediately() {
     config.queue = 2;
     let peers = TcpListener::bind(cluster.addresses[&NodeId(1)]).unwrap();
     let handle = node::start(config, Listeners { peers, admin: None }, Journal::default()).await.unwrap();
-    // All of these are queued before the event loop, on the same thread, gets a turn.
+    // The event loop runs on this thread, so it can't drain the queue until all ten calls have been made.
+    // Only two fit.
     let calls = (0..10).map(|_| handle.stale(()));
     let outcomes = futures_util::future::join_all(calls).await;
     let refused =
@@ -346,14 +347,14 @@ async fn second_leader_in_one_term_halts_the_node_with_code_3() {
     cluster.start(NodeId(1), "test", None).await;
     let to = (NodeId(1), cluster.addresses[&NodeId(1)]);
     let handle = cluster.nodes[&NodeId(1)].clone();
-    // Two leaders in one term: impossible in a correct cluster. Both repeat their heartbeats, so that the
-    // node starts no election.
+    // Pose as two leaders of the same term, which a correct cluster never has. Keep sending heartbeats, so
+    // that the node doesn't start an election.
     let (one, other) = (heartbeat(NodeId(2), NodeId(1)), heartbeat(NodeId(3), NodeId(1)));
     let links = [link_as(NodeId(2), to, vec![one]).await, link_as(NodeId(3), to, vec![other]).await];
     let repeat = async {
         loop {
             for (link, from) in links.iter().zip([NodeId(2), NodeId(3)]) {
-                // The link ends when the node does.
+                // Ignore send errors, because the link closes when the node halts.
                 let _ = link.send(frame(from, NodeId(1), vec![heartbeat(from, NodeId(1))])).await;
             }
             tokio::time::sleep(Duration::from_millis(20)).await;

@@ -1,4 +1,4 @@
-//! The lag of a group is the number of its events that are not finished.
+//! Tests for a consumer group's lag: the number of events that it has yet to finish processing.
 
 use events::group::{Backlog, BacklogMeter};
 
@@ -45,7 +45,8 @@ fn lag_counts_only_the_unfinished_events_of_the_group() {
         leader.node.store_files();
         assert_eq!(leader.backlog(&mut meter).lag, 5, "{source:?}");
 
-        // Events in flight count, and an ack counts before it is in a checkpoint.
+        // Delivered but unacked events still count as lag. An ack lowers the lag immediately, before any
+        // checkpoint.
         let consumer = leader.connect(10);
         let got = leader.receive(consumer);
         leader.answer(consumer, &got[1..3], &Action::Finish);
@@ -150,7 +151,8 @@ fn gaps_in_positions_and_skipped_deletions_are_not_lag() {
 
 #[test]
 fn erased_events_are_neither_delivered_nor_replayed() {
-    // Each source, and its lag before the group has read anything. An index also counts the unread stub.
+    // Each source with its expected lag after the scavenge. Index-based sources report one more, because the
+    // index still counts the erased event `b`.
     let sources = [
         (definition("job-1", |_| {}), 1),
         (filtered(Field::Type, "job"), 1),

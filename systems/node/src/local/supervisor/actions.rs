@@ -75,7 +75,7 @@ impl Supervisor<'_> {
         }))
     }
 
-    /// Starts a node that was added, or waits for a removed node to exit.
+    /// Completes an accepted membership change: starts the added node, or marks the removed node as leaving.
     pub(in crate::local) fn finish(&mut self, change: Changed) -> Result<(), ActionError> {
         match change {
             Changed::Added => {
@@ -86,7 +86,7 @@ impl Supervisor<'_> {
             Changed::Removed(node) => {
                 for slot in self.slots.iter_mut().filter(|slot| *slot.node() == node) {
                     slot.member.is_leaving = true;
-                    // The cluster no longer counts on a paused node, and that node would never exit.
+                    // Kill a removed node that is paused, because it can't exit on its own.
                     if slot.state == State::Paused {
                         slot.set_state(State::Down);
                     }
@@ -123,7 +123,8 @@ impl Supervisor<'_> {
         }
     }
 
-    /// A node through which `subject` can be added or removed. A node that is ready is preferred.
+    /// Chooses the node to send the request that adds or removes `subject` to. Prefers the leader, and then
+    /// any ready node.
     fn contact(&self, subject: &Node) -> Result<&Node, ActionError> {
         let others = self.slots.iter().filter(|slot| slot.node() != subject && !slot.member.is_leaving);
         let responding = others.filter_map(|slot| Some((slot, slot.observation.as_ref()?)));

@@ -58,7 +58,8 @@ impl Supervisor<'_> {
             self.layout.members().iter().map(|member| member.node.client_address()).collect();
         let running = self.running();
         let primary = self.primary().map(|index| self.slots[index].node().client_address());
-        // In a new cluster, the primary isn't known yet, but it is usually the first node.
+        // Prefer a running node that isn't the primary, so that the examples survive `kill`. Ties go to the
+        // last node, because a new cluster's primary is usually the first.
         let safest = all.iter().max_by_key(|address| (running.contains(address), Some(**address) != primary));
         let addresses: Vec<String> = all.iter().map(ToString::to_string).collect();
         let extra = self.layout.members().iter().filter_map(|member| member.node.extra_address());

@@ -31,13 +31,13 @@ pub(super) struct Supervisor<'a> {
     layout: Layout,
     /// Incremented whenever a process starts, stops or pauses. Responses to earlier polls are ignored.
     epoch: u64,
-    /// The last announcements of the leader and of the primary.
+    /// The last logged messages about the leader and the primary, kept to avoid repeating them.
     announced: [Option<String>; 2],
     /// The last note about the whole cluster that was logged.
     note: String,
     /// Changes that the user hasn't seen yet.
     events: Vec<String>,
-    /// True until the cluster is ready for the first time, or the user interferes.
+    /// True until the cluster first becomes ready, or the user runs an action on a node.
     is_starting: bool,
 }
 
@@ -99,7 +99,8 @@ impl<'a> Supervisor<'a> {
         }
     }
 
-    /// Notices the nodes that have exited. During startup, that is an error.
+    /// Marks nodes whose processes have exited as down, and forgets removed nodes. Fails if a node exits with
+    /// an error during startup.
     pub(super) fn reap(&mut self) -> Result<(), ClusterError> {
         for index in 0..self.slots.len() {
             let slot = &mut self.slots[index];
@@ -136,7 +137,8 @@ impl<'a> Supervisor<'a> {
             let mut is_running = false;
             for process in self.slots.iter_mut().filter_map(|slot| slot.process.as_mut()) {
                 is_running |= process.exit().is_none();
-                // The signal is repeated, because the cache waits for a handover after the first one.
+                // Send SIGTERM on every iteration. After only one, `cache-server` would wait to hand over its
+                // shards. SIGCONT wakes paused nodes.
                 process.signal(Signal::SIGTERM);
                 process.signal(Signal::SIGCONT);
             }

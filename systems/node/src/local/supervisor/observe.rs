@@ -33,14 +33,14 @@ impl Supervisor<'_> {
     pub(in crate::local) fn record(&mut self, poll: Poll) {
         let Some(slot) = self.slots.iter_mut().find(|slot| *slot.node() == poll.node) else { return };
         slot.is_polling = false;
-        // A node that was killed from outside is about to be reported by `reap`.
+        // Ignore the poll if it is stale, or if the process has exited, which `reap` reports instead.
         let has_exited = slot.process.as_mut().is_none_or(|process| process.exit().is_some());
         if poll.epoch != self.epoch || has_exited {
             return;
         }
         slot.is_current = poll.observation.is_some();
         let change = slot.observe(poll.observation);
-        // The states that nodes pass through while they first meet each other are only noise.
+        // Don't log role changes during startup, when they are only noise.
         if let (Some(change), false) = (change, self.is_starting) {
             self.events.push(format!("{} {change}", slot.name()));
         }
@@ -72,7 +72,8 @@ impl Supervisor<'_> {
     pub(in crate::local) fn announce_ready(&mut self) {
         let observation = self.leader().and_then(|index| self.slots[index].observation.as_ref());
         let note = observation.map(|observation| observation.note.clone()).unwrap_or_default();
-        // At startup, a note would be about an earlier run.
+        // Log the leader's note about the cluster if it changed. Skip this at startup, when the note
+        // describes a previous run.
         if note != self.note && !note.is_empty() && !self.is_starting {
             self.events.push(note.clone());
         }

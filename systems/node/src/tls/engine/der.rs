@@ -1,6 +1,6 @@
-//! Splits DER, in which each value is a tag, a length and that many bytes.
+//! A minimal parser for ASN.1 DER, the tag-length-value encoding of certificates.
 
-/// A value in DER, and what follows it.
+/// One parsed DER value: its content without the tag and length, and the remaining input.
 pub(super) struct Element<'a> {
     pub(super) content: &'a [u8],
     pub(super) rest: &'a [u8],
@@ -19,13 +19,14 @@ impl<'a> Element<'a> {
         Some(Element { content, rest })
     }
 
-    /// The bytes of a bit string, which begins with its number of unused bits.
+    /// Parses a DER `BIT STRING`, and returns its content without the leading byte that counts the unused
+    /// bits.
     pub(super) fn bits(der: &'a [u8]) -> Option<&'a [u8]> {
         Element::first(der)?.content.get(1..)
     }
 }
 
-/// The contents of consecutive values.
+/// Iterates over consecutive DER values, and yields the content of each.
 pub(super) fn values(bytes: &[u8]) -> impl Iterator<Item = &[u8]> {
     std::iter::successors(Element::first(bytes), |element| Element::first(element.rest))
         .map(|element| element.content)

@@ -30,7 +30,8 @@ fn defect(error: &CertificateError) -> String {
         E::Expired | E::ExpiredContext { .. } => "has expired",
         E::NotValidYet | E::NotValidYetContext { .. } => "is not valid yet",
         E::Revoked => "has been revoked",
-        // A signature error can mean that an untrusted CA has the same name as a trusted CA.
+        // Report signature errors as an untrusted CA too. They occur when the issuer has the same name as a
+        // trusted CA, but a different key.
         E::UnknownIssuer | E::BadSignature | E::UnsupportedSignatureAlgorithmForPublicKeyContext { .. } => {
             "is not signed by a trusted CA"
         }

@@ -33,9 +33,9 @@ const HTTP1: &[u8] = b"http/1.1";
 
 /// The server and client configurations for new connections.
 pub(super) struct Context {
-    /// `None` without a certificate.
+    /// The configuration for incoming connections, or `None` if no certificate is configured.
     server: Option<ServerConfig>,
-    /// `None` without a trusted CA.
+    /// The configuration for outgoing connections, or `None` if no CA is trusted.
     client: Option<ClientConfig>,
     authorities: Arc<RootCertStore>,
 }
@@ -85,8 +85,8 @@ impl Context {
         Ok(Context { server, client, authorities })
     }
 
-    /// True if both contexts trust the same CA. This compares keys, because a renewed CA has a different
-    /// certificate.
+    /// True if both contexts have a trusted CA in common. This compares keys, because a renewed CA has a
+    /// different certificate.
     pub(super) fn shares_ca_with(&self, other: &Context) -> bool {
         self.authorities.roots.iter().any(|own| {
             let key = &own.subject_public_key_info;
@@ -94,14 +94,14 @@ impl Context {
         })
     }
 
-    /// The server's side of a new connection.
+    /// Creates the TLS session for an incoming connection.
     pub(super) fn accept(&self, protocols: Protocols) -> io::Result<Box<Session>> {
         let mut config = self.server.clone().ok_or_else(|| io::Error::other("there is no certificate"))?;
         config.alpn_protocols = names_of(protocols);
         Ok(Session::new(ServerConnection::new(Arc::new(config)).map_err(io::Error::other)?.into()))
     }
 
-    /// The client's side of a new connection.
+    /// Creates the TLS session for an outgoing connection to `host`.
     pub(super) fn connect(&self, host: &str, protocols: Protocols) -> io::Result<Box<Session>> {
         let mut config = self.client.clone().ok_or_else(|| io::Error::other("no CA is trusted"))?;
         config.alpn_protocols = names_of(protocols);
@@ -135,8 +135,8 @@ fn provider(cipher_suites: &[String]) -> Result<CryptoProvider, BadTls> {
         let name = name(suite);
         cipher_suites.iter().any(|given| name == *given || name == format!("{given}_SHA256"))
     };
-    // One match is enough, because lists written for other servers may include weak suites that `rustls`
-    // omits.
+    // Ignore unknown suite names as long as one is supported, because lists written for other servers may
+    // include weak suites that `rustls` omits.
     if !provider.cipher_suites.iter().any(is_named) {
         let known: Vec<String> = provider.cipher_suites.iter().map(name).collect();
         return Err(BadTls::new(format!(

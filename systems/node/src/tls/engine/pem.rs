@@ -23,7 +23,8 @@ pub(super) fn identity(
         }
         why => certificate.file.error(format_args!("invalid certificate: {why}")),
     })?;
-    // Verification cannot succeed without the issuer, but it checks the validity dates first.
+    // Detect an expired certificate by verifying it without any CA. That always fails, but `webpki` checks
+    // the dates first, so the error shows whether it has expired.
     let checked = leaf.verify_for_usage(&[], &[], &[], UnixTime::now(), KeyUsage::server_auth(), None, None);
     if matches!(checked, Err(webpki::Error::CertExpired { .. } | webpki::Error::InvalidCertValidity)) {
         return Err(certificate.file.error("the certificate has expired"));
@@ -39,7 +40,8 @@ pub(super) fn identity(
 }
 
 fn private_key(key: &Content) -> Result<PrivateKeyDer<'static>, BadTls> {
-    // PKCS #8 marks an encrypted key in its first line, and older formats do so in a header.
+    // Detect an encrypted key, to give a helpful error. PKCS #8 marks it in the `BEGIN` line, and older
+    // formats in a `Proc-Type` header.
     let text = String::from_utf8_lossy(&key.bytes);
     if text.contains("BEGIN ENCRYPTED") || text.contains("4,ENCRYPTED") {
         return Err(key.file.error("the key is encrypted; decrypt it with `openssl pkey -in OLD -out NEW`"));
@@ -83,7 +85,7 @@ fn invalid(content: &Content, expected: &str, why: &pem::Error) -> BadTls {
         pem::Error::NoItemsFound => content.file.error(format_args!(
             "contains no {expected} in PEM format; convert DER and PKCS #12 with openssl, and save UTF-16 as UTF-8"
         )),
-        // The library's message could quote a part of a key.
+        // Omit the parser's own message, because it could leak part of a private key.
         _ => content.file.error(format_args!("the {expected} is truncated, or is not valid PEM")),
     }
 }

@@ -1,9 +1,11 @@
-//! Checks revocation lists by the key of their authority.
+//! Checks certificates against certificate revocation lists (CRLs).
 //!
-//! The library takes the first list with the name of a certificate's issuer, and fails if another key has
-//! signed it. But an authority may get a new key under its old name, and a file may have several lists of one
-//! authority. So the lists are applied here. A certificate that a list names is refused, unless the list is
-//! provably that of another key: one whose signer is not known may be damaged, and still counts.
+//! The built-in check in `rustls` uses only the first CRL with the issuer's name, and fails if a different
+//! key signed it. That breaks when a CA rotates its key but keeps its name, or has several CRLs.
+//!
+//! This module checks every CRL instead. A listed certificate is rejected, unless the CRL was signed by a
+//! known key other than its issuer's. A CRL whose signature matches no known key still applies, so that a
+//! corrupt signature can't undo a revocation.
 
 use std::sync::Arc;
 
@@ -22,7 +24,7 @@ use super::pem;
 use crate::tls::BadTls;
 use crate::tls::files::Content;
 
-/// A verifier of certificates that also refuses revoked ones.
+/// Wraps a certificate verifier, and also rejects certificates that appear in a revocation list.
 #[derive(Debug)]
 pub(super) struct WithLists<V: ?Sized> {
     verifier: Arc<V>,
@@ -43,7 +45,7 @@ impl List {
         self.content.issuer() == certificate.issuer() && is_listed
     }
 
-    /// `key` is the content of a `SubjectPublicKeyInfo`.
+    /// True if `key` signed this revocation list. `key` is the content of a DER `SubjectPublicKeyInfo`.
     fn is_signed_by(&self, key: &[u8], algorithms: WebPkiSupportedAlgorithms) -> bool {
         let parts = || {
             let list = Element::first(&self.der)?.content;
@@ -78,7 +80,8 @@ impl<V: ?Sized> WithLists<V> {
         Ok(Arc::new(WithLists { verifier, lists, authorities, algorithms }))
     }
 
-    /// Checks a certificate that is valid otherwise.
+    /// Fails if the leaf or an intermediate certificate is revoked. Call this after the chain has been
+    /// verified.
     fn check(
         &self,
         leaf: &CertificateDer<'_>,
@@ -89,12 +92,14 @@ impl<V: ?Sized> WithLists<V> {
         if self.lists.is_empty() {
             return Ok(());
         }
-        let (algorithms, roots) = (self.algorithms.all, &self.authorities.roots);
+        let algorithms = self.algorithms.all;
+        let roots = &self.authorities.roots;
         let leaf = EndEntityCert::try_from(leaf).map_err(refusal)?;
         let path = leaf.verify_for_usage(algorithms, roots, intermediates, now, usage, None, None);
         let path = path.map_err(refusal)?;
 
-        // Each certificate is signed by the key of the next one, and the last by that of the root.
+        // Find each certificate's issuer key: the key of the next certificate in the chain, or the root CA's
+        // key for the last.
         let chain: Vec<&Cert<'_>> = std::iter::once(&*leaf).chain(path.intermediate_certificates()).collect();
         let infos: Vec<_> = chain[1..].iter().map(|issuer| issuer.subject_public_key_info()).collect();
         let issuer_keys: Vec<&[u8]> = infos
@@ -121,7 +126,8 @@ fn refusal(why: webpki::Error) -> Error {
     CertificateError::Other(OtherError(Arc::new(why))).into()
 }
 
-/// The methods that both kinds of verifier have, and that lists do not change.
+/// Implements the signature methods that client and server verifiers share, by delegating to the wrapped
+/// verifier.
 macro_rules! delegate_signatures {
     () => {
         fn verify_tls12_signature(

@@ -18,7 +18,7 @@ const MAX_BUFFER: usize = 64 << 10;
 #[derive(Debug)]
 pub(crate) struct Session {
     connection: Connection,
-    /// Bytes from the socket. By itself, `rustls` would make a system call for every 4 KiB.
+    /// A read buffer for encrypted bytes. Without it, `rustls` would make a system call for every 4 KiB.
     buffer: Vec<u8>,
     /// The part of `buffer` that `rustls` has not taken yet.
     unread: Range<usize>,
@@ -93,8 +93,8 @@ impl Session {
                 Err(error) => return Err(error),
             }
 
-            // Read more from the socket. After a short read it is drained, so another read would waste a
-            // system call.
+            // Read more from the socket, unless there is data to return and the last read was short. The
+            // socket is then empty, so the system call would be wasted.
             if self.unread.is_empty() {
                 let has_bytes = into.filled().len() > before;
                 if has_bytes && is_drained {
@@ -180,7 +180,8 @@ impl Session {
             taken => self.unread.start += taken,
         }
         let Err(error) = self.connection.process_new_packets() else { return Ok(()) };
-        // Best effort: an alert tells the other side the reason.
+        // Try to send the TLS alert that `rustls` has queued, so that the peer learns why the connection
+        // failed.
         let _ = self.flush(socket);
         Err(io::Error::new(ErrorKind::InvalidData, explain(&error)))
     }
