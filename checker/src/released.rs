@@ -24,8 +24,9 @@ impl Diagnosis {
     }
 }
 
-/// Recovers the label of an anomaly of transactions for callers that have only a witness. The sentence starts
-/// with the label, so no key or value can affect the result.
+/// Extracts the anomaly label, such as `G1c`, from a witness of the transaction checker. Returns `None` for
+/// other witnesses. The label precedes the first `: ` of the sentence, so keys and values can't be mistaken
+/// for it.
 pub(crate) fn isolation_anomaly(witness: &Witness) -> Option<IsolationAnomaly> {
     if witness.by.engine != By::TRANSACTIONS {
         return None;

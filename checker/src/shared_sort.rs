@@ -34,7 +34,7 @@ fn permute(mut sources: Vec<usize>, swap: &mut dyn FnMut(usize, usize)) {
     for start in 0..sources.len() {
         let mut position = start;
         loop {
-            // A position that is its own source is finished, so no cycle is followed twice.
+            // Mark the position as finished by making it its own source, so that no cycle is followed twice.
             let source = std::mem::replace(&mut sources[position], position);
             if source == start {
                 break;

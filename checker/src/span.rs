@@ -22,12 +22,14 @@ use rustc_hash::FxHashMap;
 use crate::interface::Interval;
 use crate::testing::Mutant;
 
-/// An op as known at a cut. The type is kept small, because a history can have ten million ops.
+/// An op's interval within a history prefix, whose last line is called the cut. The type is kept small,
+/// because a history can have ten million ops.
 #[derive(Debug)]
 pub struct Span<'a, O: Operation> {
     /// The full record of the op, including any outcome after the cut.
     pub attempt: &'a Attempt<O, O::Ret>,
-    /// The line that acknowledges it. Line 0 is an invocation, so no op ends there.
+    /// The line of the op's `ok` completion, or `None` if the op is open. Never zero, because the invocation
+    /// comes first.
     to: Option<NonZeroU64>,
 }
 
@@ -73,7 +75,7 @@ impl<'a, O: Operation> Span<'a, O> {
         self.to.and(self.attempt.ret())
     }
 
-    /// True if the op is open at the cut.
+    /// True if the op has no `ok` completion within the history prefix.
     pub fn is_open(&self) -> bool {
         self.to.is_none()
     }
@@ -103,7 +105,7 @@ pub(crate) fn by_key<O: Operation>(history: &History<O, O::Ret>) -> Vec<OfKey<'_
     places.into_iter().map(|(key, place)| (key, std::mem::take(&mut attempts[place]))).collect()
 }
 
-/// The ops of one key that a search has to explain, up to and including the line `cut`.
+/// Returns the spans of one key's ops in the history prefix that ends at line `cut`, without failed ops.
 pub(crate) fn spans<'a, O: Operation>(
     attempts: &[&'a Attempt<O, O::Ret>],
     cut: u64,
@@ -122,7 +124,7 @@ pub(crate) fn all_spans<'a, O: Operation>(attempts: &[&'a Attempt<O, O::Ret>], c
     begun.map(|&attempt| span_at(attempt, cut)).collect()
 }
 
-/// Returns the op's span as known at `cut`, which must not precede its invocation.
+/// Returns the op's span in the history prefix that ends at line `cut`. The op must be invoked by that line.
 pub(crate) fn span_at<O: Operation>(attempt: &Attempt<O, O::Ret>, cut: u64) -> Span<'_, O> {
     let acknowledged = attempt.ret().and(attempt.completed).map(|at| at.index);
     Span::new(attempt, acknowledged.filter(|&index| index <= cut))

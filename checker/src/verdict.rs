@@ -104,7 +104,7 @@ pub struct Linearization {
 pub struct By {
     /// The name of the rule or engine.
     pub engine: Cow<'static, str>,
-    /// The reason, as the end of a sentence: "every value is written once".
+    /// Why the engine applies, as a clause that follows "since", such as "every value is written once".
     pub since: Cow<'static, str>,
 }
 
@@ -145,16 +145,16 @@ pub struct Witness {
     pub sentence: String,
     /// The key with the contradiction.
     pub key: Option<Key>,
-    /// Which rule or engine found it.
+    /// The rule or engine that found the contradiction.
     pub by: By,
     /// The last line of a non-linearizable prefix. This line has the invalid response, unless the budget ran
     /// out before that response was located. In that case, the sentence names no op.
     pub prefix_ends: u64,
     /// True if no shorter prefix is invalid. False if the budget ran out while searching for a shorter one.
     pub shortest: bool,
-    /// The ops that contradict each other by themselves ([`WitnessOp::needed`]) and those that the sentence
-    /// names, in the order of their invocations. If the budget ended before the contradiction was reduced to
-    /// few ops, none is marked as needed, and these are the last ops of the prefix.
+    /// The ops that contradict each other ([`WitnessOp::needed`]) and the ops that `sentence` mentions, in
+    /// invocation order. If the budget ran out before reduction, this holds the last ops of the prefix
+    /// instead, and none is marked as needed.
     pub ops: Vec<WitnessOp>,
     /// True if the needed ops are minimal: ignoring the result of any one of them removes the contradiction.
     /// False if the budget ran out during reduction.
@@ -243,10 +243,10 @@ pub struct WitnessOp {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Standing {
-    /// It took effect.
+    /// The op took effect.
     Acknowledged,
-    /// It may have taken effect.
+    /// The op may have taken effect.
     Open,
-    /// It did not take effect.
+    /// The op did not take effect.
     Failed,
 }

@@ -75,7 +75,7 @@ fn outcome_of(model: &str, ops: &str) -> String {
     }
 }
 
-/// Arguments and results that are too long to repeat.
+/// Abbreviations used in `CASES`, each with the JSON that replaces it.
 const NAMES: [(&str, &str); 8] = [
     ("PAY", r#"{"from":0,"to":1,"amount":5}"#),
     ("CHANGE", r#"{"put":"a","value":7}"#),
@@ -87,7 +87,7 @@ const NAMES: [(&str, &str); 8] = [
     ("NO_LOSS", r#"{"writes":0,"unknown":0,"window":100}"#),
 ];
 
-/// The model, the ops, the outcome, and a part of its reason.
+/// One test case per line: the model, the ops, the expected outcome, and a substring of the expected reason.
 const CASES: &str = r#"
 register   | write 1 -> 1 = true; write 2 -> null = "OK"; read -> 2 = 2; read -> 2 = null | valid |
 register   | write 1 -> null = 1; write 2 -> 2 = {"revision":7}; read -> 2 = {"node":"n1"} | valid |

@@ -30,7 +30,7 @@ use crate::verdict::Verdict;
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub struct Generate;
 
-/// An id.
+/// A generated ID, as an interned value.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct Id(pub u64);
 
@@ -115,8 +115,9 @@ fn linearizable() -> Linearizable<UniqueIds> {
 
 /// The checker for unique IDs.
 ///
-/// A complete history is checked by a rule. For online checking, the general search would copy the set of IDs
-/// for every state. This checker instead looks up each ID as it arrives, and stops at the first duplicate.
+/// `check` delegates to the wrapped linearizability checker. `watch` (online checking) avoids that checker's
+/// search, which would copy the set of IDs for every state. It looks up each ID as it arrives, and stops at
+/// the first duplicate.
 #[derive(Debug)]
 pub struct Once(Linearizable<UniqueIds>);
 
@@ -158,10 +159,10 @@ impl Checker<Generate, Id> for Once {
 static RULES: [Rule<UniqueIds>; 1] =
     [Rule { name: "once", assumes: "the order of ids does not matter", decide }];
 
-/// The rule's memory use per op, in bytes.
+/// The memory that `decide` reserves per op, in bytes.
 const BYTES: usize = 48;
 
-/// Finds the first duplicate ID, or returns an order if there is none.
+/// Finds the first duplicate ID. If all IDs are unique, returns a linearization.
 #[expect(clippy::trivially_copy_pass_by_ref, reason = "a rule is given a model, however small")]
 fn decide(_: &UniqueIds, spans: &[Span<'_, Generate>], meter: &Meter, _: Mutant) -> Result<Ruling, Stop> {
     meter.check(0)?;

@@ -9,8 +9,8 @@ use rustc_hash::FxHashMap;
 
 use crate::interface::Caveat;
 
-/// True if `write` should replace `earlier` as the writer of their value. A failed write never replaces
-/// another.
+/// True if `write` should be recorded as the source of its value, given the `earlier` write of the same
+/// value, if any. A failed write never replaces an earlier write.
 pub(super) fn replaces<O, R>(write: &Attempt<O, R>, earlier: Option<&Attempt<O, R>>) -> bool {
     earlier.is_none() || !write.failed()
 }

@@ -120,7 +120,7 @@ fn fate() -> impl Strategy<Value = Fate> {
 pub(crate) enum Values {
     /// Writes and compare-and-sets reuse three values.
     Few,
-    /// Each value once, without compare-and-set.
+    /// Every write uses a new value, and there are no compare-and-sets.
     Unique,
 }
 
@@ -229,8 +229,8 @@ fn is_shortest(history: &History<Op, Ret>, witness: &Witness) -> bool {
     !explainable(&ops, witness.prefix_ends) && explainable(&ops, witness.prefix_ends - 1)
 }
 
-/// Whether the sentence names at least two ops, provided that another op is known to have changed the
-/// register.
+/// True if the witness's sentence names enough ops: two if the witness has an acknowledged write before its
+/// last line, and one otherwise.
 fn names_enough(witness: &Witness) -> bool {
     let named = witness.ops.iter().filter(|op| op.named).count();
     let named_ops = witness.sentence.matches("process ").count();
@@ -240,8 +240,9 @@ fn names_enough(witness: &Witness) -> bool {
     named_ops >= named && named >= if witness.ops.iter().any(|op| other(&op)) { 2 } else { 1 }
 }
 
-/// Checks a short history, and retries if the process stalled. The search for evidence has time limits of 100
-/// ms and up, regardless of the budget. A short history reaches them only during a stall.
+/// Runs `check` on a short history, and retries up to three times if it takes 100 ms or more. That happens
+/// only if the machine stalls, which can trip the checker's fixed time limits for building a witness and make
+/// a test flaky.
 pub(crate) fn without_stall(check: impl Fn() -> Verdict) -> Verdict {
     for _ in 0..3 {
         let began = Instant::now();
@@ -275,7 +276,8 @@ fn frontier_agrees_with_brute_force() {
     agrees(Setup { engine: Choice::Frontier, ..Setup::default() }, 12_000);
 }
 
-/// Tests each reduction both disabled and as the only one enabled.
+/// Tests each of the frontier engine's state-space reductions twice: as the only one disabled, and as the
+/// only one enabled.
 #[test]
 fn frontier_agrees_with_brute_force_for_all_reductions() {
     let all = Reductions::default();
@@ -328,8 +330,8 @@ fn agrees(setup: Setup, cases_at_night: u32) {
     assert!(valid > cases / 4 && invalid > cases / 4, "{valid} valid and {invalid} invalid histories");
 }
 
-/// With unique writes, four ops and the writes of the values that they saw are always enough for a
-/// contradiction. The sentence must name them.
+/// With unique writes, the witness must name at most five ops. Together with the writes of the values that
+/// they read, those ops must be non-linearizable.
 #[test]
 fn named_ops_contradict_each_other_with_unique_writes() {
     let refuted = std::cell::Cell::new(0);

@@ -105,7 +105,7 @@ pub(crate) fn history(steps: &[Step]) -> History<Op, Ret> {
     history
 }
 
-/// The verdict, and the end of the shortest bad prefix.
+/// Returns the verdict as a word and, for an invalid history, the last line of the shortest invalid prefix.
 fn verdict_of(model: Kv, history: &History<Op, Ret>) -> (&'static str, Option<u64>) {
     let checker = Linearizable::new("kv", model);
     match without_stall(|| checker.check(history, &Budget::default())) {

@@ -23,7 +23,7 @@ pub(crate) enum Mutant {
     MemoIgnoresState,
     /// The memo of the plain search ignores which open ops took effect.
     MemoIgnoresOpenOps,
-    /// The frontier keeps the dominated configurations instead of the others.
+    /// The frontier engine prunes the dominating configurations instead of the dominated ones.
     DominanceInverted,
     /// The frontier doesn't track which indeterminate ops were used.
     ForgetsUsedOps,
@@ -33,27 +33,30 @@ pub(crate) enum Mutant {
     UsesOpsOneByOne,
     /// Mutating ops are linearized greedily, as if they were read-only.
     GreedyForAll,
-    /// An acknowledged op's bit isn't cleared before another op reuses it.
+    /// The frontier engine doesn't clear a completed op's slot in its bit set before another op reuses the
+    /// slot.
     KeepsBitSet,
     /// An op need not have taken effect when it is acknowledged.
     IgnoresAcknowledgements,
     /// Online checking doesn't wait for ops to complete.
     ChecksTooSoon,
-    /// Reduction removes ops instead of ignoring their results.
+    /// Witness reduction removes ops instead of only ignoring their results.
     ShrinkDropsOps,
-    /// Reducing to a suffix drops the ops that are in flight at its start.
+    /// Reducing a witness to a suffix of the history drops the ops that are in flight where the suffix
+    /// starts.
     ShrinkDropsOpsInFlight,
-    /// Reducing to a suffix assumes that it starts in the initial state.
+    /// Reducing a witness to a suffix of the history assumes that the suffix starts in the initial state.
     ShrinkStartsEmpty,
-    /// Forward zones may overlap by one line.
+    /// Two forward zones (intervals during which a value must be current) may overlap by one line.
     OverlapOffByOne,
-    /// A backward zone may lie inside a forward one.
+    /// A value may be written and read (its backward zone) entirely while another value must be current (a
+    /// forward zone).
     AllowsBackwardInForward,
     /// An indeterminate write is treated as completing immediately after its invocation.
     EndsOpenWrites,
     /// Two compare-and-sets may replace the same value.
     TakesValueTwice,
-    /// The order of ops within a block isn't checked against real time.
+    /// The order within a block (a write and the ops that depend on it) isn't checked against real time.
     TrustsBlockOrder,
     /// The prefix test for strings compares only their lengths.
     ComparesOnlyLengths,

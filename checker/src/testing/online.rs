@@ -46,7 +46,7 @@ fn watch_agrees_with_check() {
             prop_assert_eq!(verdict.word(), complete.word());
             checked.sort_unstable();
             if let Verdict::Invalid { witness } = verdict {
-                // The prefix is not linearizable, whatever follows.
+                // Brute force must confirm that the reported prefix is not linearizable.
                 let of_key = history.attempts.iter().filter(|attempt| attempt.key == witness.key);
                 prop_assert!(!explainable(&of_key.collect::<Vec<_>>(), witness.prefix_ends), "{:?}", witness);
                 prop_assert!(
@@ -74,7 +74,7 @@ fn checking_a_line_before_its_op_ended_is_detected() {
     assert!(outcome.is_err());
 }
 
-/// Uses ten concurrent clients that write unique values.
+/// Online checking must need no more memory for 2,000 rounds of ten concurrent writes than for 500 rounds.
 #[test]
 #[ignore = "night: takes long"]
 fn memory_does_not_grow_with_length() {
@@ -124,7 +124,7 @@ fn lines_waiting_for_an_endless_op_are_bounded() {
         2 => line(index, 1, "held", Kind::Ok(Ret::Written)),
         _ => line(index, 2, "free", Kind::Ok(Ret::Value(None))),
     });
-    // At index 2, process 1 has no open op yet.
+    // Start at index 3, because line 2 would complete a write that process 1 never invoked.
     let endless = endless.skip_while(|line| !matches!(line, Line::Client(seen) if seen.index == 3));
     let mut lines = std::iter::once(line(0, 0, "held", Kind::Invoke(Op::Read)))
         .chain(std::iter::once(line(1, 2, "free", Kind::Invoke(Op::Read))))
@@ -137,7 +137,7 @@ fn lines_waiting_for_an_endless_op_are_bounded() {
     assert!(checked > 199_990, "{checked} lines were checked or given up");
 }
 
-/// History readers reject such a line, but the online checker just ignores it.
+/// The online checker ignores a completion without an invocation, although the file reader rejects it.
 #[test]
 fn end_without_invocation_is_ignored() {
     let seen = Observation {

@@ -1,7 +1,7 @@
 //! Compares each precheck with the plain search, on random histories and from several initial states.
 //!
-//! A violation must list responses that have no order by themselves. That also shows that a precheck never
-//! objects to a valid history.
+//! The responses that a precheck reports must be non-linearizable even if all other results are ignored. It
+//! follows that a precheck never rejects a valid history.
 
 use std::cell::Cell;
 use std::fmt::Debug;
@@ -18,8 +18,8 @@ use crate::span::{Span, by_key, spans};
 use crate::testing::Mutant;
 use crate::testing::brute_force::{cases, runner};
 
-/// Asserts that every violation is a contradiction, and that the precheck finds at least half of all
-/// contradictions.
+/// Asserts that the plain search confirms every violation that the precheck reports, and that the precheck
+/// catches more than half of the invalid histories.
 pub(crate) fn assert_is_sound<M: Model<Op: Debug + Operation<Ret: Debug>>>(
     model: &M,
     precheck: &Precheck<M>,
@@ -50,7 +50,8 @@ pub(crate) fn assert_is_sound<M: Model<Op: Debug + Operation<Ret: Debug>>>(
     assert!(invalid.get() > 100 && found.get() > invalid.get() / 2, "found {found:?} of {invalid:?}");
 }
 
-/// True if the responses of a violation have no order, whatever the other ops did.
+/// True if the ops that `violation` lists are non-linearizable even when all other ops are made
+/// indeterminate.
 fn is_contradiction<M: Model>(
     model: &M,
     initial: &M::State,

@@ -123,7 +123,7 @@ fn play<S: Subject>(subject: &S, steps: Vec<Step<S::Op>>) -> Simulated<S::Op> {
     (lines.0.finish(), is_true)
 }
 
-/// Random histories of a subject.
+/// Generates random histories by running ops against `subject`. Some outcomes are corrupted.
 pub(crate) fn histories<S: Subject<Op: Debug + Operation<Ret: Debug>>>(
     subject: S,
     op: impl Strategy<Value = S::Op>,
@@ -131,7 +131,7 @@ pub(crate) fn histories<S: Subject<Op: Debug + Operation<Ret: Debug>>>(
     steps(op).prop_map(move |steps| play(&subject, steps).0)
 }
 
-/// Collects lines, and numbers them.
+/// A history builder: the lines so far, and the index of the next line.
 struct Lines<O: Operation>(Pairing<O, O::Ret>, u64);
 
 impl<O: Operation> Default for Lines<O> {
@@ -198,7 +198,8 @@ pub(crate) fn agrees_with_plain_search<M, S>(
     );
 }
 
-/// Checks the evidence that a rule or a precheck gives when there is no budget to reduce it.
+/// Checks the history with too small a budget to reduce the witness. Returns false if `own` reports a
+/// violation whose needed ops `plain` doesn't find invalid.
 fn unreduced_evidence_has_no_order<M: Model>(
     own: &Linearizable<M>,
     plain: &Linearizable<M>,
@@ -211,8 +212,8 @@ fn unreduced_evidence_has_no_order<M: Model>(
     plain.check(&reduced(history, &witness, &needed), &Budget::default()).word() == "invalid"
 }
 
-/// A history from lines such as `0 add 7`, `0 ! 7`, `1 transfer {…}`, `1 ! null = true`; `0 ?` for an unknown
-/// outcome, `0 x` for a failure.
+/// Parses a history whose lines each start with a process number. `0 add 7` invokes an op, `0 ! 7` completes
+/// it with a value, and `0 ! null = true` adds a result. `0 ?` records `info`, and `0 x` records `fail`.
 pub(crate) fn history<O: Operation>(text: &str) -> History<O, O::Ret> {
     let mut lines = Lines::default();
     let mut open = std::collections::BTreeMap::new();

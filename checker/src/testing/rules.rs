@@ -1,4 +1,5 @@
-//! Tests every rule against the plain search, and verifies that these tests catch planted bugs.
+//! Tests every rule (a fast decision procedure for a special case) against the plain search, and verifies
+//! that these tests catch planted bugs.
 //!
 //! The inputs are small generated histories, some with corrupted results and some cut short. A rule must
 //! reach the same verdict as the search, and its linearizations must be valid. A contradiction must hold in
@@ -157,7 +158,7 @@ struct Tally {
     contradictions: u64,
 }
 
-/// A rule, and the histories for it.
+/// A rule under test, with a constructor for its model and a seeded history generator.
 struct Trial<M: Model + 'static> {
     model: fn(&Of<M>) -> M,
     rule: Rule<M>,

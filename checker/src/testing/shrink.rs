@@ -25,12 +25,12 @@ type Content = Option<u64>;
 
 // --- broken histories -----------------------------------------------------------------------------
 
-/// The settings of a history.
+/// The settings for generating a register history.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Settings {
     pub ops: usize,
     pub clients: usize,
-    /// How many values there are; `None` if each is written once.
+    /// The number of distinct values to write, or `None` to make every value unique.
     pub values: Option<u64>,
     /// The percentage of compare-and-sets.
     pub cas: u32,
@@ -39,7 +39,7 @@ pub(crate) struct Settings {
     pub failed: u32,
 }
 
-/// The open op of a client.
+/// A client's pending op: its index in the history, and its result once it has taken effect.
 struct Open {
     attempt: usize,
     answer: Option<Ret>,
@@ -160,7 +160,7 @@ struct Seen {
     end: u64,
 }
 
-/// Whether some order of these ops explains all results, starting with one of these contents.
+/// True if `ops` are linearizable from at least one of the `initial` register values.
 fn explainable(ops: &[Seen], initial: &BTreeSet<Content>) -> bool {
     let answers = ops.iter().enumerate().filter(|(_, op)| op.answer.is_some());
     let wanted = answers.fold(0_u64, |wanted, (number, _)| wanted | 1 << number);
@@ -184,7 +184,7 @@ fn explainable(ops: &[Seen], initial: &BTreeSet<Content>) -> bool {
     false
 }
 
-/// The ops of a prefix.
+/// Returns the ops invoked up to line `ends`, without failed ops. Results after that line are dropped.
 fn prefix(history: &History<Op, Ret>, ends: u64) -> Vec<Seen> {
     let seen = history.attempts.iter().filter(|attempt| attempt.invoked.index <= ends && !attempt.failed());
     seen.map(|attempt| {
@@ -217,7 +217,7 @@ pub(crate) fn weakened(history: &History<Op, Ret>, witness: &Witness, needed: &B
     explainable(&ops, &initial)
 }
 
-/// The error in a witness, if there is one.
+/// Verifies a witness by brute force, and describes its first defect, if any.
 fn error_in(history: &History<Op, Ret>, witness: &Witness) -> Option<String> {
     let needed: BTreeSet<u64> = witness.ops.iter().filter(|op| op.needed).map(|op| op.invoked).collect();
     if explainable(&prefix(history, witness.prefix_ends), &BTreeSet::from([None])) {
@@ -297,7 +297,7 @@ pub(crate) fn reduced<O: Operation>(
 }
 
 /// Asserts that witnesses are minimal, using the plain search instead of brute force. This is for data types
-/// whose witnesses never set `since`.
+/// whose witnesses always start from the initial state (`Witness::since` is `None`).
 fn check_minimal<O: Operation, C: Checker<O, O::Ret>>(
     checker: &C,
     plain: &impl Checker<O, O::Ret>,
@@ -369,7 +369,7 @@ fn starting_from_the_initial_state_is_detected() {
     assert!(noticed_after(Mutant::ShrinkStartsEmpty).is_some());
 }
 
-/// A thousand broken histories of 20 to 200 ops.
+/// Measures the median witness size over a thousand invalid histories of 20 to 200 ops.
 #[test]
 fn most_contradictions_need_at_most_six_ops() {
     let settings = |seed: u64| {

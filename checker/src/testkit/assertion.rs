@@ -7,7 +7,7 @@ use std::{env, thread};
 
 use super::{CheckError, History, Model};
 
-/// Keeps the report of a deeply nested test within the file system's limit on names.
+/// The maximum length of the test name in a report's file name, to stay within file system limits.
 const MAX_NAME_LENGTH: usize = 100;
 
 /// Asserts that some order of the operations explains all of their results.
@@ -31,14 +31,15 @@ pub fn assert_linearizable<Op, Ret>(model: &Model<Op, Ret>, history: &History<Op
 }
 
 fn default_directory() -> PathBuf {
-    // Cargo doesn't tell a running test where the target directory is, but it does tag that directory.
+    // Cargo doesn't pass the target directory to a running test, so look for its `CACHEDIR.TAG` above the
+    // executable.
     let program = env::current_exe().unwrap_or_default();
     let target = program.ancestors().find(|directory| directory.join("CACHEDIR.TAG").is_file());
     target.map_or_else(env::temp_dir, |target| target.join("linearizability"))
 }
 
 fn save(directory: &Path, html: &str) -> io::Result<PathBuf> {
-    // The test runner names each thread after its test.
+    // Name the file after the current test, which is the name that the test runner gives the thread.
     let mut name =
         thread::current().name().unwrap_or("report").replace(|c: char| !c.is_ascii_alphanumeric(), "_");
     name.truncate(MAX_NAME_LENGTH);

@@ -105,7 +105,7 @@ impl fmt::Display for Violation {
     }
 }
 
-// `unwrap` prints this, and shouldn't dump the HTML report.
+// Delegates to `Display`, because a derived `Debug` would make `unwrap` print the whole HTML report.
 impl fmt::Debug for Violation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         fmt::Display::fmt(self, f)

@@ -19,12 +19,14 @@ use crate::verdict::{By, Standing, Verdict, Witness, WitnessOp};
 pub(super) const MAX_LABEL: usize = 120;
 /// The number of operations to show if the contradiction couldn't be reduced.
 const UNREDUCED_OPS: usize = 12;
-/// The number of operations that are shown only because they overlap the impossible result.
+/// The maximum number of extra operations that the timeline shows because they are concurrent with the
+/// operation that returned the impossible result.
 const MAX_OVERLAPPING: usize = 5;
 
 /// Replaces each operation and result with its `Debug` string.
 pub(super) fn labeled<Op: Debug, Ret: Debug>(history: &History<Op, Ret>) -> History<Plain, Answered> {
-    // With times, the report would chart reads and writes, which we can't tell apart.
+    // Zero the timestamps to keep the HTML report from charting reads and writes over time. We don't know
+    // which of the user's operations are reads or writes.
     let untimed = |moment: Moment| Moment { time: 0, ..moment };
     let attempts = history.attempts.iter().map(|attempt| {
         let value = Value::from(format!("{:?}", attempt.op));
@@ -61,8 +63,8 @@ pub(super) fn violation(history: &History<Plain, Answered>, contradiction: &Cont
         }
         let mut sentences = sentences(&ops, end, blame);
 
-        // A preempted call can overlap thousands of others. Prefer those that were still running when it
-        // returned.
+        // Also show a few operations that overlap `last`. If its thread was preempted, there can be
+        // thousands, so keep those that completed latest.
         let overlaps =
             |op: &WitnessOp| op.standing == Standing::Open || op.completed > Some(last.invoked.index);
         let mut overlapping: Vec<_> =
@@ -100,7 +102,8 @@ pub(super) fn violation(history: &History<Plain, Answered>, contradiction: &Cont
         ops,
         minimal: reduced.is_some_and(|blame| blame.is_minimal),
         since: None,
-        // This counts operations that make no difference at all. Here, only their results don't.
+        // `others` counts operations that are irrelevant to the violation. We only know that the omitted
+        // operations' results are irrelevant, not their effects, so report none.
         others: 0,
         states: Vec::new(),
     };
@@ -109,17 +112,18 @@ pub(super) fn violation(history: &History<Plain, Answered>, contradiction: &Cont
 }
 
 fn describe(op: &WitnessOp) -> String {
-    // The timeline doesn't show where an open operation ends.
+    // Cite an open operation by its invocation index, because the timeline doesn't show its completion.
     let completed = if op.standing == Standing::Open { None } else { op.completed };
     format!("{} (index {})", label(op, MAX_LABEL), completed.unwrap_or(op.invoked))
 }
 
-/// Says how the model reaches the state in which it returns the correct result.
+/// Returns sentences that list the operations after which the model would return the correct result.
 fn derivation(ops: &[WitnessOp], correction: &Correction) -> Vec<String> {
     if correction.changes.is_empty() {
         return vec!["The model returns that in its initial state.".to_owned()];
     }
-    // Results are left out, because the operations of a summary may return different ones.
+    // List operations without their results. A summary replays only some of the operations, so they might
+    // return different results from the recorded ones.
     let list = |invocations: &[u64]| {
         let listed = invocations.iter().filter_map(|&invoked| ops.iter().find(|op| op.invoked == invoked));
         listed.map(|op| describe(&WitnessOp { result: None, ..op.clone() })).collect::<Vec<_>>().join(", ")

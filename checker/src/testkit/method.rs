@@ -17,7 +17,8 @@ use crate::evidence::proof::{unproven, unproven_ignoring_events};
 use crate::interface::{Budget, Caveat, Checker};
 use crate::verdict::Verdict;
 
-/// A function that explains the violation, if there is one. Explaining can cost more than the verdict did.
+/// The result of a check: `None` if the history passed, or a closure that builds the violation. Building is
+/// deferred because it can cost more than the check.
 pub(super) type Checked<'a> = Result<Option<Box<dyn FnOnce() -> Violation + 'a>>, CheckError>;
 
 /// A way to check histories. It hides the type of the model's state.
@@ -89,8 +90,8 @@ impl<Op: Operation, C: Checker<Op, Op::Ret>> Method<Op, Op::Ret> for ByChecker<C
     }
 }
 
-/// An operation without a key, such as `clear`, may affect all keys. Checking it separately would give wrong
-/// verdicts.
+/// Fails if only some operations have a key. Keys are checked separately, which would give wrong verdicts if
+/// a keyless operation such as `clear` affected them all.
 fn reject_mixed_keys<'a, Op: 'a, Ret: 'a>(
     attempts: impl Iterator<Item = &'a Attempt<Op, Ret>>,
 ) -> Result<(), CheckError> {
@@ -99,8 +100,8 @@ fn reject_mixed_keys<'a, Op: 'a, Ret: 'a>(
     if has_key.all(|other| Some(other) == first) { Ok(()) } else { Err(CheckError::MixedKeys) }
 }
 
-/// Checkers rely on the file parser to reject, say, a read that returned `Written`. A recorded history isn't
-/// parsed.
+/// Fails if an operation has the wrong kind of result, such as a read that returned `Written`. Checkers leave
+/// this to the file parser, which an in-memory history bypasses.
 fn reject_mismatched_results<Op: Operation>(history: &History<Op, Op::Ret>) -> Result<(), CheckError> {
     for attempt @ Attempt { op, invoked, .. } in &history.attempts {
         let Some(result) = attempt.ret() else { continue };
@@ -114,8 +115,8 @@ fn reject_mismatched_results<Op: Operation>(history: &History<Op, Op::Ret>) -> R
     Ok(())
 }
 
-/// A queue whose `pop` always times out contradicts nothing. We can't tell which operations observe the
-/// state, so every variant of `Op` that was invoked must have succeeded once.
+/// Fails as inconclusive unless every invoked variant of `Op` succeeded at least once. For example, a queue
+/// whose `pop` always times out would pass without ever being observed.
 fn require_success_of_each_kind<Op: Debug, Ret>(history: &History<Op, Ret>) -> Result<(), CheckError> {
     let successes = history.attempts.iter().filter(|attempt| attempt.ret().is_some());
     let kinds: FxHashSet<_> = successes.map(|attempt| discriminant(&attempt.op)).collect();

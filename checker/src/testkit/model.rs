@@ -121,7 +121,8 @@ impl<Op, Ret> Model<Op, Ret> {
         if history.attempts.iter().all(|attempt| attempt.ret().is_none()) {
             return Err(CheckError::NothingSucceeded);
         }
-        // A history has public fields, so it may not come from a recorder.
+        // Validate the order, because the caller may have built the history by hand instead of with a
+        // `Recorder`.
         let is_sorted = history.attempts.is_sorted_by(|one, next| one.invoked.index < next.invoked.index);
         let mut successes = history.attempts.iter().filter(|op| op.ret().is_some());
         if !is_sorted || !successes.all(|op| op.completed.is_some_and(|end| end.index > op.invoked.index)) {

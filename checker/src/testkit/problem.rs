@@ -19,13 +19,13 @@ pub(super) enum Expect {
     MaybeNoEffect,
 }
 
-/// The constraints on one operation. A list of calls has the same positions as the operations of its
-/// [`Partition`].
+/// The timing and result constraints on one operation. In a slice of calls, `calls[i]` describes operation
+/// `i` of the [`Partition`].
 #[derive(Clone, Copy)]
 pub(super) struct Call {
     pub invoked: u64,
-    /// The index by which the operation must have taken effect. Without it, the operation may never take
-    /// effect.
+    /// The history index by which the operation must have taken effect. If `None`, the operation may take
+    /// effect at any time after its invocation, or never.
     pub deadline: Option<u64>,
     /// The index at which the client stopped waiting.
     pub completed: Option<u64>,
@@ -45,7 +45,7 @@ impl Call {
     }
 }
 
-/// A group of interchangeable operations, represented by the position of the first.
+/// A group of operations that the model treats identically, represented by the position of one member.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 pub(super) struct Class {
     pub position: usize,
@@ -61,14 +61,15 @@ pub(super) trait Partition {
 }
 
 pub(super) trait StateTable: States {
-    /// Formats a result with which the operation at `position` leads from one state to the other.
+    /// Returns the `Debug` string of a result with which the operation at `position` takes the model from
+    /// state `from` to state `to`.
     fn result(&mut self, from: StateId, position: usize, to: StateId) -> Option<String>;
 }
 
 pub(super) enum Decision {
-    /// There is an order. Each of its operations is in a class of its own.
+    /// A linearization, with one entry per operation. Each entry holds that operation's own position.
     Order(Vec<Class>),
-    /// There is no order, but every prefix that ends before the index `stuck` has one.
+    /// The operations are not linearizable, but every prefix that ends before the history index `stuck` is.
     NoOrder { stuck: u64 },
 }
 
@@ -119,7 +120,7 @@ pub(super) fn solve(
         }
     };
 
-    // A bug in an engine must not let a test pass.
+    // Verify the order against real time and the model, so that a bug in an engine can't let a test pass.
     assert!(respects_real_time(calls, &order), "the order found by the checker contradicts the history");
     let order: Vec<Class> =
         order.into_iter().map(|position| Class { position, expect: calls[position].expect }).collect();
@@ -141,8 +142,8 @@ fn respects_real_time(calls: &[Call], order: &[usize]) -> bool {
     calls.iter().zip(is_placed).all(|(call, is_placed)| is_placed || call.deadline.is_none())
 }
 
-/// Executes the first `steps` classes of the table, and returns the initial state and the state after each
-/// step. It backtracks if a step has several outcomes.
+/// Replays operations `0..steps` of `table` in order, backtracking if the model is nondeterministic. Returns
+/// the initial state, followed by the state after each operation.
 pub(super) fn replay(table: &mut dyn StateTable, steps: usize) -> Result<Vec<StateId>, Stop> {
     let mut path = Vec::new();
     let mut visited = FxHashSet::default();

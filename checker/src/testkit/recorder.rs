@@ -119,7 +119,8 @@ impl<Op, Ret> Recorder<Op, Ret> {
     }
 
     fn lock(&self) -> MutexGuard<'_, Log<Op, Ret>> {
-        // Only a user's `Clone` or `Debug` can panic under the lock, and neither changes the log.
+        // Poisoning is safe to ignore: only a user's `Clone` or `Debug` can panic under the lock, and neither
+        // changes the log.
         self.log.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -175,7 +176,8 @@ impl<Op, Ret> Drop for PendingOp<Op, Ret> {
         attempt.completed = Some(completed);
         attempt.outcome = outcome;
 
-        // After `info` the operation stays pending forever, so its process can't start another.
+        // Reuse the process number only after `ok` or `fail`. An `info` operation stays pending forever, and
+        // a process can have only one pending operation.
         if !attempt.is_open() {
             log.idle.entry(self.thread).or_default().push(attempt.process);
         }

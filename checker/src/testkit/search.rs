@@ -11,7 +11,7 @@ use crate::engine::{frontier, wgl};
 use crate::interface::Budget;
 use crate::verdict::Why;
 
-/// The step limit of the first round is this much for each operation.
+/// The first round's step limit, per operation.
 const FIRST_STEPS_PER_OP: u64 = 64;
 /// The factor by which the step limit grows in each round.
 const GROWTH: u64 = 4;
@@ -25,9 +25,8 @@ enum Strategy {
     DepthFirst,
     /// The frontier engine, which is fast if there are few states and many timeouts, as in a register.
     Frontier,
-    /// Assumes that an operation which timed out took effect within `grace` further events, or never. Old
-    /// timeouts then no longer multiply the orders. An order found this way is valid, but finding none proves
-    /// nothing.
+    /// Assumes that a timed-out operation took effect within `grace` further events, or never, which shrinks
+    /// the search space. A linearization found this way is valid, but finding none proves nothing.
     ExpiringTimeouts { grace: u64 },
 }
 
@@ -49,7 +48,8 @@ impl<'a> Search<'a> {
         Search { partition, steps: FIRST_STEPS_PER_OP * calls.len() as u64, calls, strategies }
     }
 
-    /// Gives each strategy one turn, until `clock` runs out. Returns `None` if another round is needed.
+    /// Runs each remaining strategy once, and raises the step limit. Returns `None` if another round is
+    /// needed.
     pub(super) fn round(&mut self, clock: &Meter, memory: usize) -> Result<Option<Decision>, Why> {
         for mut strategy in std::mem::take(&mut self.strategies) {
             match self.run(&mut strategy, Budget { time: clock.left(), memory, steps: self.steps }) {
@@ -63,7 +63,7 @@ impl<'a> Search<'a> {
         if self.strategies.is_empty() { Err(Why::OutOfMemory) } else { Ok(None) }
     }
 
-    /// Returns `None` if the strategy can't decide, whatever its budget.
+    /// Runs one strategy within `budget`. Returns `Ok(None)` if even a larger budget wouldn't let it decide.
     fn run(&self, strategy: &mut Strategy, budget: Budget) -> Result<Option<Decision>, Stop> {
         match strategy {
             Strategy::DepthFirst => {
@@ -96,17 +96,18 @@ fn expiring(call: Call, grace: u64) -> Call {
     Call { deadline: Some(deadline), expect: Expect::MaybeNoEffect, ..call }
 }
 
-/// A key whose operations have no order.
+/// A key whose operations are not linearizable.
 pub(super) struct Refuted {
-    /// The position of the key's search.
+    /// The key's index in the `searches` passed to `refute_any`.
     pub key: usize,
-    /// Every prefix that ends before this index has an order.
+    /// Every prefix that ends before this history index is linearizable.
     pub stuck: u64,
     /// The number of rounds that the search took.
     pub rounds: u32,
 }
 
-/// Runs the searches until one finds no order. Returns `None` if all of them find one.
+/// Runs the per-key searches round-robin, and returns the first key found to be non-linearizable. Returns
+/// `None` if all keys are linearizable.
 pub(super) fn refute_any(searches: Vec<Search<'_>>, budget: Budget) -> Result<Option<Refuted>, Why> {
     let clock = Meter::new(&budget);
     let mut undecided: Vec<_> = searches.into_iter().enumerate().collect();
@@ -119,7 +120,7 @@ pub(super) fn refute_any(searches: Vec<Search<'_>>, budget: Budget) -> Result<Op
                 Ok(Some(Decision::Order(_))) => {}
                 Ok(Some(Decision::NoOrder { stuck })) => return Ok(Some(Refuted { key, stuck, rounds })),
                 Ok(None) => undecided.push((key, search)),
-                // Another key may still have a violation.
+                // Keep going, because another key may still have a violation.
                 Err(why) => gave_up = Some(why),
             }
         }

@@ -11,7 +11,7 @@ use super::problem::{Class, Expect, Partition, StateTable};
 use crate::engine::meter::{Meter, Stop};
 use crate::engine::numbering::{ClassId, Next, Numbers, StateId, States};
 
-/// A step function of either kind.
+/// A model's step function, either deterministic or nondeterministic.
 pub(super) trait Step<State, Op, Ret> {
     /// Calls `visit` with each possible next state and result. `scratch` is a spare state whose memory can be
     /// reused.
@@ -118,7 +118,7 @@ where
             if expect == Expect::RecordedResult && attempt.ret() != Some(&result) {
                 return;
             }
-            // Reads are common, and need no copy or lookup.
+            // Skip cloning and interning if the state is unchanged, as it is after every read.
             if next == state { can_stay = true } else { changed.push(next.clone()) }
         });
 
@@ -144,7 +144,8 @@ where
         self.classes = classes.iter().map(|&class| self.classes[class as usize]).collect();
     }
 
-    // The evidence shows a correct result instead of states, so there is nothing to save.
+    // Does nothing, because the test kit's failure messages don't list the states in which the search got
+    // stuck.
     fn report(&self, _: &[StateId]) {}
 }
 
@@ -166,8 +167,8 @@ where
     }
 }
 
-/// A hasher that also counts its input. `Hash` visits all of a state's data, so users needn't report its
-/// size.
+/// A hasher that also counts the bytes that it hashes. The count estimates a state's size, so users don't
+/// have to supply a size function.
 #[derive(Default)]
 struct SizeHasher {
     hasher: FxHasher,
@@ -181,7 +182,8 @@ impl SizeHasher {
         hasher
     }
 
-    /// Allows for pointers, spare capacity and the allocator's overhead.
+    /// Estimates heap usage as three times the hashed bytes, to cover pointers, spare capacity and allocator
+    /// overhead.
     fn heap_estimate(&self) -> usize {
         3 * self.bytes
     }

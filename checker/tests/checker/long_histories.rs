@@ -74,7 +74,8 @@ impl<M: Model> Clients<M> {
         op
     }
 
-    /// Runs concurrent ops. `generate` returns an op and whether it times out. Half of those ops take effect.
+    /// Runs concurrent ops. `generate` returns an op and whether it times out. Half of the timed-out ops take
+    /// effect.
     fn run(
         &mut self,
         ops: usize,
@@ -113,7 +114,8 @@ enum Wrong {
     FutureRead,
     CasSuccess,
     CasFailure,
-    /// Two reads need the same write at different times. Only the search finds that.
+    /// Two reads return the value of one slow write, with an overwrite between them. Only the full search
+    /// detects this.
     WriteUsedTwice,
 }
 
@@ -138,8 +140,8 @@ fn respond_as_register(state: &Option<u64>, op: &Op) -> Ret {
     }
 }
 
-/// Adds an op with an impossible response, and returns its number. This relies on no op with the value 0
-/// timing out.
+/// Adds an op with an impossible response, and returns its index in `attempts`. No earlier op that involves
+/// the value 0 may have timed out, because it could make the response legal.
 fn plant(clients: &mut Clients<Register>, wrong: Wrong) -> usize {
     clients.run_alone(Op::Write(0));
     if wrong == Wrong::WriteUsedTwice {
@@ -182,7 +184,8 @@ fn broken_register(ops: u32, seed: usize) -> (History<Op, Ret>, u64) {
         let from = if is_unique { newest - rng.random_range(1..5) } else { rng.random_range(0..5) };
         let to = if is_unique { newest } else { rng.random_range(0..5) };
         let op = [Op::Read, Op::Write(to), Op::Cas { from, to }][rng.random_range(0..3)];
-        // A write that timed out could explain any rejected cas.
+        // Avoid timeouts that could make the planted response legal: ops that involve 0 and, for a planted
+        // CAS failure, any write.
         let may_time_out = from != 0 && to != 0 && (wrong != Wrong::CasFailure || op != Op::Write(to));
         (op, has_timeouts && may_time_out && rng.random_ratio(40, ops))
     };
@@ -267,7 +270,8 @@ fn correct_counter(ops: usize, clients: usize, least_delta: i64) -> History<coun
 
 #[test]
 fn counter_with_many_timeouts_is_valid() {
-    // The general search needs far more steps than this.
+    // This budget is far too small for the general search, so the test passes only if the counter's fast path
+    // decides.
     let budget = Budget { steps: 1_000_000, ..Budget::default() };
     for (clients, least_delta) in [(2, 1), (2, -5), (10, 1), (10, -5), (30, 1), (30, -5)] {
         let history = correct_counter(1500, clients, least_delta);

@@ -1,7 +1,7 @@
 //! Compares the speed and memory of this checker with those of `adya`, for histories of a serializable store:
 //! `cargo run --release -p transactions --features measure --example speed`.
 //!
-//! Each check runs in a process of its own, so that the peak of its memory is its own.
+//! Each check runs in a separate process, so that its peak memory can be measured in isolation.
 #![expect(clippy::print_stdout, reason = "an example shows its result")]
 
 #[expect(dead_code, reason = "this store has no bugs")]
@@ -41,7 +41,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     Ok(())
 }
 
-/// Checks a history of this size, and prints what that needed.
+/// Checks a history of `size` transactions, and prints the time and memory used.
 fn measure(checker: &str, size: usize) -> Result<(), Box<dyn Error>> {
     let isolation = Isolation::Serializable;
     let load = Load { transactions: size, clients: 10, keys: 10, appends: 32, isolation, bugs: &[], seed: 1 };
@@ -65,15 +65,15 @@ fn measure(checker: &str, size: usize) -> Result<(), Box<dyn Error>> {
     Ok(())
 }
 
-/// Forgets the peak of memory so far. Returns what is in use, in MiB.
+/// Resets the process's peak RSS, and returns the current RSS in MiB.
 fn reset_peak() -> Result<f64, Box<dyn Error>> {
     fs::write("/proc/self/clear_refs", "5")?;
     memory("VmRSS:")
 }
 
-/// A size from the kernel's list for this process, in MiB.
+/// Reads a memory field of `/proc/self/status`, in MiB.
 fn memory(field: &str) -> Result<f64, Box<dyn Error>> {
     let status = fs::read_to_string("/proc/self/status")?;
-    let line = status.lines().find_map(|line| line.strip_prefix(field)).ok_or("Linux counts memory")?;
+    let line = status.lines().find_map(|line| line.strip_prefix(field)).ok_or("no such status field")?;
     Ok(line.trim().trim_end_matches(" kB").parse::<f64>()? / 1024.0)
 }

@@ -68,14 +68,15 @@ pub(crate) struct Anomaly {
 pub(crate) enum Evidence {
     /// A dependency cycle: each transaction precedes the next, and the last precedes the first.
     Cycle(Vec<Step>),
-    /// Every possible order of some writes leads to a cycle. The first argument is the contradiction.
+    /// A proof by cases that every possible order of some writes leads to a cycle. The first element states
+    /// the contradiction, and the rest justify its premises.
     Cases(Vec<Argument>),
     /// A read contains `element`, but not preceded by the writer's previous append to the same list.
     Partial { key: u32, element: i64, reader: Node, writer: Node },
     /// Transactions that accessed this key. The first one made the invalid read.
     Reads {
         key: u32,
-        /// An element that the sentence names.
+        /// The offending value or list element, if the explanation mentions one.
         element: Option<i64>,
         transactions: Vec<Node>,
     },

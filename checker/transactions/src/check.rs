@@ -34,7 +34,7 @@ pub struct Check {
 #[derive(Default)]
 struct Violations {
     examples: Vec<Violation>,
-    /// The limit that left some database undecided.
+    /// The time or memory limit that stopped the check of at least one database, if any.
     limit: Option<Limit>,
 }
 
@@ -188,7 +188,7 @@ impl Check {
         Violations { examples, limit }
     }
 
-    /// Decides the transactions of one database, and adds its anomalies to the findings.
+    /// Checks the transactions of one database, and adds their anomalies to `findings`.
     fn decide(
         &self,
         transactions: &[&Transaction],
@@ -240,7 +240,8 @@ impl Check {
     }
 }
 
-/// Builds the witness for one database, identifying transactions by their invocation lines.
+/// Converts one database's valid order to a [`KeyOrder`], which identifies transactions by their invocation
+/// lines.
 fn key_order(
     key: Option<&Key>,
     level: Level,

@@ -39,8 +39,8 @@ const CLASSES: [(Paths, &[Search]); 5] = [
 const G0: Search = Search { first: Why::Write, layers: [0; 2], step: |_, why| upto(Why::Write, why) };
 const G1C: Search = Search { first: Why::Read, layers: [0; 2], step: |_, why| upto(Why::Read, why) };
 const G_SINGLE: Search = Search { first: Why::Replaced, layers: [0; 2], step: |_, why| upto(Why::Read, why) };
-/// Bit 0 of the layer is set if the last edge was `Replaced`. Bit 1 is set once the path has a second such
-/// edge.
+/// Finds a cycle with at least two anti-dependencies (`Replaced`), none of them adjacent. Bit 0 of the layer
+/// is set if the last edge was an anti-dependency. Bit 1 is set once the path has a second one.
 const G_NONADJACENT: Search = Search {
     first: Why::Replaced,
     layers: [1, 2],
@@ -49,7 +49,7 @@ const G_NONADJACENT: Search = Search {
         why => upto(Why::Read, why).map(|_| layer & 2),
     },
 };
-/// The second edge has to be a `Replaced` as well.
+/// Finds a cycle that starts with two consecutive anti-dependencies (`Replaced`).
 const G2_ITEM: Search = Search {
     first: Why::Replaced,
     layers: [0, 1],
@@ -66,14 +66,15 @@ fn upto(last: Why, why: Why) -> Option<u8> {
     (why <= last).then_some(0)
 }
 
-/// A short cycle of each kind.
+/// Returns a short example of each kind of dependency cycle found in `graph`.
 pub(crate) fn find(graph: &Graph, transactions: &[&Transaction]) -> Vec<Anomaly> {
     let everywhere = vec![true; graph.nodes() as usize];
     let (all, _) = graph.components(Paths::Upto(Why::Time), &everywhere);
     if all.is_empty() {
         return Vec::new();
     }
-    // These components use all edge types, so they contain every cycle that the searches below can find.
+    // Restrict the searches below to these components. They were computed over all edge types, so they
+    // contain every cycle.
     let mut within = vec![false; everywhere.len()];
     all.into_iter().flatten().for_each(|node| within[node as usize] = true);
     let mut found: Vec<Anomaly> = Vec::new();
@@ -84,14 +85,15 @@ pub(crate) fn find(graph: &Graph, transactions: &[&Transaction]) -> Vec<Anomaly>
         }
         let mut cycles: Vec<Vec<Step>> =
             searches.iter().filter_map(|search| search.shortest(graph, &components, paths)).collect();
-        // Fall back to an arbitrary cycle, unless a cycle for a weaker level already refutes this level too.
+        // A cycle exists, but the bounded searches may have missed it. Take an arbitrary cycle, unless a
+        // weaker level already has an anomaly.
         if found.is_empty() && cycles.is_empty() {
             cycles.push(any(graph, &components[0], paths));
         }
         for cycle in cycles {
             let kind = Kind::of(&cycle, |node| transactions[node as usize].process);
             let like = kind.without_time();
-            // Skip a process or real-time cycle if an equally severe cycle is already known.
+            // Skip a process or real-time cycle if a cycle of the same or a worse class is already known.
             if like == kind || found.iter().all(|known| like < known.kind.without_time()) {
                 found.push(Anomaly { kind, evidence: Evidence::Cycle(cycle) });
             }
@@ -112,7 +114,8 @@ pub(crate) fn among(paths: Paths, graph: &Graph, transactions: &[&Transaction]) 
 impl Search {
     /// Returns the shortest cycle of this kind that is found within the budget.
     fn shortest(&self, graph: &Graph, components: &[Vec<State>], paths: Paths) -> Option<Vec<Step>> {
-        let (mut best, mut budget) = (None::<Vec<Step>>, BUDGET);
+        let mut best = None::<Vec<Step>>;
+        let mut budget = BUDGET;
         for component in components {
             let members: FxHashSet<Node> =
                 component.iter().map(|state| Graph::node_of(*state, paths)).collect();
@@ -134,7 +137,8 @@ impl Search {
         best
     }
 
-    /// The shortest cycle that begins with this edge, if it has fewer transactions than `most`.
+    /// Returns the shortest cycle that begins with the edge `first`, if it has fewer than `most`
+    /// transactions.
     fn cycle(
         &self,
         graph: &Graph,

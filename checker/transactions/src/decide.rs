@@ -1,8 +1,9 @@
-//! Decides one level for the transactions of one database: which searches run, in which order, and for how
+//! Checks one database's transactions against an isolation level, by choosing which searches run and for how
 //! long.
 //!
-//! Stronger levels are searched first. A report names the strongest level that is not refuted, and a stronger
-//! level has more dependencies, which make its search easier. Only the requested level may use up the budget.
+//! Stronger levels are searched first, for two reasons: the report names the strongest level that is not
+//! refuted, and a stronger level has more dependencies, which narrow its search. Only the requested level may
+//! use the whole budget.
 
 use checker::{IsolationAnomaly, Why as Limit, Witness};
 use history::{Key, Seen};
@@ -30,12 +31,12 @@ const CHAIN: [Isolation; 4] = [
 const STEPS_FOR_OTHER_LEVELS: u64 = 500;
 const MIN_STEPS_FOR_OTHER_LEVELS: u64 = 1_000_000;
 
-/// An estimate of the memory that a graph needs for each step of a transaction.
+/// The estimated memory of the dependency graph per micro-op.
 const BYTES_PER_STEP: usize = 64;
 
 /// The verdict for one database, with its evidence.
 pub(crate) enum Decision {
-    /// An order that explains the transactions at this level, which implies the requested one.
+    /// A level that is at least as strong as the requested level, and a commit order that satisfies it.
     Valid(Level, Vec<Node>),
     /// An example of each kind of anomaly that the level forbids.
     Invalid(Vec<Violation>),
@@ -52,7 +53,7 @@ pub(crate) struct Violation {
 pub(crate) struct Searches<'a> {
     transactions: &'a [&'a Transaction],
     initial: &'a Seen,
-    /// The number of steps of all transactions, plus one for each transaction.
+    /// The size of the input: the number of micro-ops plus the number of transactions.
     steps: usize,
     keys: Vec<&'a Key>,
     graph: Graph,
@@ -82,11 +83,11 @@ impl<'a> Searches<'a> {
         Ok(Searches { transactions, initial, steps, keys, graph, accesses, anomalies, ambiguous })
     }
 
-    /// Decides the requested level.
+    /// Decides whether the transactions satisfy the `requested` level.
     pub(crate) fn decide(&mut self, requested: Level, meter: &mut Meter) -> Result<Decision, Limit> {
         let steps = MIN_STEPS_FOR_OTHER_LEVELS + STEPS_FOR_OTHER_LEVELS * self.steps as u64;
 
-        // Go down the chain until a level holds.
+        // Try the levels from strongest to weakest, until one holds.
         let mut limit = None;
         for level in CHAIN.map(Level::from) {
             if self.refutation(level).is_some() {
@@ -127,7 +128,8 @@ impl<'a> Searches<'a> {
         self.anomalies.iter().filter(|anomaly| level.forbids(anomaly.kind)).min_by_key(|anomaly| anomaly.kind)
     }
 
-    /// Returns a verified order, or adds the anomaly that shows that there is none.
+    /// Searches for a commit order that satisfies `level`, and verifies it. If there is none, records the
+    /// anomaly and returns `None`.
     fn search(&mut self, level: Level, meter: &mut Meter) -> Result<Option<Vec<Node>>, Limit> {
         meter.tick(1)?;
         let problem = Problem::new(self.transactions, &self.graph, &self.accesses, self.keys.len(), level);

@@ -1,7 +1,7 @@
-//! Writes of null, which delete a register.
+//! Handles writes of null, which delete a register.
 //!
-//! A read of an absent key may then follow a deletion, or show the initial state. That is the case of a value
-//! that was written more than once, so absence becomes a value like any other.
+//! With deletions, a read of an absent key may have seen either a deletion or the initial state. The checker
+//! already handles values with several possible writers, so we represent absence as an ordinary value.
 
 use history::{History, MicroOp, Outcome, Seen, Txn, TxnRead, null_number};
 
@@ -11,7 +11,8 @@ pub(crate) fn occur_in(history: &History<Txn, TxnRead>) -> bool {
     steps.any(|step| matches!(step, MicroOp::Write(_, value) if *value == null_number()))
 }
 
-/// The same history, in which each read of an absent key shows that value.
+/// Returns a copy of the history in which each read of an absent key returns `null_number()`, the value that
+/// a deletion writes.
 pub(crate) fn as_values(history: &History<Txn, TxnRead>) -> History<Txn, TxnRead> {
     let mut history = history.clone();
     for transaction in &mut history.attempts {

@@ -22,7 +22,7 @@ pub(crate) enum Why {
     Same,
 }
 
-/// An edge.
+/// A dependency: `from` must precede `to`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Edge {
     pub(crate) from: Node,
@@ -46,7 +46,7 @@ pub(crate) struct Graph {
     edges: Vec<Edge>,
 }
 
-/// Collects edges.
+/// A builder for a [`Graph`].
 #[derive(Debug, Default)]
 pub(crate) struct Edges {
     transactions: u32,
@@ -59,7 +59,7 @@ impl Edges {
         Edges { transactions, nodes: transactions, all: Vec::new() }
     }
 
-    /// A new auxiliary node.
+    /// Allocates an auxiliary node, which represents no transaction.
     pub(crate) fn auxiliary(&mut self) -> Node {
         self.nodes += 1;
         self.nodes - 1
@@ -71,7 +71,8 @@ impl Edges {
         }
     }
 
-    /// Builds auxiliary nodes through which at most two edges order a transaction before all of `others`.
+    /// Builds auxiliary nodes that let [`BeforeEach::put`] order a transaction before all of `others` with at
+    /// most two edges.
     pub(crate) fn before_each(&mut self, others: &[Node]) -> BeforeEach {
         let mut chain = |order: &mut dyn Iterator<Item = &Node>| {
             let mut chain: Vec<Node> = Vec::new();
@@ -118,7 +119,7 @@ pub(crate) struct BeforeEach {
 }
 
 impl BeforeEach {
-    /// Puts a transaction before each of the others, except itself.
+    /// Adds edges that order `transaction` before every transaction in `self.others`, except itself.
     pub(crate) fn put(&self, edges: &mut Edges, transaction: Node, why: Why, key: u32) {
         let all = self.others.len();
         let (before, behind) = match self.others.binary_search(&transaction) {
@@ -143,9 +144,11 @@ pub(crate) enum Paths {
     Apart(Why),
 }
 
-/// A node in a traversal. With `Paths::Apart`, the low bit records whether it was reached by
-/// [`Why::Replaced`]. A transaction's two states then represent its start and its commit: a read has to
-/// precede only the commit of the transaction that overwrites its version.
+/// A position in a graph traversal. With `Paths::Upto`, it is just the node.
+///
+/// With `Paths::Apart`, it is `2 * node` for a transaction's start, or `2 * node + 1` for its commit. An
+/// anti-dependency ([`Why::Replaced`]) leads from a start to a commit, because a reader only has to start
+/// before the overwriting transaction commits.
 pub(crate) type State = u32;
 
 impl Graph {
@@ -194,9 +197,12 @@ impl Graph {
         let count = self.states(paths) as usize;
         // Each state's discovery time and low-link. The low-link is reset to `NONE` once its component is
         // complete.
-        let (mut reached, mut earliest) = (vec![NONE; count], vec![NONE; count]);
-        let (mut stack, mut path, mut components, mut done) =
-            (Vec::new(), Vec::new(), Vec::new(), Vec::new());
+        let mut reached = vec![NONE; count];
+        let mut earliest = vec![NONE; count];
+        let mut stack = Vec::new();
+        let mut path = Vec::new();
+        let mut components = Vec::new();
+        let mut done = Vec::new();
         let mut time = NONE + 1;
         for root in 0..self.states(paths) {
             if reached[root as usize] != NONE || !is_within(root) {
@@ -204,9 +210,11 @@ impl Graph {
             }
             path.push((root, 0_u32));
             while let Some((state, next)) = path.last_mut() {
-                let (own, edges) = (*state as usize, self.edges(Graph::node_of(*state, paths)));
+                let own = *state as usize;
+                let edges = self.edges(Graph::node_of(*state, paths));
                 if *next == 0 && reached[own] == NONE {
-                    (reached[own], earliest[own]) = (time, time);
+                    reached[own] = time;
+                    earliest[own] = time;
                     time += 1;
                     stack.push(*state);
                 }

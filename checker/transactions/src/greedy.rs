@@ -18,7 +18,8 @@ use crate::graph::Node;
 use crate::meter::Meter;
 use crate::packed::{End, Entry, Packed, Step};
 
-/// The budget of attempts per step of the history. `MIN_TRIES` is added to the total.
+/// The number of micro-op executions that the greedy pass may attempt, per micro-op in the history.
+/// `MIN_TRIES` is added to the total.
 const TRIES_PER_STEP: usize = 20;
 const MIN_TRIES: usize = 1_000;
 
@@ -36,9 +37,9 @@ struct List<'a> {
 struct Replay<'a> {
     packed: &'a Packed,
     lists: Vec<List<'a>>,
-    /// How many reads are left of each version of each list.
+    /// For each version (length) of each list, the number of reads of it that have yet to be replayed.
     readers: Vec<u32>,
-    /// The appends whose outcome is unknown, by list and element, and whether a read shows each.
+    /// Maps the (list, element) of each indeterminate append to whether any read observed it.
     in_doubt: FxHashMap<(u32, i64), bool>,
     /// How many steps may still be tried.
     budget: usize,
@@ -73,13 +74,15 @@ pub(crate) fn order(packed: &Packed, meter: &mut Meter) -> Option<Vec<Node>> {
 impl<'a> Replay<'a> {
     /// Starts with empty lists. Returns `None` if the history has registers or incompatible reads of a list.
     fn new(packed: &'a Packed) -> Option<Replay<'a>> {
-        let (mut lists, mut versions) = (Vec::with_capacity(packed.longest.len()), 0);
+        let mut lists = Vec::with_capacity(packed.longest.len());
+        let mut versions = 0;
         for order in &packed.longest {
             lists.push(List { order, length: 0, versions });
             versions += order.len() + 1;
         }
 
-        let (mut readers, mut in_doubt) = (vec![0; versions], FxHashMap::default());
+        let mut readers = vec![0; versions];
+        let mut in_doubt = FxHashMap::default();
         for entry in &packed.entries {
             for step in packed.steps(entry) {
                 match *step {
@@ -152,7 +155,7 @@ impl<'a> Replay<'a> {
     }
 }
 
-/// The list that a step has read, and how many elements it had.
+/// If the step is a list read, returns the list's index and the length that was read.
 fn read_length(step: Step) -> Option<(usize, usize)> {
     match step {
         Step::Absent(list) => Some((list as usize, 0)),

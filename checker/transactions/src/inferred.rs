@@ -39,7 +39,8 @@ pub(crate) struct Read {
     pub(crate) by: Node,
     pub(crate) key: u32,
     pub(crate) version: Version,
-    /// Whether the transaction appends to this version. Then it must be the latest one at every level.
+    /// True if the transaction appends to this version, which must therefore be current at every isolation
+    /// level.
     pub(crate) extends: bool,
     /// Where the version comes from, if only one source is possible.
     pub(crate) source: Option<Source>,
@@ -74,9 +75,10 @@ pub(crate) struct Write {
 #[derive(PartialEq, Eq)]
 pub(crate) enum Written {
     Value(i64),
-    /// Elements of a list whose reads the search has to explain.
+    /// The elements appended to a list whose reads the search must check.
     Elements(Box<[i64]>),
-    /// Appends to a list whose reads the edges already explain.
+    /// Appends whose elements the search doesn't need, because the graph's edges already guarantee the
+    /// results of the list's reads.
     Ordered,
 }
 
@@ -130,12 +132,12 @@ pub(crate) fn key_of(op: &MicroOp) -> &Key {
     }
 }
 
-/// The elements of a list.
+/// Returns the elements that a read saw, or an empty slice if it didn't see a list.
 pub(crate) fn elements(seen: &Seen) -> &[i64] {
     if let Seen::List(elements) = seen { elements } else { &[] }
 }
 
-/// The value of a register.
+/// Returns the register value that a read saw, or `None` for a list or an absent key.
 pub(crate) fn value(seen: &Seen) -> Option<i64> {
     if let Seen::Value(value) = seen { Some(*value) } else { None }
 }

@@ -10,8 +10,8 @@ use crate::level::{Level, canonical};
 pub enum Isolation {
     /// Transactions read only committed data, and their writes take effect together (Adya's PL-2).
     ReadCommitted,
-    /// Databases mean different things by this name. Here it is the same as
-    /// [`SnapshotIsolation`](Isolation::SnapshotIsolation), so that the levels form one chain.
+    /// Treated as [`SnapshotIsolation`](Isolation::SnapshotIsolation), so that the levels are totally
+    /// ordered. Databases disagree on what repeatable read means.
     RepeatableRead,
     /// Each transaction reads from a consistent snapshot, and concurrent transactions can't both commit a
     /// write to the same key.

@@ -22,8 +22,8 @@ pub(crate) enum Visibility {
     Uncommitted,
     /// Any committed version of each key.
     Committed,
-    /// The state at the transaction's start. No concurrent transaction commits a write to a key that it
-    /// writes.
+    /// The state at the transaction's start. In addition, concurrent transactions can't both commit a write
+    /// to the same key.
     Snapshot,
     /// The state at the transaction's commit.
     Serial,

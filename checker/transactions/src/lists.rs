@@ -58,7 +58,8 @@ struct Read {
     key: u32,
     seen: usize,
     by: Node,
-    /// Whether the transaction has appended to these elements.
+    /// True if the transaction appends directly after these `seen` elements, so they must be the latest
+    /// version.
     extends: bool,
 }
 
@@ -68,7 +69,7 @@ pub(crate) struct Lists<'a> {
     numbers: FxHashMap<&'a Key, u32>,
     /// The lists, indexed by key. List keys are numbered before register keys.
     all: Vec<List<'a>>,
-    /// Sorted by key and element.
+    /// All appends, sorted by key and element.
     appends: Vec<Append>,
     reads: Vec<Read>,
 }
@@ -81,7 +82,7 @@ pub(crate) fn read<'a>(
     initial: &[i64],
 ) -> Lists<'a> {
     let mut lists = Lists::default();
-    // The last append of the current transaction to each key.
+    // For each key, the index in `lists.appends` of the current transaction's latest append.
     let mut last: FxHashMap<u32, usize> = FxHashMap::default();
     for (by, transaction) in (0..).zip(transactions) {
         last.clear();
@@ -152,7 +153,7 @@ impl<'a> List<'a> {
                 inferred.ambiguous.insert((key, element));
                 self.is_ambiguous = true;
             }
-            let writer = possible.first().filter(|_| count == 1);
+            let writer = if count == 1 { possible.first() } else { None };
             if let Some(writer) = writer {
                 inferred.accesses.committed[writer.by as usize] = true;
             }
@@ -160,7 +161,8 @@ impl<'a> List<'a> {
         }
     }
 
-    /// Adds the edges between the writers of this list. Returns the transactions whose appends no read shows.
+    /// Adds the write-write edges of this list. Returns a handle for ordering a transaction before all
+    /// committed appends that no read observed.
     fn order_writers(&self, inferred: &mut Inferred<'_>, key: u32, appends: &[Append]) -> BeforeEach {
         let mut before: Option<Append> = None;
         // Track the appends seen so far, to check that each transaction's appends appear in program order.
@@ -200,7 +202,8 @@ impl<'a> List<'a> {
 impl<'a> Lists<'a> {
     /// Compares each read with the longest one and with the earlier steps of its transaction.
     fn check_reads(&mut self, inferred: &mut Inferred<'_>, transactions: &[&Transaction], initial: &[i64]) {
-        // The reads after which the transaction appends to the list.
+        // The reads that their transaction follows with an append. Two such reads of one version are a lost
+        // update.
         let mut updates = Vec::new();
         let mut uses: FxHashMap<u32, Use> = FxHashMap::default();
         for (by, transaction) in
@@ -259,8 +262,9 @@ impl<'a> Lists<'a> {
         for (key, list) in (0..).zip(&self.all) {
             let appends = &self.appends[list.appends.clone()];
             unseen.push(list.order_writers(inferred, key, appends));
-            // The search may commit an indeterminate transaction as the source of a repeated value on any
-            // key. No edge orders that transaction's appends, so the search has to check this list too.
+            // The search must check this list if an element has several possible writers. It must also do so
+            // if any key has an ambiguous value and an indeterminate transaction appended here: the search
+            // may pick that transaction as the value's writer, and no edge orders its appends yet.
             let may_commit = |append: &Append| {
                 !inferred.accesses.committed[append.by as usize] && !transactions[append.by as usize].failed()
             };

@@ -29,7 +29,7 @@ impl Meter {
         }
     }
 
-    /// Counts steps of work.
+    /// Charges `steps` of work. Fails if the step limit or the deadline is exceeded.
     pub(crate) fn tick(&mut self, steps: usize) -> Result<(), Why> {
         self.steps = self.steps.saturating_add(steps as u64);
         if self.steps > self.max_steps {

@@ -26,13 +26,13 @@ pub struct Packed {
     /// The transactions, in the order of their invocations.
     pub(crate) entries: Vec<Entry>,
     steps: Vec<Step>,
-    /// The `key`s of transactions.
+    /// The distinct values of the history lines' `key` field. Each names an independent database.
     databases: Numbered<Option<Key>>,
-    /// The keys of steps, each with the number of its database.
+    /// The keys that micro-ops access, each paired with its index in `databases`.
     keys: Numbered<(u32, Key)>,
-    /// The longest read of each of those keys.
+    /// The longest list read so far for each entry of `keys`.
     pub(crate) longest: Vec<Vec<i64>>,
-    /// The reads that contradict the longest one.
+    /// The list reads that are not a prefix of their key's longest read, stored in full.
     others: Vec<Vec<i64>>,
     errors: Numbered<String>,
     /// The open transaction of each process.
@@ -123,7 +123,7 @@ impl Packed {
             Kind::Fail(why) => Outcome::Fail(why),
             Kind::Info(why) => Outcome::Info(why),
         };
-        let place = self.open.remove(&process).expect("readers refuse to end an op that is not open");
+        let place = self.open.remove(&process).expect("readers reject a completion with no invocation");
         self.end(place, &outcome, at);
     }
 

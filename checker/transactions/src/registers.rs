@@ -42,7 +42,7 @@ struct Readers {
 /// All writes and reads of registers.
 #[derive(Default)]
 pub(crate) struct Registers {
-    /// Sorted by key and value.
+    /// All register writes, sorted by key and value.
     writes: Vec<Write>,
     versions: BTreeMap<(u32, Source), Readers>,
 }
@@ -60,7 +60,7 @@ pub(crate) fn of<'a>(transactions: &[&'a Transaction], initial: &Seen) -> FxHash
     registers
 }
 
-/// Finds the source of each read of a register.
+/// Matches each register read with the write that it observed, and records an anomaly if no write fits.
 pub(crate) fn read<'a>(
     inferred: &mut Inferred<'a>,
     transactions: &[&'a Transaction],

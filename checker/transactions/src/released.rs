@@ -7,7 +7,7 @@ use history::{History, Line, Txn, TxnRead};
 
 use crate::{Check, Findings, Isolation};
 
-/// A [`Check`] of this level.
+/// The older form of [`Check`], which takes only an isolation level.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Transactions(pub Isolation);
 

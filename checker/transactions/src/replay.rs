@@ -44,7 +44,8 @@ impl Stored for [&Transaction] {
     }
 }
 
-/// Whether this order explains the transactions at this level, if every key begins with `initial`.
+/// True if running the transactions in `order` satisfies `level` and reproduces every read. Each key starts
+/// as `initial`.
 ///
 /// Under snapshot isolation, each transaction appears in the order twice, for its start and its commit. At
 /// other levels it appears once. An indeterminate transaction may be omitted, which means that it didn't
@@ -105,7 +106,8 @@ fn respects_sessions(
     true
 }
 
-/// Whether each transaction starts after all that were acknowledged before its invocation have committed.
+/// True if `starts` and `commits` respect real time: whenever A was acknowledged before B was invoked, A
+/// commits before B starts.
 fn respects_real_time(
     transactions: &(impl Stored + ?Sized),
     starts: &[Option<u32>],
@@ -149,8 +151,8 @@ impl Database<'_> {
     fn explains_reads(&self, transaction: &Transaction) -> bool {
         // The transaction's own view of the keys that it has written so far.
         let mut own: FxHashMap<&Key, Seen> = FxHashMap::default();
-        // Only keys that are read after a write are copied: a long list that is only appended to would cost
-        // too much.
+        // Track only the keys that are read after the transaction's first write, to avoid copying a long list
+        // that is only appended to.
         let is_read = |op: &&MicroOp| matches!(op, MicroOp::Read(_));
         let after_first_write = transaction.op.0.iter().skip_while(is_read);
         let read_later: FxHashSet<&Key> = after_first_write.filter(is_read).map(key_of).collect();

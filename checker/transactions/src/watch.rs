@@ -1,9 +1,10 @@
 //! Checks a history while it is being written. The whole history is rechecked each time it grows by a
 //! quarter, which in total costs five times as much as a single check at the end.
 //!
-//! Later lines never remove an anomaly, unless a read appears before the write that it observed. That can
-//! happen in a file merged from several clients, so a read of an unwritten value does not stop the check. If
-//! an earlier line wrote the same value, the read is attributed to that write.
+//! The check stops at the first anomaly, because later lines can't remove it, unless a read appears before
+//! the write that it observed. That can happen in a file merged from several clients, so a read of an
+//! unwritten value does not stop the check. If an earlier line wrote the same value, the read is attributed
+//! to that write.
 
 use checker::{Budget, Checker as _, Verdict};
 use history::{Line, Pairing, Txn, TxnRead};
@@ -12,7 +13,8 @@ use crate::{Check, Kind};
 
 /// The number of lines before the first check.
 const FIRST: usize = 200;
-/// The search budget of an intermediate check, so that a hard search cannot stall the input.
+/// The search steps per history line that an intermediate check may use, so that a hard search can't stall
+/// the input.
 const STEPS_PER_LINE: u64 = 1_000;
 
 /// Consumes lines until a check finds an anomaly or the input ends.
@@ -22,7 +24,10 @@ pub(crate) fn watch(
     budget: &Budget,
     checked: &mut dyn FnMut(u64),
 ) -> (Verdict, Vec<String>) {
-    let (mut pairing, mut since, mut count, mut due) = (Pairing::default(), Vec::new(), 0, FIRST);
+    let mut pairing = Pairing::default();
+    let mut since = Vec::new();
+    let mut count = 0;
+    let mut due = FIRST;
     for line in lines {
         since.push(match &line {
             Line::Client(seen) => seen.index,
@@ -57,7 +62,8 @@ mod tests {
     #[test]
     fn watch_ends_soon_after_the_first_anomaly() {
         let key = || Key::new("x");
-        // Each transaction appends a number and reads the list, which has lost the second number.
+        // Transaction `n` appends `n`, and its read returns at most the last three numbers and never 1. The
+        // history is therefore invalid from the second transaction on.
         let lines = (0..100_000_u32).map(|index| {
             let number = i64::from(index / 2);
             let txn = Txn(vec![MicroOp::Append(key(), number), MicroOp::Read(key())]);
@@ -67,7 +73,8 @@ mod tests {
             let (index, time) = (index.into(), index.into());
             Line::Client(Observation { index, time, process: Process(0), node: None, key: None, kind })
         });
-        let (mut taken, mut last) = (0, 0);
+        let mut taken = 0;
+        let mut last = 0;
         let mut lines = lines.inspect(|_| taken += 1);
         let checker = Check::new(Isolation::Serializable);
         let (verdict, remarks) = watch(&checker, &mut lines, &Budget::default(), &mut |index| last = index);

@@ -27,7 +27,7 @@ const LEVELS: [Isolation; 4] = [
     Isolation::StrictSerializable,
 ];
 
-/// Maps our anomaly kinds to their names in `adya`, which omits cycles implied by more severe ones.
+/// Maps our read anomalies to their names in `adya`. `CYCLES` does so for cycles, worst first.
 const READS: [(&[Kind], &str); 3] = [
     (&[Kind::AbortedRead], "G1a"),
     (&[Kind::IntermediateRead], "G1b"),
@@ -48,7 +48,7 @@ fn is_missed_by_adya(kind: Kind, is_named: impl Fn(&str) -> bool) -> bool {
         Kind::IncompatibleOrder => !is_named("incompatible-order"),
         // `adya` never treats a read as intermediate if it ends with the reader's own append.
         Kind::IntermediateRead => !is_named("G1b"),
-        // `adya` only uses writes that some read observed.
+        // G-SI can depend on writes that no read observed, which `adya` ignores.
         Kind::GSi => true,
         _ => false,
     }
@@ -88,7 +88,8 @@ fn findings_match_those_of_adya() {
             assert_eq!(here, there, "{level}: {}", describe());
             *refuted += u32::from(here);
         }
-        // If reads disagree about the order of a list, the two checkers trust different reads.
+        // Skip the detailed comparison if reads disagree about a list's order, because the two checkers then
+        // take the order from different reads.
         if !has_order {
             continue;
         }
@@ -100,12 +101,13 @@ fn findings_match_those_of_adya() {
                 describe()
             );
         }
-        // If a transaction read several versions, `adya` compares the first instead of the last. That version
-        // may include the transaction's own appends.
+        // Compare lost updates only if there are no internal or intermediate reads. If a transaction read
+        // several versions of a key, `adya` uses the first, and we use the last.
         if !found.contains(&Kind::Internal) && !found.contains(&Kind::IntermediateRead) {
             assert_eq!(found.contains(&Kind::LostUpdate), is_named("lost-update"), "{}", describe());
         }
-        // Reads that no order of transactions explains add different edges to the two graphs.
+        // Skip the comparison of cycles, because the two checkers derive different edges from such invalid
+        // reads.
         if found.contains(&Kind::LostOwnWrite) || found.contains(&Kind::AbortedRead) {
             continue;
         }

@@ -1,7 +1,8 @@
-//! Measures projections of a running server: `cargo run --release -p event-store --features measure --example projection_speed -- [EVENTS] [KEYS]`.
+//! Benchmarks projections on a real server:
+//! `cargo run --release -p event-store --features measure --example projection_speed -- [EVENTS] [KEYS]`.
 //!
-//! It fills a store with events of 256 bytes, and times how long new projections need for all of them. If the program
-//! `sqlite3` is there, it computes the same sum from a table with the same events.
+//! It fills a store with 256-byte events, and times how long new projections take to process them all. If
+//! `sqlite3` is installed, it also times an equivalent SQL query for comparison.
 #![expect(clippy::print_stdout, reason = "a measurement, not a part of the product")]
 #![expect(clippy::unwrap_used, reason = "a measurement that fails has no result")]
 #![expect(clippy::cast_precision_loss, clippy::cast_possible_truncation, reason = "figures for people")]
@@ -43,7 +44,7 @@ impl Projection for Scan {
     }
 }
 
-/// The same sum as `RULES`.
+/// The Rust equivalent of `RULES`: sums the paid amounts per account.
 struct Sum;
 
 #[derive(Deserialize)]
@@ -100,11 +101,11 @@ async fn measure(events: u64, keys: u64) {
         store.append("payments", first..events.min(first + AT_ONCE)).await.unwrap();
     }
     let rate = |begin: Instant| format!("{:.0} events/s", events as f64 / begin.elapsed().as_secs_f64());
-    println!("append, {AT_ONCE} at once     {}", rate(begin));
+    println!("append, {AT_ONCE} per batch   {}", rate(begin));
     let mut projections = ProjectionsClient::new(channel.clone());
     let all =
         [("scan", "name = 'scan'\ncode = 'scan'"), ("Rust", "name = 'rust'\ncode = 'sum'"), ("rules", RULES)];
-    // The first round warms the cache.
+    // Run the scan twice, because the first run only warms the cache.
     for (what, definition) in [all[0]].into_iter().chain(all) {
         let begin = Instant::now();
         let name = projections.create(CreateRequest { definition: definition.to_owned() }).await.unwrap();
@@ -165,7 +166,7 @@ async fn until_complete(projections: &mut ProjectionsClient<Channel>, events: u6
     }
 }
 
-/// The times from the answer to an append until a query sees it, while 10,000 events are appended per second.
+/// Measures the delay from each append's acknowledgement until a query sees it, at 10,000 events per second.
 async fn lag(store: &mut Store, channel: Channel) -> Vec<Duration> {
     let (mut queries, mut took) = (QueriesClient::new(channel), Vec::new());
     let begin = tokio::time::Instant::now();
@@ -187,7 +188,7 @@ fn quantiles(mut all: Vec<Duration>) -> String {
     format!("median {:.1?}, p99 {:.1?}, max {:.1?}", at(0.5), at(0.99), at(1.0))
 }
 
-/// The same sum, from a table.
+/// Loads the same events into `sqlite3`, and times the per-account sum as a baseline.
 fn sqlite(folder: &Path, events: u64, keys: u64) {
     let run = |sql: &str| {
         let output =

@@ -1,4 +1,5 @@
-//! The transport for the calls of our own subcommands, between a subcommand and a node and between nodes.
+//! The transport for admin RPCs, which go from an `event-store` subcommand to a node, or from one node to
+//! another.
 //!
 //! A call is a gRPC method of `events.admin.v1.Admin` whose request and response are JSON, each in a
 //! `google.protobuf.BytesValue`. Only this program uses these methods, so they have no `.proto` file and no
@@ -28,9 +29,9 @@ use tonic_prost::ProstCodec;
 use crate::auth::caller;
 use crate::client::Channel;
 
-/// The request of a call.
+/// The request type of an admin RPC.
 pub(crate) trait Call: Serialize + DeserializeOwned + Send + Sync + 'static {
-    /// The name of the gRPC method, and the topic between nodes.
+    /// The gRPC method name. It also identifies the call when one node sends it to another.
     const NAME: &'static str;
     /// The time that a subcommand waits for the response.
     const TIMEOUT: Duration = Duration::from_secs(10);
@@ -69,7 +70,7 @@ where
     })
 }
 
-/// Serves a unary gRPC method that no generated service has.
+/// Adds a route for a unary gRPC method that isn't part of a generated service.
 pub(crate) fn grpc_route<S, Q, R, F>(
     router: Router,
     path: &str,
@@ -87,8 +88,7 @@ where
     boxed_route(router, path, Arc::new(handler))
 }
 
-/// A handler with its type erased. All JSON calls have the same message types, so they share tonic's and
-/// axum's code.
+/// A type-erased handler, so that the generic tonic and axum code is compiled once for all JSON calls.
 type BoxedHandler<Q, R> = Arc<dyn Fn(Caller, Q) -> BoxFuture<'static, Result<R, Status>> + Send + Sync>;
 
 fn boxed_route<Q, R>(router: Router, path: &str, handler: BoxedHandler<Q, R>) -> Router
@@ -97,8 +97,9 @@ where
     R: Message + Send + 'static,
 {
     let serve = move |request: Request| async move {
-        // A stream with one message looks like a unary response, but its headers are sent immediately. The
-        // timeout of a subcommand's channel ends there, so each call can have its own.
+        // Respond with a one-message stream, which looks unary to the client but sends its headers
+        // immediately. The client's channel timeout only covers the wait for headers, so a call can run up to
+        // its own `Call::TIMEOUT`.
         let method = tower::service_fn(move |request: tonic::Request<Q>| {
             let response = stream::once(handler(caller(&request), request.into_inner()));
             std::future::ready(Ok::<_, Status>(tonic::Response::new(response)))
@@ -127,7 +128,7 @@ async fn send_json(channel: Channel, path: String, call: Bytes, limit: Duration)
     }
 }
 
-/// Sends a call to another node. The caller limits the wait.
+/// Sends a call to another node. There is no timeout, so the caller must apply one.
 pub(crate) async fn ask_peer<C: Call>(
     handle: &Handle<AuthStore>,
     peer: NodeId,

@@ -15,7 +15,7 @@ const USUAL: u64 = 10;
 
 /// Compares the time of the last event with the clock.
 pub(crate) struct Ahead {
-    /// Set once the node has started.
+    /// The node's clock, which is set once the node has started.
     pub(crate) clock: Arc<OnceLock<Clock>>,
     /// True if a warning has been logged and still applies.
     reported: bool,

@@ -17,9 +17,10 @@ use crate::auth::{AdminSetup, Secret};
 use crate::client;
 use crate::tls::{self, TlsFlags};
 
-/// The port of `KurrentDB`.
+/// The default client port, which is the same as `KurrentDB`'s.
 pub(crate) const DEFAULT_PORT: u16 = 2113;
-/// The largest append, in bytes. A log entry has up to 32 MiB, including the names and types of events.
+/// The upper limit for `--max-append-size`, in bytes. It leaves room for stream names and event types within
+/// a log entry's 32 MiB.
 pub(crate) const LARGEST_APPEND: usize = 30 << 20;
 
 /// An event store that implements the `KurrentDB` (`EventStoreDB`) client API.
@@ -175,12 +176,12 @@ Examples:
   event-store cluster                                    three nodes on this machine
   event-store --port 2114 --data-dir /tmp/store          then connect to esdb://127.0.0.1:2114?tls=false";
 
-/// The configuration that follows from the flags.
+/// The node's configuration, derived from the validated flags.
 #[derive(Clone, Debug)]
 pub(crate) struct Plan {
     pub(crate) clients: SocketAddr,
     pub(crate) client_url: String,
-    /// The TLS at the port for clients.
+    /// The TLS configuration of the client port.
     pub(crate) tls: Option<Tls>,
     pub(crate) security: Security,
     /// An error if the peer port would let clients bypass authentication.
@@ -253,8 +254,8 @@ impl Flags {
     }
 }
 
-/// The most memory that the state of a projection can take, unless the flags say otherwise. While queries are
-/// answered from it, and while it is checked, there is another copy.
+/// The default for `--max-projection-state`: a quarter of the available memory. This leaves room for the
+/// copies of the state that queries and verification hold.
 fn largest_state() -> u64 {
     node::memory() / 4
 }

@@ -33,9 +33,9 @@ use crate::writing::{Place, Writer, place};
 
 /// The maximum number of appends per call that are in progress or have an unread response.
 const AT_ONCE: usize = 1024;
-/// The number of appends from a burst that are submitted together when commits are fast.
+/// When commits are fast, a call yields after decoding this many appends, so that they can start committing.
 const SLICE: u64 = 20;
-/// The maximum length of an ID string.
+/// The maximum length of an invalid correlation ID that is still echoed in the error response.
 const MAX_ID_LEN: usize = 64;
 
 type Answer = Result<BatchAppendResp, Status>;
@@ -63,18 +63,21 @@ async fn carry_out(
     answers: mpsc::Sender<Answer>,
 ) {
     let mut call = Call { messages, collected: Collected::new(&writer), begun: 0 };
-    let (writer, redirect, answers) = (&writer, &redirect, &answers);
+    let writer = &writer;
+    let redirect = &redirect;
+    let answers = &answers;
     let appends = stream::try_unfold(&mut call, |call| async move {
         let ready = call.next(writer, answers).await?;
         Ok::<_, Status>(ready.map(|ready| (ready, call)))
     });
-    // Appends are sent to the log in the order in which they arrived. An error is the last item.
+    // Start the appends in arrival order, and run them concurrently. An error ends the input, and is saved
+    // for later.
     let mut error = None;
     let appends = appends.filter_map(|next| future::ready(next.map_err(|why| error = Some(why)).ok()));
     appends.for_each_concurrent(None, |ready| Box::pin(answer(&caller, writer, redirect, ready))).await;
     // An error ends the call, so send it after the responses to all earlier appends.
     if let Some(why) = error {
-        // The client may be gone.
+        // Ignore a send failure, which means that the client has disconnected.
         let _ = answers.send(Err(why)).await;
     }
 }
@@ -111,9 +114,8 @@ impl Call {
         answers: &mpsc::Sender<Answer>,
     ) -> Result<Option<Ready>, Status> {
         let Call { messages, collected, begun } = self;
-        // A client with many outstanding appends sends them in bursts. Decoding a whole burst first would
-        // leave the disk and the client idle. Splitting it takes more fsyncs, so it only pays off if they are
-        // fast.
+        // Yield periodically, so that the start of a burst of appends can commit while the rest is decoded.
+        // Splitting a burst costs extra fsyncs, so do it only if commits are fast.
         *begun += 1;
         if begun.is_multiple_of(SLICE) && writer.commits_quickly() {
             tokio::task::yield_now().await;
@@ -122,8 +124,8 @@ impl Call {
             let message = collected.share.wait(messages.message()).await?;
             let Some(message) = message.map_err(|why| received(why, writer.most))? else { return Ok(None) };
             let Some(mut batch) = collected.add(message)? else { continue };
-            // This can wait for the cluster. Do it before reading the next append, which would otherwise
-            // overtake this one.
+            // Preparing a metadata write can wait for the cluster. Finish it before reading the next append,
+            // which could otherwise overtake this append.
             if batch.refusal.is_none() {
                 batch.refusal = prepare_metadata(writer, &batch).await.err();
             }
@@ -139,7 +141,8 @@ impl Call {
     }
 }
 
-/// Enables the features that a batch needs if it writes metadata.
+/// If the batch writes stream metadata (to a `$$` stream), first enables the cluster's deletion features that
+/// the metadata needs.
 async fn prepare_metadata(writer: &Writer, batch: &Batch) -> Result<(), Error> {
     let Some(options) = &batch.options else { return Ok(()) };
     let stream = options.stream_identifier.as_ref();
@@ -223,7 +226,7 @@ async fn append(caller: &Caller, writer: &Writer, batch: Batch) -> Answer {
     };
     Ok(BatchAppendResp {
         correlation_id: batch.correlation,
-        // Some clients need this in errors, too.
+        // Include the stream name even in an error response, because some clients require it.
         stream_identifier: Some(StreamIdentifier { stream_name: name }),
         expected_stream_position: echo,
         result: Some(result),
@@ -255,10 +258,11 @@ impl Batch {
         if self.refusal.is_some() {
             return;
         }
-        // A message without events takes memory, too.
+        // Add a fixed overhead per message, so that messages without events also count toward the limit.
         self.size += MESSAGE + message.proposed_messages.iter().map(weight).sum::<usize>();
         self.sent.extend(message.proposed_messages);
-        // The exact size is checked once the append is complete.
+        // Reject early only at twice the limit, because `size` is an estimate. The exact size is checked once
+        // the append is complete.
         if self.size > 2 * most {
             self.refuse(Invalid::Size { size: self.size, most }.into());
         }
@@ -267,7 +271,8 @@ impl Batch {
     fn refuse(&mut self, why: Error) {
         let events: usize = self.sent.iter().map(weight).sum();
         self.size = self.size.saturating_sub(events);
-        (self.refusal, self.sent) = (Some(why), Vec::new());
+        self.refusal = Some(why);
+        self.sent = Vec::new();
     }
 }
 
@@ -312,7 +317,8 @@ impl Collected {
         }
         self.change(number, |batch| batch.add(message, most));
         self.share.set(self.size);
-        // Reject this append, because waiting for memory would keep the call's other appends from completing.
+        // The call has buffered too much. Reject this append instead of waiting for memory, because waiting
+        // would block the messages that complete the other appends.
         if self.size > 4 * most {
             let why = "this call has too much data in incomplete appends: finish some appends first";
             self.change(number, |batch| batch.refuse(Error::Request(why.into())));

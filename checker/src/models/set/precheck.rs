@@ -1,5 +1,5 @@
-//! Checks each element of a set separately, in one pass. Unlike the rule, this allows a value to be added
-//! repeatedly.
+//! Checks each element of a set separately, in one pass. This precheck also works if a value is added
+//! repeatedly, which the set's fast decision rule doesn't support.
 //!
 //! A read must show every element that was acknowledged or read before it began. It must not show an element
 //! whose first add began after the read ended.
@@ -23,7 +23,7 @@ pub(super) static PRECHECK: Precheck<Set> = Precheck {
     find,
 };
 
-/// How many bytes the pass needs for an op.
+/// The memory that `find` reserves per op, in bytes.
 const BYTES: usize = 64;
 
 #[expect(clippy::trivially_copy_pass_by_ref, reason = "all prechecks have this signature")]
@@ -36,9 +36,10 @@ fn find(
     let _reserved = Reserved::new(meter, spans.len(), BYTES)?;
     let mut possible: FxHashSet<u64> = initial.iter().copied().collect();
     let mut certain = possible.clone();
-    // The certain elements in the order in which they became certain, each with the op that proves it.
+    // The elements known to be in the set, in the order of discovery. Each comes with the add or read that
+    // proves its presence, or `None` for an initial element.
     let mut proofs: Vec<(u64, Option<u32>)> = initial.iter().map(|&element| (element, None)).collect();
-    // For each read in flight, the number of proofs when it began.
+    // For each read in flight, the length of `proofs` at its invocation. The read must return those elements.
     let mut due: FxHashMap<u32, usize> = FxHashMap::default();
 
     for event in events(&mut spans.iter().map(|span| (span.from(), span.to())), Mutant::None) {

@@ -1,4 +1,4 @@
-//! Compares what watches have received with the changes, and with each other.
+//! Checks the events that each watch received against the clients' changes and against the other watches.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::ops::Range;
@@ -38,7 +38,7 @@ pub(super) const RULES: [(Rule, &str); 9] = [
     (Rule::FalseCompaction, "false compaction"),
 ];
 
-/// A change as one op observed it.
+/// The revision and effect of a change, according to either its own response or a watch event.
 #[derive(Clone, Copy, PartialEq, Eq)]
 struct Fact {
     revision: u64,
@@ -60,14 +60,16 @@ struct Claims<'a, 'b> {
     only: Option<Rule>,
     /// Each change and its op, keyed by the value written.
     changes: HashMap<u64, (&'a Change, usize)>,
-    /// The first observation of each value, and its op. The next two maps are keyed by revision instead.
+    /// The first observation of each value, and the op that made it. `by_revision` and `by_group` hold the
+    /// same kind of entry per revision, and per key group and revision.
     by_value: HashMap<u64, (Fact, usize)>,
     by_revision: HashMap<u64, (Fact, usize)>,
     by_group: BTreeMap<(Option<&'a Key>, u64), (Fact, usize)>,
-    /// The revisions in a conflict. Either side may be wrong, so no watch is blamed for missing them.
+    /// The revisions whose value two ops disagree about. Either op may be wrong, so no watch is blamed for
+    /// missing these revisions.
     disputed: HashSet<u64>,
-    /// The revisions that each stream has delivered. They only tell rules apart, so a check of all rules
-    /// omits them.
+    /// The revisions that each stream has delivered, used to distinguish a reordered event from a repeated or
+    /// missed event. Empty if `only` is `None`, because then any of those is a violation.
     delivered: HashSet<(Stream, u64)>,
 }
 
@@ -87,8 +89,8 @@ pub(super) fn check(spans: &[Span<'_, Op>], only: Option<Rule>) -> Result<(), Cl
         }
     }
 
-    // After an early progress notification, the stream lags behind the client. Late events or a compaction on
-    // that stream are symptoms of the same bug.
+    // A premature progress notification moves the client past events that its stream has yet to send. If
+    // those events then arrive late or are compacted, don't report that as a second bug.
     let is_explained =
         matches!(only, Some(Rule::RepeatedEvent | Rule::ReorderedEvent | Rule::FalseCompaction))
             && check(spans, Some(Rule::EarlyProgress)).is_err();
@@ -124,8 +126,8 @@ pub(super) fn check(spans: &[Span<'_, Op>], only: Option<Rule>) -> Result<(), Cl
         .try_for_each(|(op, stream, from, received)| claims.is_complete(op, stream, from, received))
 }
 
-/// For each watch that resumes its process's previous watch, returns the revisions since the last event that
-/// only progress notifications have covered.
+/// Maps the index of each resumed watch to the revisions that its stream may still owe: from just after the
+/// last received event through the last progress notification.
 fn backlogs(spans: &[Span<'_, Op>]) -> HashMap<usize, Range<u64>> {
     let mut by_op = HashMap::new();
     let mut by_stream: HashMap<_, Range<u64>> = HashMap::new();
@@ -201,7 +203,8 @@ impl Claims<'_, '_> {
                 Err(Clash { sentence, ops: cause.map(|(_, by)| by).into_iter().chain([op]).collect() })
             };
             if *revision < next {
-                // A client has already seen the revisions before the start of its stream.
+                // Count a revision from before the stream's start as repeated, because a client starts after
+                // the revisions that it has already seen.
                 let is_repeated = *revision < stream.from || !is_new;
                 let rule = if is_repeated { Rule::RepeatedEvent } else { Rule::ReorderedEvent };
                 violates(rule, format!("revision {revision} although it was at {next}"))?;
@@ -227,7 +230,7 @@ impl Claims<'_, '_> {
             };
             next = revision.saturating_add(1);
 
-            // The put may be followed by its deletion, and by nothing else.
+            // A revision may contain only the change's put, optionally followed by the change's deletion.
             let is_deletion = |event: &Event| event.2.is_none() && change.delete.as_ref() == Some(&event.1);
             let deleted = batch.iter().any(is_deletion);
             if batch.len() > 1 + usize::from(deleted) {
@@ -255,7 +258,8 @@ impl Claims<'_, '_> {
         };
         match self.by_revision.get(revision) {
             Some((fact, _)) if fact.deleted => self.changes.get(&fact.value).and_then(if_cause),
-            // Only these two rules depend on the result, so the other passes skip the scan.
+            // No op has reported this revision, so scan the changes whose revision is unknown. Only the two
+            // rules in the guard depend on the result.
             None if self.checks(Rule::MissedEvent) || self.checks(Rule::PhantomEvent) => {
                 let unseen =
                     self.changes.values().filter(|(change, _)| !self.by_value.contains_key(&change.value));
@@ -281,14 +285,15 @@ impl Claims<'_, '_> {
         Err(Clash { sentence, ops: vec![op] })
     }
 
-    /// Checks a compaction response, which makes the watcher skip to `oldest`. Stores may compact
-    /// automatically, so no `compact` op is required. However, the watch must have asked for an older
-    /// revision, and the store must have reached the revision before `oldest`.
+    /// Checks a response which claims that the revisions before `oldest` are compacted. The watch must have
+    /// started before `oldest`, and no later change may get a revision below `oldest`. The history need not
+    /// contain a `compact` op, because stores may compact automatically.
     fn was_compacted(&self, op: usize, from: u64, oldest: u64) -> Result<(), Clash> {
         let end = self.spans[op].end();
         let claim =
             || format!("{} was told that the events before revision {oldest} are compacted", self.name(op));
-        // Some stores also end a watch at the very revision that a client has compacted.
+        // Some stores also cancel a watch that starts exactly at the compacted revision. Accept the response
+        // if a client requested a compaction at or after `from`.
         let compacts_start = |span: &Span<'_, Op>| {
             let is_earlier = span.from() < end && !span.attempt.failed();
             is_earlier && matches!(span.attempt.op, Op::Compact(revision) if revision >= from)
@@ -317,7 +322,8 @@ impl Claims<'_, '_> {
         let start = if self.checks(Rule::MissedEvent) { from } else { after_events };
         let end =
             if self.checks(Rule::EarlyProgress) { received.next().max(after_events) } else { after_events };
-        // An event that is out of order, or that has the wrong revision, violates a different rule.
+        // Don't count an event as missing if it arrived out of order or with the wrong revision. Other rules
+        // report those cases.
         let is_missing = |(fact, _): &&(Fact, usize)| {
             let is_delivered =
                 fact.revision < after_events && self.delivered.contains(&(stream, fact.revision));

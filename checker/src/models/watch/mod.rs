@@ -41,7 +41,7 @@ pub struct Change {
     pub put: String,
     /// The value to put, which must be unique across changes.
     pub value: u64,
-    /// The key that is deleted after that, if it exists.
+    /// The key to delete after the put, if that key exists.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub delete: Option<String>,
 }
@@ -57,7 +57,7 @@ pub enum Op {
     Compact(u64),
 }
 
-/// A revision, a key, and its new value unless it was deleted.
+/// A watch event: the revision, the key, and the new value (`None` for a deletion).
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub struct Event(pub u64, pub String, pub Option<u64>);
 
@@ -66,7 +66,7 @@ pub struct Event(pub u64, pub String, pub Option<u64>);
 pub struct Received {
     /// The watch's start revision.
     pub from: u64,
-    /// The events.
+    /// The events, in the order received.
     pub events: Vec<Event>,
     /// The revision of the progress notification that followed the events, if any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -188,14 +188,15 @@ impl Checker<Op, Ret> for Watch {
     }
 
     fn assess(&self, history: &History<Op, Ret>, budget: &Budget) -> Assessment {
-        // A valid history needs only one pass.
+        // Check all rules in one pass first. Only an invalid history needs a separate pass per rule.
         let verdict = self.check(history, budget);
         if !matches!(verdict, Verdict::Invalid { .. }) {
             return Assessment::new(verdict, Vec::new());
         }
         let by_rule =
             Assessment::from_rules(RULES.map(|(rule, name)| (name, check_rule(history, Some(rule)))).into());
-        // Each pass ignores what another rule explains. That must never make an invalid history valid.
+        // A single-rule pass skips violations that it attributes to another rule. If every pass came back
+        // clean, keep the invalid verdict of the combined pass.
         if by_rule.violations.is_empty() { Assessment::new(verdict, Vec::new()) } else { by_rule }
     }
 

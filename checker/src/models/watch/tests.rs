@@ -138,7 +138,7 @@ fn each_violated_rule_is_reported_with_its_own_watch() {
         ("stale progress notification", (9, json!({"from": 9, "events": [], "progress": 7}))),
         ("false compaction", (2, json!({"compacted": 2}))),
     ];
-    // Returns each rule with the process of its last operation.
+    // Returns the name of each violated rule, and the process of the last op in its witness.
     let violations = |watches: &[(u64, Value)]| -> Vec<(String, u64)> {
         let violations = Watch.assess(&history(watches, None), &Budget::default()).violations.into_iter();
         violations.map(|(rule, witness)| (rule, witness.ops.last().unwrap().process.0)).collect()

@@ -19,7 +19,7 @@ use crate::{kv, log, register};
 use play::play;
 use subjects::{Logs, Registers, Texts};
 
-/// The settings of a history.
+/// The settings for generating a history.
 #[derive(Clone, PartialEq, Debug)]
 pub struct Plan {
     /// The number of ops.
@@ -36,7 +36,7 @@ pub struct Plan {
     pub fail: f64,
     /// The random seed.
     pub seed: u64,
-    /// The error in the history.
+    /// The error to plant in the history, if any.
     pub planted: Planted,
 }
 
@@ -59,19 +59,19 @@ pub enum Planted {
     Nothing,
     /// One read returns a wrong value.
     WrongRead {
-        /// After this fraction of all ops.
+        /// The fraction of all ops that precede the error, from 0 to 1.
         at: f64,
         /// The value that the read returns.
         value: WrongValue,
     },
     /// Some writes are acknowledged but dropped, until a read exposes the loss.
     LostWrite {
-        /// After this fraction of all ops.
+        /// The fraction of all ops that precede the error, from 0 to 1.
         at: f64,
     },
     /// One read returns the content from before the last acknowledged write.
     StaleRead {
-        /// After this fraction of all ops.
+        /// The fraction of all ops that precede the error, from 0 to 1.
         at: f64,
     },
 }

@@ -1,4 +1,5 @@
-//! Simulates the clients of a plan. They take turns at random, and each turn is one step of one op.
+//! Simulates the clients of a [`Plan`]. Each step picks a random client, and invokes, applies or completes
+//! its op.
 
 use history::{Attempt, History, Key, Moment, NodeId, Outcome, Process};
 use rand::{RngExt, SeedableRng};
@@ -33,7 +34,7 @@ pub(super) fn play<S: Subject>(plan: &Plan, subject: &S) -> History<S::Op, S::Re
 struct Client<R, M> {
     process: u64,
     turn: Turn<R>,
-    /// The op's index in the history, and its planned outcome.
+    /// The index of the current op in `history.attempts`.
     attempt: usize,
     planned: Planned,
     key: usize,
@@ -45,7 +46,7 @@ struct Client<R, M> {
     lost: Option<M>,
     /// The state after the op, if it is a write.
     left: Option<M>,
-    /// The state that remains in place, if the op is a lost write.
+    /// If the op is a planted lost write, the key's state after the previous acknowledged write.
     losing: Option<M>,
 }
 
@@ -65,14 +66,14 @@ enum Planned {
     Fail,
 }
 
-/// The content of one key.
+/// The state of one key, and the snapshots of earlier states that are needed to plant an error.
 struct Content<S: Subject> {
     key: Key,
     state: S::State,
     /// The last acknowledged write: the line of its acknowledgement, and the content after it.
     acknowledged: Option<(u64, S::Mark)>,
     oldest: Option<S::Mark>,
-    /// The content after an acknowledged write that ended before another acknowledged one began.
+    /// A state that is definitely stale: its write was acknowledged before another acknowledged write began.
     replaced: Option<S::Mark>,
     /// The content before a write that was acknowledged and lost.
     lost: Option<S::Mark>,
@@ -87,7 +88,8 @@ struct Simulation<'p, S: Subject> {
     contents: Vec<Content<S>>,
     /// The indexes and keys of timed-out ops, which may still take effect.
     pending: Vec<(usize, usize)>,
-    /// Ops from this index on may get the planned error. `None` if there is none, or it has occurred.
+    /// The index of the first op that may get the planted error. `None` if no error is planned, or it has
+    /// already been planted.
     wrong_from: Option<usize>,
 }
 

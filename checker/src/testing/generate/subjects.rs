@@ -82,8 +82,8 @@ impl Subject for Registers {
             0 | 1 => register::Op::Read,
             2 | 3 => register::Op::Write(to),
             _ => match (self.values, *state) {
-                // Clients expect the value that is there when they begin. It may be replaced before the op
-                // takes effect.
+                // Compare against the value at invocation time. The CAS can still fail, because another op
+                // may overwrite that value first.
                 (Values::Unique, Some(from)) => register::Op::Cas { from, to },
                 (Values::Unique, None) => register::Op::Write(to),
                 (Values::Few(_), _) => register::Op::Cas { from: self.values.of(fresh, rng), to },
@@ -133,7 +133,7 @@ impl Subject for Registers {
     }
 }
 
-// --- texts ----------------------------------------------------------------------------------------
+// --- strings --------------------------------------------------------------------------------------
 
 pub(super) struct Texts {
     pub values: Values,
@@ -245,7 +245,8 @@ impl Subject for Logs {
         state.len()
     }
 
-    /// Only a read that would have shown more values can be stale.
+    /// Reads the log as if it had only `mark` entries. Returns `None` for an append, or if the read starts
+    /// past `mark`.
     fn read_at(op: &log::Op, mark: &usize, state: &Vec<u64>) -> Option<log::Ret> {
         let log::Op::Read { from } = *op else { return None };
         (from <= *mark as u64).then(|| Logs::read(op, state, *mark))?

@@ -1,4 +1,4 @@
-//! Finds a correct result for the culprit, and the operations that lead to it.
+//! Finds what the culprit (the operation with the impossible result) should have returned, and why.
 //!
 //! We replay a legal order up to the culprit, and keep the last few operations that changed the model's
 //! state. The reader also needs the state before those, but states needn't implement `Debug`. We therefore
@@ -12,14 +12,16 @@ use crate::engine::numbering::StateId;
 use crate::evidence::certificate::small;
 use crate::testkit::problem::{Call, Class, Expect, Partition, StateTable, replay};
 
-/// The greatest length of each list of operations.
+/// The maximum number of operations in `Correction::changes` and in `Correction::summary`.
 const MAX_LISTED: usize = 6;
-/// The number of recent changes that each attempt at a summary chooses from.
+/// How many of the latest omitted state changes `summarize` may choose from. The counts are tried in order
+/// until one yields a summary.
 const CANDIDATE_COUNTS: [usize; 4] = [4, 12, 24, 64];
-/// The number of states at which an attempt gives up.
+/// The number of distinct model states at which `summarize` gives up.
 const MAX_STATES: usize = 4096;
 
-/// A correct result and its derivation. Operations are identified by the index of their invocation.
+/// The result that the blamed operation should have returned, and the operations that lead to that result.
+/// Operations are identified by the index of their invocation.
 pub(crate) struct Correction {
     pub result: String,
     /// The last operations that changed the state before the culprit, in the order of their effects.
@@ -39,7 +41,8 @@ pub(super) fn derive(
     culprit: usize,
     meter: &Meter,
 ) -> Option<Correction> {
-    // Each step has a second class for summaries, in which it may return a different result.
+    // Append a second copy of each operation that accepts any result. `summarize` uses the copies, because it
+    // skips operations, which can change the results of the rest.
     let mut classes = order.to_vec();
     classes.extend(order.iter().map(|&class| Class { expect: Expect::AnyResult, ..class }));
     let mut table = partition.begin(&classes, meter).ok()?;
@@ -50,7 +53,8 @@ pub(super) fn derive(
     let changes: Vec<usize> = (0..last).filter(|&step| states[step] != states[step + 1]).collect();
     let (omitted, listed) = changes.split_at(changes.len().saturating_sub(MAX_LISTED));
 
-    // The latest changes usually determine the state, so try those first.
+    // Look for a few omitted changes that produce the same state as all of them. Try the latest changes
+    // first, because they usually determine the state.
     let target = omitted.last().map_or(0, |step| states[step + 1]);
     let summary = CANDIDATE_COUNTS.into_iter().find_map(|count| {
         let candidates = &omitted[omitted.len().saturating_sub(count)..];

@@ -1,12 +1,12 @@
-//! Reduces a history without an order to the few results that contradict each other.
+//! Reduces a non-linearizable history to the few results that contradict each other.
 //!
-//! We first find the shortest prefix without an order. Its last result is the *culprit*. We then ignore as
+//! We first find the shortest non-linearizable prefix. Its last result is the *culprit*. We then ignore as
 //! many other results as we can. Ignoring a result only allows more orders, so the remaining contradiction is
 //! real.
 //!
-//! An operation whose result is ignored still takes effect within its interval. The reducer for built-in
-//! models also drops that constraint, but it relies on knowing the data type: twenty unordered pushes give a
-//! queue 20! states.
+//! An operation whose result is ignored must still take effect within its interval. The reducer for built-in
+//! models drops that constraint too, but for an arbitrary model the search would explode: twenty unordered
+//! pushes give a queue 20! states.
 
 mod correction;
 
@@ -19,31 +19,32 @@ use crate::engine::meter::Meter;
 use crate::interface::Budget;
 use crate::shared_sort::SharedSort as _;
 
-/// The time for all probes together.
+/// The time limit for the whole reduction.
 const TIME_LIMIT: Duration = Duration::from_secs(10);
-/// A probe has fewer constraints than the whole history, so it may take this many more rounds.
+/// How many more rounds a search during reduction gets than the original search took. Ignoring results allows
+/// more orders, so there is more to search.
 const EXTRA_ROUNDS: u32 = 4;
-/// The number of operations before the culprit that are tested for being related, and the number that are
-/// reported.
+/// How many of the latest operations are tested for inclusion in `Blame::related`. At most `MAX_RELATED` are
+/// included.
 const RELATED_CANDIDATES: usize = 32;
 const MAX_RELATED: usize = 3;
 
 /// A reduced contradiction. Operations are identified by the index of their invocation.
 pub(super) struct Contradiction {
-    /// The index up to which the history has no order.
+    /// The last history index of the non-linearizable prefix.
     pub end: u64,
     /// The details, unless the budget ran out before the shortest prefix was found.
     pub blame: Option<Blame>,
 }
 
 pub(super) struct Blame {
-    /// The operations whose results contradict the culprit's, whatever all others returned.
+    /// The operations whose results contradict the prefix's last result, regardless of all other results.
     pub conflicting: Vec<u64>,
     /// True if none of the `conflicting` results can be ignored.
     pub is_minimal: bool,
-    /// Further operations. If any one of them had an unknown outcome, the prefix would have an order.
+    /// Other operations worth showing: the prefix would be linearizable if any one of them had timed out.
     pub related: Vec<u64>,
-    /// A result of the culprit with which the prefix would have an order.
+    /// A replacement for the prefix's last result that would make the prefix linearizable.
     pub correction: Option<Correction>,
 }
 
@@ -81,7 +82,7 @@ struct Reducer<'a> {
 }
 
 impl Reducer<'_> {
-    /// Returns `None` if the budget ran out.
+    /// Decides whether `calls` are linearizable. Returns `None` if the budget ran out.
     fn probe(&self, calls: Vec<Call>) -> Option<Decision> {
         let mut search = Search::new(self.partition, calls);
         for _ in 0..self.rounds {
@@ -92,7 +93,8 @@ impl Reducer<'_> {
         None
     }
 
-    /// Returns the end of a prefix without an order, and whether all shorter prefixes are known to have one.
+    /// Returns the last index of a non-linearizable prefix, and whether that prefix is known to be the
+    /// shortest.
     fn shortest_prefix(&self, calls: &[Call], stuck: u64) -> (u64, bool) {
         let mut ends: Vec<u64> =
             calls.iter().filter_map(|call| call.deadline).filter(|&end| end >= stuck).collect();
@@ -120,7 +122,8 @@ impl Reducer<'_> {
         let culprit = earlier.pop().expect("the prefix ends with a result");
         let correction = match self.probe(ignoring_results(calls, &[culprit])) {
             Some(Decision::Order(order)) => {
-                // Summarizing large states is slow, and the reduction below matters more.
+                // Give the correction only a quarter of the remaining time. It is slow for large states, and
+                // the reduction below matters more.
                 let budget = Budget { time: self.clock.left() / 4, memory: self.memory, ..Budget::default() };
                 correction::derive(self.partition, calls, &order, culprit, &Meter::new(&budget))
             }
@@ -132,8 +135,8 @@ impl Reducer<'_> {
         let (conflicting, ignored): (Vec<usize>, Vec<usize>) =
             earlier.iter().partition(|&&op| reduced[op].expect == Expect::RecordedResult);
 
-        // The result of a write says nothing, but the reader of a stale read wants to see which write it
-        // missed.
+        // Also find operations whose effect matters although their result doesn't, such as the write that a
+        // stale read missed.
         let candidates = ignored.into_iter().rev().take(RELATED_CANDIDATES);
         let related = candidates.filter(|&op| self.has_order_without_outcome(calls, op)).take(MAX_RELATED);
         Blame {
@@ -144,8 +147,8 @@ impl Reducer<'_> {
         }
     }
 
-    /// Ignores the results of as many candidates as possible, oldest first. Returns true if the rest are all
-    /// needed.
+    /// Relaxes `calls` to ignore as many of the candidates' results as possible, oldest first, while staying
+    /// non-linearizable. Returns true if every remaining result was shown to be necessary.
     fn ignore_unneeded(&self, calls: &mut Vec<Call>, candidates: &[usize]) -> bool {
         if candidates.is_empty() || self.clock.left().is_zero() {
             return candidates.is_empty();

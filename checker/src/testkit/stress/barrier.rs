@@ -5,7 +5,8 @@ use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-/// This must exceed the time that a thread takes to wake up, or the threads would take turns sleeping.
+/// How long a thread spins at the barrier before it sleeps. This must exceed a thread's wake-up latency, or
+/// each thread would fall asleep while waiting for another to wake up.
 const MAX_SPIN: Duration = Duration::from_millis(2);
 
 #[derive(Default)]
@@ -40,12 +41,13 @@ impl Barrier {
         Some(())
     }
 
-    /// Frees the core for a late thread. Unlike yielding, sleeping lets the scheduler move us to an idle
-    /// core.
+    /// Sleeps until `arrivals` reaches `target`, which frees the core for a late thread. Returns `None` if
+    /// the barrier is closed. Unlike yielding, sleeping lets the scheduler move this thread to an idle core.
     fn sleep_until(&self, target: u64) -> Option<()> {
         let mut is_closed = lock(&self.is_closed);
         while !*is_closed {
-            // Set the flag first: either the last thread sees it, or we see that thread's arrival.
+            // Set the flag before checking `arrivals`, to avoid a lost wakeup: either the last thread sees
+            // the flag, or we see that thread's arrival.
             self.has_sleepers.store(true, SeqCst);
             if self.arrivals.load(SeqCst) >= target {
                 return Some(());

@@ -10,8 +10,8 @@ use super::scenario::{Part, Scenario};
 use super::worker::{Activity, CONSTRUCTING, DROPPING};
 use crate::testkit::{CheckError, Model};
 
-/// A scenario is considered minimal once it has failed this many more times, and none of its variants has
-/// failed.
+/// Reduction stops once the current scenario has failed this many more times while all its simpler variants
+/// passed.
 const CONFIRMATIONS: u32 = 4;
 
 pub(super) enum Cause<Ret> {
@@ -22,10 +22,11 @@ pub(super) enum Cause<Ret> {
     Unchecked(CheckError),
 }
 
-/// Returns the simplest variant that was seen to fail in the same way. `test` returns `None` after a hang.
+/// Reduces `scenario` to the simplest variant that fails with the same kind of cause. Stops early if `test`
+/// returns `None`, which means that a worker has hung.
 ///
-/// A variant that passes may have been lucky. So the variants take turns with the scenario itself, whose
-/// failures show when they have had a fair chance. A rare race or a busy machine thus gets more attempts.
+/// A racy variant can pass by luck. We therefore rerun the current scenario after each pass over its
+/// variants, and stop only when it has failed `CONFIRMATIONS` times. A rarer race thus gets more attempts.
 pub(super) fn reduce<Op: Clone, Ret>(
     mut scenario: Arc<Scenario<Op>>,
     mut cause: Cause<Ret>,
@@ -37,7 +38,8 @@ pub(super) fn reduce<Op: Clone, Ret>(
     while confirmations < CONFIRMATIONS {
         let mut variants = scenario.without_one();
         variants.extend(scenario.less_concurrent());
-        // There are many pairs, so try the cheaper steps first.
+        // Removing two operations yields quadratically many variants, so try that only after the other
+        // variants have passed repeatedly.
         if confirmations >= CONFIRMATIONS / 2 {
             variants.extend(scenario.without_two());
         }
@@ -90,7 +92,7 @@ impl<Ret: Clone + Debug> Cause<Ret> {
                 "{} didn't return within {timeout:?}\n  hint: if the call is only slow, raise `Stress::hang_timeout`",
                 activities.iter().map(name).collect::<Vec<_>>().join(" and ")
             ),
-            // The usual hint for these errors recommends the stress runner.
+            // Replace the default message, whose hint recommends `Stress`. The user is already using it.
             Cause::Unchecked(CheckError::OutOfTime | CheckError::OutOfMemory) => {
                 "the check ran out of time or memory\n  \
                  hint: lower `Stress::threads`, or raise `Model::time_limit` and `Model::memory_limit`"

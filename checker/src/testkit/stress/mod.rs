@@ -160,7 +160,7 @@ where
     #[track_caller]
     #[expect(clippy::print_stderr, reason = "the test runner captures the summary")]
     pub fn run(self, model: &Model<Op, Ret>) {
-        // Cargo runs tests in parallel, and two stress tests would compete for the cores.
+        // Run one stress test at a time. Cargo runs tests in parallel, and they would compete for the cores.
         static RUNNING: Mutex<()> = Mutex::new(());
         let _guard = RUNNING.lock().unwrap_or_else(PoisonError::into_inner);
 

@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
 use std::sync::{Arc, Once};
 
 thread_local! {
-    /// The number of panics in this worker's test. Other threads have no counter.
+    /// The panic counter shared by the workers of one stress test. Unset on threads that aren't workers.
     static COUNTER: OnceCell<Arc<AtomicU64>> = const { OnceCell::new() };
     static LATEST_NUMBER: Cell<Option<u64>> = const { Cell::new(None) };
 }
@@ -40,7 +40,7 @@ pub(super) fn catch<R>(call: impl FnOnce() -> R) -> Result<R, Panic> {
         let literal = payload.downcast_ref::<&str>().copied();
         let formatted = payload.downcast_ref::<String>().map(String::as_str);
         Panic {
-            // There is no number if the user has replaced our hook.
+            // If the user has replaced our panic hook, the panic has no sequence number, so order it last.
             number: LATEST_NUMBER.take().unwrap_or(u64::MAX),
             message: literal.or(formatted).unwrap_or("(no message)").to_owned(),
         }

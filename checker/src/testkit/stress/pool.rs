@@ -18,10 +18,12 @@ use super::scenario::Scenario;
 use super::worker::{Activity, IDLE, Shared, Subject, Worker};
 use crate::testkit::Model;
 
-/// Polling this often is deliberate. If no core is spare, each wakeup interrupts a worker at a random
-/// instruction. Some races need one thread to stall while another completes several operations.
+/// The shortest interval between checks on the workers. It is deliberately tiny: if no core is spare, each
+/// wakeup preempts a worker at a random instruction. That exposes races in which one thread must stall while
+/// another completes several operations.
 const MIN_POLL: Duration = Duration::from_micros(1);
-/// A poll never counts for longer than this, so a suspended or starved process doesn't look like a hang.
+/// The longest polling interval. Also caps how much one poll counts toward the hang timeout, so that a
+/// suspended or starved process isn't reported as hung.
 const MAX_POLL: Duration = Duration::from_millis(20);
 
 /// The worker threads of one test. They are never joined, because one may hang. The others exit when this is
@@ -74,7 +76,8 @@ where
         self.is_stuck
     }
 
-    /// Runs and checks one batch, and returns its number of overlaps.
+    /// Runs `scenario` repeatedly and checks the results. Returns the number of runs in which threads really
+    /// ran in parallel.
     pub(super) fn test(
         &mut self,
         scenario: &Arc<Scenario<Op>>,
@@ -108,7 +111,8 @@ where
                 Err(error) => assert_eq!(error, RecvTimeoutError::Timeout, "workers outlive the pool"),
             }
 
-            // Only the code under test can hang. A worker that is late anywhere else is waiting for a core.
+            // Count time toward a hang only while a worker is inside the code under test and nothing
+            // progresses. A worker that is slow anywhere else is just waiting for a core.
             let activities = self.shared.activities.iter().map(|activity| activity.0.load(Relaxed));
             let running: Vec<Activity> = activities.filter(|&activity| activity != IDLE).collect();
             let arrivals = self.shared.barrier.arrivals();

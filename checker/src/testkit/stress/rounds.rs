@@ -1,8 +1,8 @@
-//! Checks the rounds of a batch, and counts their overlaps.
+//! Checks each round (one run of a scenario), and counts the rounds in which threads really ran in parallel.
 //!
-//! Overlapping intervals are weak evidence of a race. They also occur on a single core, when a thread is
-//! preempted between its timestamp and its call. So a round counts only if two such calls also started closer
-//! together than a context switch allows. The real clock affects only this count, and never the order of a
+//! Overlapping call intervals don't prove parallelism. They also occur on a single core, when a thread is
+//! preempted between its timestamp and its call. So a round counts only if two overlapping calls also started
+//! closer together than a context switch allows. The real clock affects only this count, never the order of a
 //! history.
 
 use std::hash::Hash;
@@ -16,12 +16,13 @@ use super::failure::Cause;
 use super::scenario::Scenario;
 use crate::testkit::{CheckError, Model};
 
-/// This is about two cache misses, so even a race between two adjacent instructions hits in many such rounds.
+/// The maximum gap between the starts of two calls that count as parallel. It is about two cache misses,
+/// which is close enough to often hit even a race between adjacent instructions.
 const MAX_START_GAP: Duration = Duration::from_nanos(250);
 
-/// One worker's record of a batch.
+/// One worker's record of a batch (repeated rounds of one scenario).
 pub(super) struct Log<Ret> {
-    /// The calls of all rounds. Each round has the same number.
+    /// The calls of all rounds, concatenated. Every round has the same number of calls.
     pub calls: Vec<Call<Ret>>,
     /// The first concurrent call of each round, if the thread has one.
     pub starts: Vec<Option<Start>>,
@@ -61,7 +62,8 @@ pub(super) fn check<Op: Clone, Ret: Clone + Eq + Hash>(
 ) -> Result<u64, Cause<Ret>> {
     let rounds = logs[0].starts.len();
     let mut overlaps = 0;
-    // Checking a round costs much more than running it, and most rounds repeat an earlier history.
+    // Cache the outcome per distinct history. Checking a round costs much more than running it, and most
+    // rounds repeat an earlier history.
     let mut conclusive = FxHashMap::default();
     for round in 0..rounds {
         let by_thread = logs.iter().map(|log| {
@@ -76,7 +78,8 @@ pub(super) fn check<Op: Clone, Ret: Clone + Eq + Hash>(
             let is_conclusive = match model.is_linearizable(&history(scenario, &calls)) {
                 Ok(true) => true,
                 Ok(false) => return Err(Cause::NotLinearizable(calls)),
-                // For example, a built-in checker learns nothing if every compare-and-set is rejected.
+                // The round tested too little to count, for example because every compare-and-set was
+                // rejected.
                 Err(CheckError::Inconclusive(reason)) => {
                     *inconclusive_reason = Some(reason);
                     false
@@ -100,7 +103,7 @@ pub(super) fn history<Op: Clone, Ret: Clone>(
     scenario: &Scenario<Op>,
     calls: &[Call<Ret>],
 ) -> History<Op, Ret> {
-    // Timestamps have gaps, but the indexes of a history are consecutive.
+    // Replace each timestamp with its rank, because history indexes must be consecutive.
     let mut timestamps: Vec<u64> = calls.iter().flat_map(|call| [call.invoked, call.completed]).collect();
     timestamps.sort_unstable();
     let moment = |timestamp| Moment { index: timestamps.partition_point(|&t| t < timestamp) as u64, time: 0 };
@@ -131,10 +134,10 @@ mod tests {
         let now = Instant::now();
         let start = |nanos, interval| Start { time: now + Duration::from_nanos(nanos), interval };
         assert!(start(0, 0..4).overlaps(&start(50, 2..6)));
-        // The first thread was preempted.
+        // No overlap: the intervals are nested but start 2 µs apart, as when a thread is preempted.
         assert!(!start(0, 0..6).overlaps(&start(2000, 2..4)));
         assert!(!start(2000, 2..4).overlaps(&start(0, 0..6)));
-        // The calls were sequential, but the clock is coarse.
+        // No overlap: a coarse clock shows equal start times, but the intervals are disjoint.
         assert!(!start(0, 0..2).overlaps(&start(0, 4..6)));
     }
 }

@@ -7,10 +7,10 @@ use rand_chacha::ChaCha8Rng;
 /// The part of a scenario that an operation belongs to.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Part {
-    /// Runs alone, and prepares a state such as a full queue.
+    /// Runs before the threads start, to prepare a state such as a full queue.
     Prefix,
     Thread(usize),
-    /// Runs alone, and reveals damage such as a lost item.
+    /// Runs after the threads finish, to reveal damage such as a lost item.
     Suffix,
 }
 
@@ -46,7 +46,8 @@ impl<Op: Clone> Scenario<Op> {
 
         let mut values: Vec<u32> = (1..100).collect();
         values.shuffle(rng);
-        // Unique values show which write a read saw, but a map or a set only races if its keys repeat.
+        // Use repeating values in half of the scenarios. Unique values show which write a read saw, but races
+        // in a map or a set need repeated keys.
         if rng.random() {
             values.fill_with(|| rng.random_range(1..=3));
         }

@@ -20,9 +20,10 @@ use super::rounds::{Call, Log, Start};
 use super::scenario::{Part, Scenario};
 
 const BATCH_ROUNDS: usize = 1024;
-/// A batch of slow operations ends early, to leave time for other scenarios.
+/// The time after which a batch starts no more rounds, so that slow operations leave time for other
+/// scenarios.
 const BATCH_TIME: Duration = Duration::from_millis(10);
-/// The longest delay of a thread's start is 2 to this power, in loop iterations.
+/// A thread delays its first call by a random number of spin iterations, below `2^MAX_JITTER_BITS`.
 const MAX_JITTER_BITS: u32 = 10;
 
 /// The code that a worker is running: the index of an operation, or one of the constants below. It fits in an
@@ -94,11 +95,12 @@ impl<T, Op, Ret> Worker<T, Op, Ret> {
             shared.barrier.wait()?;
             let Some(object) = lock(&shared.object).clone() else { return Some(log) };
 
-            // We don't know how long an operation takes, so every order of magnitude is equally likely.
+            // Sample the start delay on a log scale, because we don't know how long an operation takes.
             let jitter_bits = rng.random_range(0..=MAX_JITTER_BITS);
             let jitter = rng.random_range(0..1 << jitter_bits);
 
-            // A thread may have slept at the first barrier. Now all are awake, and can start together.
+            // Wait again so that all threads start together. A thread that slept at the first barrier left it
+            // late.
             shared.barrier.wait()?;
             let start = self.execute(&object, &concurrent, jitter, &mut log);
             log.starts.push(start);
@@ -130,7 +132,8 @@ impl<T, Op, Ret> Worker<T, Op, Ret> {
         Some(object)
     }
 
-    /// Executes operations back to back. Returns `None` if there are none, or if one panics.
+    /// Executes `ops` back to back after `jitter` spin iterations, and returns the timing of the first call.
+    /// Returns `None` if `ops` is empty or a call panics.
     fn execute(&self, object: &T, ops: &[(usize, &Op)], jitter: u32, log: &mut Log<Ret>) -> Option<Start> {
         let clock = &self.shared.clock.0;
         let activity = &self.shared.activities[self.thread].0;
@@ -144,7 +147,8 @@ impl<T, Op, Ret> Worker<T, Op, Ret> {
             for &(index, op) in ops {
                 activity.store(index, Relaxed);
                 let result = (self.shared.subject.execute)(object, op);
-                // One increment yields this completion and the next invocation, which keeps the gap short.
+                // Reserve two timestamps in one atomic add, for this completion and the next invocation, to
+                // shorten the delay between calls.
                 let completed = clock.fetch_add(2, SeqCst);
                 log.calls.push(Call { index, invoked, completed, result });
                 invoked = completed + 1;

@@ -17,13 +17,15 @@ use subjects::MapOp;
 struct Tally {
     passed: usize,
     inconclusive: usize,
-    /// Violations, including those that weren't reduced enough.
+    /// The number of trials that found a violation. `reduced` counts those whose scenario was also small
+    /// enough.
     caught: usize,
     reduced: usize,
     slowest: Duration,
 }
 
-/// Counts a violation as reduced if its scenario has at most `max_ops` operations.
+/// Runs `test` repeatedly and tallies the outcomes. A violation counts as reduced if its scenario has at most
+/// `max_ops` operations.
 fn repeat(trials: usize, max_ops: usize, test: fn()) -> Tally {
     let mut tally = Tally::default();
     for _ in 0..trials {
@@ -69,7 +71,8 @@ fn counter_never_passes_next_to_busy_loops() {
 
 #[test]
 fn counter_never_passes_on_one_core() {
-    // The workers inherit this thread's affinity, and the other tests don't.
+    // Pin a separate thread to one core, so that the stress workers inherit the affinity but other tests
+    // don't.
     let pinned = thread::spawn(|| {
         let mut cores = CpuSet::new();
         cores.set(sched_getcpu().unwrap()).unwrap();

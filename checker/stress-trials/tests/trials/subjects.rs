@@ -16,7 +16,8 @@ enum CounterOp {
     Get,
 }
 
-/// An increment returns nothing, so only a later read reveals the race.
+/// Stress-tests a counter whose increment isn't atomic. An increment returns nothing, so only a later read
+/// reveals the race.
 pub fn broken_counter() {
     let model = Model::new(0, |count, op| match op {
         CounterOp::Increment => {
@@ -33,7 +34,8 @@ pub fn broken_counter() {
         }
         CounterOp::Get => Some(count.load(Relaxed)),
     })
-    // Scale both limits down, so that an inconclusive trial is short but a false pass is still possible.
+    // Lower the time limit to keep inconclusive trials short. Lower the required overlaps to match, or the
+    // trial couldn't detect a runner that wrongly passes.
     .min_overlaps(5_000)
     .time_limit(Duration::from_secs(2))
     .run(&model);
@@ -61,7 +63,7 @@ pub fn mutex_list(pop: fn(&mut VecDeque<u32>) -> Option<u32>) {
     Stress::new(Mutex::default, list_ops, move |items, op| step(&mut items.lock().unwrap(), op)).run(&model);
 }
 
-/// A push returns its item if the queue is full.
+/// Stress-tests the two-slot MPMC queue of `heapless`. A push returns its item if the queue is full.
 pub fn heapless_queue() {
     let model = Model::new(VecDeque::new(), |items, op| match *op {
         ListOp::Push(item) if items.len() == 2 => Some(item),

@@ -75,13 +75,15 @@ fn alternatives(argument: &Argument, names: &mut Names<'_>) -> String {
 }
 
 fn alternative(alternative: &Alternative, names: &mut Names<'_>) -> String {
-    // Earlier claims were conclusions, or assumptions without a cycle.
+    // Start a new cycle. Discard the dependencies recorded while formatting earlier claims, which are not
+    // part of it.
     names.path.clear();
     let assumed = claim(alternative.claim, names);
     match &alternative.objection {
         Objection::Cycle(steps) => {
             let path = names.path(steps, first_of(alternative.claim));
-            // The other kind of claim is not a dependency between two transactions, so it can't be drawn.
+            // Save the cycle for the report's diagram, unless the claim is `ReadsInitial`, which is not an
+            // edge between two transactions.
             if matches!(alternative.claim, Claim::Before(..)) {
                 names.close_cycle();
             }

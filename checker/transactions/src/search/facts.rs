@@ -25,7 +25,7 @@ pub(crate) enum Question {
     Conflict { key: u32, writers: [Node; 2] },
 }
 
-/// An answer to a question.
+/// One way to resolve a [`Question`]: an ordering edge, a source for a read, or both.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub(super) struct Answer {
     /// The edge to add, and its target. `None` only if the answer is that a read saw the initial version.
@@ -34,10 +34,10 @@ pub(super) struct Answer {
     pub(super) source: Option<(Read, Source)>,
 }
 
-/// A question, and the answers to it that are impossible.
+/// A case split: a [`Question`], and the refutations of its impossible answers.
 pub(super) struct Cases {
     pub(super) question: Question,
-    /// The facts that raise the question.
+    /// The earlier facts without which the question wouldn't arise, such as the choice of a read's source.
     pub(super) premises: Vec<FactId>,
     pub(super) refuted: Vec<RefutationId>,
 }
@@ -87,7 +87,8 @@ impl Facts {
         assumptions.iter().all(|assumption| !self.all[*assumption].is_retracted)
     }
 
-    /// The refutation of an answer that was tried, unless it rests on an assumption that was retracted since.
+    /// If assuming `answer` led to a contradiction earlier, returns that refutation, provided that its other
+    /// assumptions still hold.
     pub(super) fn refutation_of(&self, answer: &Answer) -> Option<RefutationId> {
         let refutation = *self.tried.get(answer)?;
         self.all_hold(&self.refutations[refutation].assumptions).then_some(refutation)
@@ -105,7 +106,8 @@ impl Facts {
     }
 
     fn push(&mut self, answer: Answer, reason: Option<Cases>, assumptions: Vec<FactId>) -> FactId {
-        // Vectors grow by doubling, and each fact also has an entry among the edges.
+        // Charge three times the fact's size, to cover the vector's spare capacity and the fact's edge in
+        // `Order`.
         self.bytes += 3 * size_of::<Fact>() + size_of_val(&assumptions[..]);
         self.all.push(Fact { answer, reason, assumptions, is_retracted: false });
         self.all.len() - 1

@@ -41,7 +41,7 @@ use sweep::{Sweep, Violation};
 pub(crate) use problem::Problem;
 pub(crate) use proof::{Alternative, Argument, Claim, Objection, Premise};
 
-/// An estimate of the memory that the sweep needs for each write.
+/// The estimated memory per write for replaying a candidate order.
 const BYTES_PER_WRITE: usize = 80;
 
 /// The step budget of `with_timely_writes`, per transaction and per read.
@@ -49,7 +49,8 @@ const STEPS_WITH_TIMELY_WRITES: u64 = 2_000;
 
 /// The initial limit on dead ends without progress, after which the search restarts.
 const PATIENCE: usize = 200;
-/// The initial number of points to saturate on each side of the point where the search got stuck.
+/// The initial radius, in positions of the order, of the window in which [`saturate`] infers edges after the
+/// search gets stuck.
 const FIRST_RADIUS: usize = 1 << 10;
 const MAX_RADIUS: usize = 1 << 12;
 
@@ -80,9 +81,9 @@ pub(crate) fn search(problem: &Problem<'_>, meter: &mut Meter) -> Result<Outcome
     }
 }
 
-/// Searches only the orders in which writing transactions respect real time, as in a database with read
-/// replicas. The extra edges refute a wrong assumption immediately. Without them, the conflict may surface
-/// only after many more assumptions.
+/// A fast first attempt that assumes that writing transactions respect real time, as in a database with read
+/// replicas. The extra real-time edges expose a wrong guess early. Returns `None` if it finds no order, which
+/// proves nothing.
 fn with_timely_writes(problem: &Problem<'_>, meter: &mut Meter) -> Option<Vec<Node>> {
     let Problem { level, accesses, .. } = problem;
     if level.timing != Timing::Free || level.visibility < Visibility::Snapshot || accesses.reads.is_empty() {
@@ -91,7 +92,8 @@ fn with_timely_writes(problem: &Problem<'_>, meter: &mut Meter) -> Option<Vec<No
     let is_kept = |link: Link, to: Point| {
         let node = problem.node(to);
         let only_reads = node < problem.graph.transactions && problem.writes(node).is_empty();
-        // All other edges into a read-only transaction are session or real-time edges.
+        // Let read-only transactions be stale by dropping their incoming session and real-time edges. That
+        // leaves their write-read edges and their own start-to-commit edge.
         !only_reads || link.why == Why::Read || problem.node(link.from) == node
     };
     let order = Order::new(problem.graph, level.in_real_time().paths(), is_kept, |point| problem.due(point))?;
@@ -116,7 +118,9 @@ fn complete(problem: &Problem<'_>, order: &Order, meter: &mut Meter) -> Result<O
                 ControlFlow::Break(outcome) => return Ok(outcome),
                 ControlFlow::Continue(point) => point,
             };
-        // The search still terminates, because the number of regions is finite and `patience` keeps growing.
+        // Restart with saturation around the stuck point. If a window is already centered nearby, widen it
+        // and allow more dead ends. This terminates, because there are finitely many windows and the dead-end
+        // limit keeps growing.
         let is_near = |(center, radius): &&mut (Point, usize)| {
             order.place(*center).abs_diff(order.place(stuck_at)) < *radius / 2
         };
@@ -182,14 +186,16 @@ struct Search<'a> {
     sweep: Sweep<'a>,
 }
 
-/// An answer that closes no cycle, and the points that its edge would move.
+/// An answer whose edge closes no cycle. `pulled` lists the points that must move earlier in the order to
+/// satisfy that edge.
 struct Possible {
     answer: Answer,
     pulled: Vec<Point>,
 }
 
 impl Search<'_> {
-    /// Answers a question, or retracts an assumption. Fails with the proof if neither is possible.
+    /// Resolves a violation by inferring or assuming an answer to its question. If every answer is
+    /// impossible, backtracks. If there is no assumption to retract, returns the proof that no order exists.
     fn repair(&mut self, (question, premises): Violation) -> Result<(), Cases> {
         let mut answers = self.problem.answers(question);
         if let Question::Source(read) = question {
@@ -230,7 +236,8 @@ impl Search<'_> {
         Ok(())
     }
 
-    /// The points that an answer would move, or its refutation.
+    /// Tests whether `answer` is still possible. Returns the points that its edge would move earlier in the
+    /// order, or the refutation that rules it out.
     fn try_answer(&mut self, answer: Answer) -> Result<Vec<Point>, facts::RefutationId> {
         // Check for a cycle first, because it makes a simpler proof.
         let mut pulled = Vec::new();
@@ -243,17 +250,19 @@ impl Search<'_> {
         self.facts.refutation_of(&answer).map_or(Ok(pulled), Err)
     }
 
-    /// The sort key for a read's candidate sources. Prefers transactions that already commit, and then the
-    /// nearest.
+    /// The sort key for a read's candidate writers. Writers that are already treated as committed come first,
+    /// and ties go to the writer nearest to the read in the current order.
     fn distance(&self, answer: &Answer) -> (bool, usize) {
         let Some((link, to)) = answer.edge else { return (false, self.sweep.place) };
         let is_optional = !self.sweep.commits(self.problem.node(link.from));
         (is_optional, self.order.place(link.from).abs_diff(self.order.place(to)))
     }
 
-    /// Measures how far an answer deviates from real-time order, in history lines. Writes count first,
-    /// because databases often serve stale reads but rarely order a write before an already acknowledged one.
-    /// Ties go to the answer that moves fewer points.
+    /// Scores how far an answer would move transactions against real-time order. Lower is more plausible.
+    ///
+    /// Returns the worst displacement of a write and of a read, both in history lines, and the number of
+    /// moved points. Writes are compared first, because databases often serve stale reads but rarely reorder
+    /// acknowledged writes.
     fn implausibility(&self, Possible { answer, pulled }: &Possible) -> (u64, u64, usize) {
         let problem = self.problem;
         let Some((_, to)) = answer.edge.filter(|_| answer.source.is_none()) else { return (0, 0, 0) };

@@ -30,7 +30,7 @@ pub(super) struct Order {
     /// The edges of the original graph, grouped by target. `first` holds the offset of each group.
     fixed: Vec<Link>,
     first: Vec<u32>,
-    /// The edges that facts have added, by their targets. They count only while the fact holds.
+    /// The edges that the search has added, indexed by target. An edge is void once its fact is retracted.
     added: Vec<Vec<(Link, FactId)>>,
     points: Vec<Point>,
     places: Vec<u32>,
@@ -60,7 +60,8 @@ impl Order {
         for point in 1..=count {
             first[point] += first[point - 1];
         }
-        // Each range is filled from its end, which leaves its beginning in `first`.
+        // `first[p]` now holds the end of point `p`'s edge range. Filling the range backwards turns it into
+        // the start.
         let mut fixed = vec![Link { from: 0, why: Why::Same, key: 0 }; first[count] as usize];
         for_each_edge(graph, paths, &is_kept, |link, to| {
             first[to as usize] -= 1;
@@ -84,7 +85,8 @@ impl Order {
             let earliest = || order.incoming(*point).iter().map(|link| ranks[link.from as usize]).max();
             ranks[*point as usize] = if due(*point).is_some() { rank } else { earliest().unwrap_or(0_u32) };
         }
-        // The sort is stable, so a point stays after the predecessor whose rank it shares.
+        // Move each point without a due time up to its latest predecessor. The two have the same rank, and
+        // the stable sort keeps the predecessor first.
         points.sort_by_key(|point| ranks[*point as usize]);
         order.points = points;
         order.renumber(0..count);
@@ -165,8 +167,8 @@ impl Order {
         if self.places[from as usize] < bound {
             return Ok(Vec::new());
         }
-        // Breadth first, so that a path is short. Each point but the first has the edge by which it was
-        // reached.
+        // Walk backwards from `from`, breadth first so that a reported cycle is short. `edges` records how
+        // each point was reached, for rebuilding that cycle.
         self.searches += 1;
         let mut pulled = vec![from];
         let mut edges: Vec<(Link, Option<FactId>, Point)> = Vec::new();

@@ -82,10 +82,11 @@ impl<'a> Problem<'a> {
         }
     }
 
-    /// Returns the history line at which to place a point initially. The search only pulls points earlier, so
-    /// this is the latest likely line.
+    /// Returns the history line that determines a point's position in the initial order. This is the
+    /// completion line, because the search only moves points earlier.
     ///
-    /// Returns `None` for a read-only transaction with known sources, which can safely come right after them.
+    /// Returns `None` for points that should come as early as possible: auxiliary nodes, and read-only
+    /// transactions whose reads all have known writers.
     pub(super) fn due(&self, point: Point) -> Option<u64> {
         let node = self.node(point);
         let transaction = self.transactions.get(node as usize)?;
@@ -110,7 +111,7 @@ impl<'a> Problem<'a> {
         Read { by, key: read.key, version: Version::Prefix(length), extends: true, source }
     }
 
-    /// All answers to a question.
+    /// Lists every way to resolve `question`, including those that would close a cycle.
     pub(super) fn answers(&self, question: Question) -> Vec<Answer> {
         let in_order =
             |from, to, why, key| Answer { edge: Some(self.edge(from, to, why, key)), source: None };
@@ -152,7 +153,8 @@ impl<'a> Problem<'a> {
         answers
     }
 
-    /// The edge between the points of two transactions.
+    /// Converts a dependency to an edge and its target point. An anti-dependency runs from the start of
+    /// `from` to the commit of `to`. Any other dependency runs from commit to start.
     fn edge(&self, from: Node, to: Node, why: Why, key: u32) -> (Link, Point) {
         if why == Why::Replaced {
             (Link { from: self.start(from), why, key }, self.commit(to))

@@ -47,7 +47,7 @@ pub(crate) struct Alternative {
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Objection {
-    /// These steps lead from the second transaction of the claim back to the first.
+    /// The claim that A precedes B would close a cycle, because these steps lead from B back to A.
     Cycle(Vec<Step>),
     /// Assuming the claim leads to a contradiction, shown by the argument at this index.
     Contradiction(usize),
@@ -63,10 +63,11 @@ enum Part {
 struct Builder<'a> {
     facts: &'a Facts,
     problem: &'a Problem<'a>,
-    /// The cases of each argument, and the remaining answer if there is one.
+    /// The arguments of the proof, in order. Each is a case split and its only possible answer, or `None` for
+    /// a contradiction.
     queue: Vec<(&'a Cases, Option<Answer>)>,
     numbers: FxHashMap<Part, usize>,
-    /// The kinds of all cycles.
+    /// The anomaly kind of each cycle in the proof so far.
     kinds: Vec<Kind>,
 }
 
@@ -86,7 +87,7 @@ pub(super) fn anomaly(contradiction: &Cases, facts: &Facts, problem: &Problem<'_
 /// Classifies a proof by its mildest cycle, because a level is refuted only if it forbids every cycle in the
 /// proof.
 fn combined(kinds: &[Kind], has_conflict: bool) -> Kind {
-    // Without a cycle, no sequence of appends gives the list that was read.
+    // A proof without cycles means that no sequence of appends produces the list that was read.
     let Some(mildest) = kinds.iter().filter_map(|kind| kind.cycle()).max() else {
         return Kind::IncompatibleOrder;
     };
@@ -144,7 +145,7 @@ impl<'a> Builder<'a> {
         Alternative { claim, objection }
     }
 
-    /// Adds the argument for a fact, unless it is an assumption.
+    /// Queues the argument that proves an inferred fact. An assumption needs no argument.
     fn justify(&mut self, id: FactId) {
         let fact = &self.facts.all[id];
         if let Some(cases) = &fact.reason {

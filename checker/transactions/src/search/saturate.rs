@@ -1,10 +1,12 @@
-//! Infers all that follows without an assumption, in one part of the order.
+//! Saturation: infers the edges that follow without any assumption, within a window of the order.
 //!
-//! The search asks a question only when the current order violates it, and by then assumptions are mixed into
-//! the answer. One stale read can then send it through countless orders of earlier writes, most of which the
-//! other reads exclude anyway. So where the search is stuck, every question about a read with a known source
-//! is asked beforehand, until no further answer follows. This is the pruning of Cobra (Tan et al., 2020). It
-//! needs the transitive closure, whose size is quadratic, so it is done only in a window.
+//! The main search orders two writes only when a read forces it to, and by then the choice depends on earlier
+//! guesses. One stale read can make it backtrack through many write orders that other reads already rule out.
+//! So where the search got stuck, we first examine each register read with a known writer, and add forced
+//! edges until no more follow.
+//!
+//! This is the pruning step of Cobra (Tan et al., 2020). It needs the transitive closure, whose size is
+//! quadratic, so it is limited to a window.
 
 use std::ops::Range;
 
@@ -19,22 +21,25 @@ use crate::inferred::{Source, Version};
 use crate::level::Visibility;
 use crate::meter::Meter;
 
-/// How many writers of a key on each side of a source are asked about.
+/// For each read, saturation considers this many writers of the key before and after the writer that was
+/// read.
 const NEAR_WRITERS: usize = 32;
 
-/// The number of each point of the window.
+/// Maps each point in the window to its row in the [`Closure`] matrix.
 type Rows = FxHashMap<Point, usize>;
 
-/// A question, and the rows between which each of its answers would add an edge.
+/// An undecided two-way ordering choice. `edges` holds each alternative as (from, to) rows of the
+/// [`Closure`].
 #[derive(Clone, Copy)]
 struct Open {
     question: Question,
     edges: [(usize, usize); 2],
 }
 
-/// Which points of a window must come before which.
+/// The transitive closure of the edges within a window, as a bit matrix.
 struct Closure {
-    /// For each point, a bit for each one before it.
+    /// One row of `words` words per point. Bit `i` of a row is set if point `i` must precede that row's
+    /// point.
     bits: Vec<u64>,
     words: usize,
 }
@@ -51,7 +56,7 @@ impl Closure {
         closure
     }
 
-    /// Puts a point, and all that is known to precede it, before another one.
+    /// Records that `from` and all its known predecessors precede `to`.
     fn add(&mut self, from: usize, to: usize) {
         for word in 0..self.words {
             self.bits[to * self.words + word] |= self.bits[from * self.words + word];
@@ -65,8 +70,8 @@ impl Closure {
 }
 
 impl Search<'_> {
-    /// Saturates the points around this one. There must be no assumption yet. Returns the proof if no order
-    /// exists.
+    /// Infers the forced edges within `radius` positions of `center`. Returns a proof if no valid order
+    /// exists. Must be called before the search makes any assumption.
     pub(super) fn saturate(
         &mut self,
         center: Point,
@@ -79,10 +84,10 @@ impl Search<'_> {
         let rows: Rows = self.order.points()[window.clone()].iter().copied().zip(0..).collect();
         let mut groups = self.questions_in(window.clone(), &rows, meter)?;
 
-        // The edges of near writers imply most others. So the closure is renewed before farther ones are
-        // looked at.
+        // Process the groups with the nearest writers first, because their edges imply most of the others.
+        // Whenever a group adds an edge, recompute the closure and start over.
         'rounds: loop {
-            // New edges move points only within the window.
+            // `rows` is still valid, because new edges only reorder points within the window.
             let mut closure = Closure::of(&self.order, window.clone(), &rows);
             meter.tick(window.len() * closure.words / 8)?;
             for questions in &mut groups {
@@ -101,7 +106,8 @@ impl Search<'_> {
         }
     }
 
-    /// Answers the questions that have only one possible answer, and keeps those that have two.
+    /// For each question where one edge would close a cycle, adds the other edge. Leaves only the undecided
+    /// questions in `questions`.
     fn infer(&mut self, questions: &mut Vec<Open>, closure: &mut Closure) -> Result<(), Cases> {
         for open in std::mem::take(questions) {
             let edges = open.edges;
@@ -119,8 +125,9 @@ impl Search<'_> {
         Ok(())
     }
 
-    /// For each read of a register: whether each of the nearest other writers came before its source, or
-    /// after it. They are grouped by the distance of that writer.
+    /// Lists a question for each register read and each nearby writer of its key: did that writer come before
+    /// the write that was read, or after the read? Group `i` holds the writers that are `i` writes away from
+    /// the write that was read.
     fn questions_in(
         &self,
         window: Range<usize>,

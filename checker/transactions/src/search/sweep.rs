@@ -19,7 +19,8 @@ struct Applied {
     version: Option<Version>,
 }
 
-/// A question to which the current order gives no valid answer, and the facts that raise the question.
+/// A conflict found during replay: the choice that the search must make to resolve it, and the earlier facts
+/// that the conflict depends on.
 pub(super) type Violation = (Question, Vec<FactId>);
 
 pub(super) struct Sweep<'a> {
@@ -32,7 +33,8 @@ pub(super) struct Sweep<'a> {
     log: Vec<(usize, u32)>,
     /// For each ambiguous read, the fact that chose its source.
     sources: FxHashMap<Read, FactId>,
-    /// Transactions that are assumed to commit only because the listed facts chose them as a source.
+    /// The indeterminate transactions that are treated as committed, each with the facts that chose it as the
+    /// writer of a read.
     included: FxHashMap<Node, Vec<FactId>>,
     /// The number of steps since the caller last reset this counter.
     pub(super) steps: usize,
@@ -77,7 +79,8 @@ impl<'a> Sweep<'a> {
         }
     }
 
-    /// Excludes transactions whose supporting facts have all been retracted.
+    /// Stops treating an indeterminate transaction as committed once no remaining fact needs its writes, and
+    /// rewinds the replay to before it.
     pub(super) fn forget_retracted(&mut self, facts: &Facts, order: &Order) {
         let mut earliest = self.place;
         self.steps += self.included.len();
@@ -120,7 +123,8 @@ impl<'a> Sweep<'a> {
         let is_explained = if self.needs_latest(read) {
             self.latest(read.key) == Some(read.version)
         } else {
-            // An edge puts a known source before its reader.
+            // Under read committed, any earlier version will do. A read with a known writer needs no scan,
+            // because a graph edge already puts that writer first.
             read.source.is_some() || read.version == self.problem.initial(read.key) || {
                 let newer =
                     applied.iter().rev().take_while(|write| write.version != Some(read.version)).count();
@@ -160,7 +164,7 @@ impl<'a> Sweep<'a> {
                 (None, None) => return (Question::Source(read), premises),
             };
 
-            // An edge puts the source before the read. No other write may be between them.
+            // The source is already ordered before the read, so look for another write between the two.
             let place = |node| order.place(self.problem.commit(node));
             let after_source = match source {
                 Source::Initial => 0,
@@ -172,7 +176,8 @@ impl<'a> Sweep<'a> {
                 return (Question::Overwrite { read, source, other }, premises);
             }
 
-            // No write intervenes, so the key must be a list whose source appended to the wrong version.
+            // The read can only be wrong because its source appended to the wrong version of a list. Diagnose
+            // that append next.
             read = self.problem.extended_by(source, read);
             before.end = after_source - 1;
         }

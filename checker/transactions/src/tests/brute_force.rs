@@ -54,7 +54,7 @@ struct AllOrders<'a> {
 }
 
 impl AllOrders<'_> {
-    /// Whether the order can be completed.
+    /// True if `self.order` can be extended to a valid commit order.
     fn extends(&mut self) -> bool {
         let left: Vec<usize> = (0..self.transactions.len()).filter(|own| !self.order.contains(own)).collect();
         // The remaining transactions need not commit if none of them was acknowledged.
@@ -83,7 +83,7 @@ impl AllOrders<'_> {
         false
     }
 
-    /// Whether a transaction must start after the commit of another one.
+    /// True if the level requires transaction `own` to start after `other` commits.
     fn waits_for(&self, own: usize, other: usize) -> bool {
         let [own, other] = [own, other].map(|index| self.transactions[index]);
         let Some(end) = other.ret().and(other.completed) else { return false };
@@ -240,7 +240,8 @@ fn lists_beside_registers_agree_with_all_orders() {
     assert_agreement(Data::Both, true);
 }
 
-/// The search only passes correct orders to the verifier, so this test feeds it random orders.
+/// Feeds the verifier random orders to test its rejections. The other tests only give it correct orders from
+/// the search.
 #[test]
 fn verifier_accepts_no_order_of_an_invalid_history() {
     use rand::seq::SliceRandom as _;

@@ -96,7 +96,7 @@ fn history_from(mut rng: ChaCha8Rng, load: Load) -> History<Txn, TxnRead> {
     history
 }
 
-/// A budget that does not depend on the machine.
+/// Returns a budget limited by steps instead of time, so that results don't depend on machine speed.
 fn steps(steps: u64) -> Budget {
     Budget { time: Duration::MAX, steps, ..Budget::default() }
 }
@@ -126,12 +126,14 @@ fn history_with_some_repeated_values_has_a_witness() {
     assert!(findings.verdict.word() == "valid" && findings.ambiguous > 50, "{findings:?}");
 }
 
-/// Blind writes allow so many orders that backtracking alone cannot decide these histories.
+/// Makes one read stale in a history of blind writes. Those allow so many orders that the search needs
+/// saturation, not just backtracking, to reach a verdict.
 #[test]
 fn one_stale_read_of_a_writer_is_decided() {
     let serial =
         history_from(ChaCha8Rng::seed_from_u64(1), Load { keys: 100, stale: 0.0, updates: 0.0, ..USUAL });
-    // Both transactions read once and then write twice. Without saturation, the search does not finish.
+    // Each number is the index of a transaction that reads once and then writes twice. Its read is replaced
+    // with an older value.
     for (stale, verdict) in [(2_082, "invalid"), (2_114, "valid")] {
         let mut history = serial.clone();
         let MicroOp::Read(key) = &serial.attempts[stale].op.0[0] else {

@@ -11,12 +11,13 @@ const APPEND: &str = r#"[["append","x",1]]"#;
 const MISSES: &str = r#"[["r","x",[]]]"#;
 const SHOWS: &str = r#"[["r","x",[1]]]"#;
 
-/// Acknowledged transactions, one after the other.
+/// Builds a history of acknowledged transactions that run one after the other.
 fn serial(transactions: &[&str]) -> History<Txn, TxnRead> {
     history(&transactions.iter().map(|steps| ("ok", *steps)).collect::<Vec<_>>())
 }
 
-/// Returns the history with the cluster recovering just before the last transaction.
+/// Like `serial`, but records that the cluster became healthy before the last transaction, which makes that
+/// transaction a final read.
 fn with_final_read(transactions: &[&str]) -> History<Txn, TxnRead> {
     let mut history = serial(transactions);
     let index = history.attempts.last().unwrap().invoked.index - 1;
@@ -25,7 +26,8 @@ fn with_final_read(transactions: &[&str]) -> History<Txn, TxnRead> {
     history
 }
 
-/// The anomalies at this level, each with its former name in parentheses.
+/// Returns the names of the diagnosed anomalies at `level`. If an earlier release used a different name, that
+/// name follows in parentheses.
 fn names(level: &str, history: &History<Txn, TxnRead>) -> Vec<String> {
     let assessment = Check::new(level.parse::<Level>().unwrap()).assess(history, &Budget::default());
     let diagnosis = Diagnosis::from_assessment(history, &assessment, None).expect("the history is invalid");

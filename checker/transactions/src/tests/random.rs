@@ -48,7 +48,8 @@ pub(super) fn history(rng: &mut ChaCha8Rng, shape: Shape) -> (History<Txn, TxnRe
         transactions.extend(outcomes.into_iter().map(|(op, outcome)| (key.clone(), op, outcome)));
     }
 
-    // Each transaction has two lines.
+    // Assign two history lines to each transaction, for its invocation and its completion. Shuffling them
+    // makes transactions overlap.
     let mut lines: Vec<usize> = (0..2 * transactions.len()).map(|line| line / 2).collect();
     if rng.random_bool(0.5) {
         lines.shuffle(rng);
@@ -58,7 +59,8 @@ pub(super) fn history(rng: &mut ChaCha8Rng, shape: Shape) -> (History<Txn, TxnRe
         let own_lines = (0..).zip(&lines).filter(|(_, of)| **of == own);
         let mut moments = own_lines.map(|(index, _)| Moment { index, time: index });
         let invoked = moments.next().unwrap();
-        // Transactions of a process may overlap, as they do in files without real time.
+        // Pick any process, even if its transactions then overlap. That also happens in imported histories
+        // without real-time information.
         let process = Process(rng.random_range(0..4));
         attempts.push(Attempt { process, node: None, key, op, invoked, completed: moments.next(), outcome });
     }

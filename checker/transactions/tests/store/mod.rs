@@ -63,7 +63,8 @@ pub(crate) struct Store<'a> {
     /// The keys in use, and how often each was appended to.
     keys: Vec<(Key, i64)>,
     next_key: u32,
-    /// Keys that open transactions may still use.
+    /// Retired keys, oldest first. Their lists are kept for a while, because open transactions may still use
+    /// them.
     replaced: VecDeque<Key>,
     /// The transaction of each client, and when it began.
     open: Vec<Option<(Attempt<Txn, TxnRead>, u64)>>,
@@ -181,7 +182,8 @@ impl<'a> Store<'a> {
                     has_conflict |= isolation >= Isolation::Serializable && self.lists[key].changed > begun;
                     let own = appended.iter().filter(|(other, _)| *other == key).map(|(_, element)| *element);
                     let until = match isolation {
-                        // Model a write lock: once this transaction has written the key, nobody else can.
+                        // Read the latest state of a key that this transaction has already written, as if it
+                        // held a write lock.
                         Isolation::ReadCommitted if own.clone().next().is_some() => self.time,
                         Isolation::ReadCommitted => self.rng.random_range(begun..=self.time),
                         _ => begun,

@@ -1,7 +1,7 @@
-//! Orders of a shop: an application with an event store, see `docs/systems/cqrs.md`.
+//! An event-sourced application that manages a shop's orders. See `docs/systems/cqrs.md`.
 //!
 //! ```sh
-//! cargo run -p event-store --example orders -- serve        # the event store, with the projections of this program
+//! cargo run -p event-store --example orders -- serve        # the store, with our projections
 //! cargo run -p event-store --example orders -- place 1 alice 1999
 //! ```
 #![expect(clippy::print_stdout, clippy::print_stderr, reason = "a program for the command line")]
@@ -23,7 +23,7 @@ const USAGE: &str = "usage: orders serve [FLAGS OF event-store]
        orders place ORDER CUSTOMER CENTS
        orders pay ORDER
        orders ship ORDER";
-/// Where the event store is.
+/// The address of the event store.
 const URL: &str = "http://127.0.0.1:2113";
 
 fn main() -> ExitCode {
@@ -33,7 +33,7 @@ fn main() -> ExitCode {
         return serve(arguments);
     }
     let texts: Vec<&str> = arguments.iter().skip(1).filter_map(|argument| argument.to_str()).collect();
-    let runtime = tokio::runtime::Runtime::new().expect("the system has threads");
+    let runtime = tokio::runtime::Runtime::new().expect("failed to start the Tokio runtime");
     match runtime.block_on(run(URL, &texts)) {
         Ok(state) => println!("{state}"),
         Err(why) => {
@@ -49,7 +49,7 @@ pub(crate) fn serve(arguments: Vec<OsString>) -> ExitCode {
     event_store::main_with(read_models::codes(), arguments)
 }
 
-/// Carries out a command, and returns the new state of the order. `setup` creates the projections.
+/// Executes a command, and returns the new state of the order. `setup` creates the projections.
 pub(crate) async fn run(url: &str, arguments: &[&str]) -> Result<String, String> {
     let (order, command) = match arguments {
         ["place", order, customer, cents] => {
@@ -61,12 +61,13 @@ pub(crate) async fn run(url: &str, arguments: &[&str]) -> Result<String, String>
         ["setup"] => return setup(Store::new(connect(url).await?)).await,
         _ => return Err(USAGE.to_owned()),
     };
-    let (mut store, stream) = (Store::new(connect(url).await?), format!("order-{order}"));
+    let mut store = Store::new(connect(url).await?);
+    let stream = format!("order-{order}");
     loop {
         let (mut order, last) = store.load(&stream).await.map_err(|status| told(&status))?;
         let event = order.decide(&command)?;
         order.apply(event.0, &event.1);
-        // If another command came first, this one is decided again with what has changed.
+        // If a concurrent command appended first, the append returns false. Reload the order and try again.
         if store.append(&stream, last, event).await.map_err(|status| told(&status))? {
             return Ok(format!("{stream}: {}, {} cents, {}", order.customer, order.cents, order.state));
         }
@@ -83,7 +84,7 @@ async fn setup(mut store: Store) -> Result<String, String> {
     for definition in read_models::DEFINITIONS {
         store.create(definition).await.map_err(|status| told(&status))?;
     }
-    Ok("the projections are there".to_owned())
+    Ok("the projections are set up".to_owned())
 }
 
 fn told(status: &Status) -> String {

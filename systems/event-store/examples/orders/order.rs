@@ -1,6 +1,6 @@
-//! An order: what can happen to it, and when.
+//! The business rules of an order.
 //!
-//! This is the *aggregate*: it decides whether a command is allowed, and knows nothing of the store.
+//! This is the *aggregate*: it decides whether a command is allowed, and doesn't depend on the store.
 
 use serde_json::{Value, json};
 
@@ -13,7 +13,7 @@ pub(crate) struct Order {
     pub(crate) cents: i64,
 }
 
-/// What a customer or a clerk wants.
+/// A request to change an order.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Command {
     Place { customer: String, cents: i64 },
@@ -24,20 +24,22 @@ pub(crate) enum Command {
 /// An event: its type and its data.
 pub(crate) type Event = (&'static str, Value);
 
-/// Converts an event of an old version. The first orders had their price in euros.
+/// Upgrades an old `order-placed` event, whose price was in euros, to cents. Returns `None` for any other
+/// event.
 pub(crate) fn upcast(kind: &str, data: &Value) -> Option<Value> {
-    let euros = data["euros"].as_i64().filter(|_| kind == "order-placed")?;
+    if kind != "order-placed" {
+        return None;
+    }
+    let euros = data["euros"].as_i64()?;
     Some(json!({ "customer": data["customer"], "cents": euros.saturating_mul(100) }))
 }
 
 impl Order {
-    /// The event that a command leads to.
-    ///
-    /// # Errors
-    /// Why the command is not allowed now.
+    /// Validates a command against the order's state, and returns the event to append. Fails with the reason
+    /// if the command is not allowed.
     pub(crate) fn decide(&self, command: &Command) -> Result<Event, String> {
         match (command, &self.state[..]) {
-            (Command::Place { cents, .. }, "") if *cents <= 0 => Err("an order has a price".to_owned()),
+            (Command::Place { cents, .. }, "") if *cents <= 0 => Err("the price must be positive".to_owned()),
             (Command::Place { customer, cents }, "") => {
                 Ok(("order-placed", json!({ "customer": customer, "cents": cents })))
             }

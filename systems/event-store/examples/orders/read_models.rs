@@ -1,4 +1,4 @@
-//! The read models: what queries are answered from.
+//! The read models: the projections that serve queries.
 
 use events::{Event, NewEvent};
 use projections::{Changes, Codes, Projection};
@@ -8,16 +8,17 @@ use super::order::{self, Order};
 
 /// The definitions of all projections.
 pub(crate) const DEFINITIONS: [&str; 3] = [
-    // The state of each order, by stream. Commands begin with it, so they need not read all events of the order.
+    // The state of each order, keyed by stream. Commands load this state instead of replaying all of the
+    // order's events.
     "name = 'orders'\ncode = 'orders-1'",
-    // What each customer has paid.
+    // The number and total value of each customer's paid orders.
     "name = 'customers'
 [[rule]]
 type = 'order-paid'
 key = 'data.customer'
 count = 'orders'
 sum.cents = 'data.cents'",
-    // An event for each mail that is due. A program that sends mails follows this stream.
+    // Emits a `mail-due` event for each shipped order. A mailer can subscribe to these events.
     "name = 'order-mails'
 [[rule]]
 type = 'order-shipped'
@@ -26,19 +27,19 @@ emit.data.to = 'data.customer'
 emit.data.order = 'stream'",
 ];
 
-/// The projections in Rust.
+/// Registers the projections that are written in Rust, under the names that a definition's `code` refers to.
 pub(crate) fn codes() -> Codes {
     Codes::default().with("orders-1", Orders)
 }
 
-/// The state of each order.
+/// The projection that keeps the current state of each order.
 struct Orders;
 
 impl Projection for Orders {
     fn apply(&self, event: &Event, changes: &mut Changes<'_>) -> Result<(), String> {
-        let (stream, kind) =
-            (String::from_utf8_lossy(&event.stream), String::from_utf8_lossy(&event.sent.kind));
-        // A stream can also have events of the store, such as its end.
+        let stream = String::from_utf8_lossy(&event.stream);
+        let kind = String::from_utf8_lossy(&event.sent.kind);
+        // Skip other streams, and system events such as the tombstone of a deleted stream.
         if !stream.starts_with("order-") || !kind.starts_with("order-") {
             return Ok(());
         }
@@ -67,7 +68,7 @@ impl Projection for Orders {
     }
 }
 
-/// The order in a record.
+/// Converts a record of the `orders` projection to an [`Order`].
 pub(crate) fn read(record: &Value) -> Order {
     let text = |field: &str| record[field].as_str().unwrap_or_default().to_owned();
     Order { state: text("state"), customer: text("customer"), cents: record["cents"].as_i64().unwrap_or(0) }

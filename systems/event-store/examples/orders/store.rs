@@ -34,7 +34,7 @@ impl Store {
         }
     }
 
-    /// Creates a projection. If it exists with another definition, this one takes its place.
+    /// Creates a projection, or replaces it if it exists with a different definition.
     pub(crate) async fn create(&mut self, definition: &str) -> Result<(), Status> {
         let definition = definition.to_owned();
         match self.projections.create(CreateRequest { definition: definition.clone() }).await {
@@ -45,18 +45,19 @@ impl Store {
         }
     }
 
-    /// The current state of an order, and the revision of its last event.
+    /// Returns the current state of an order, and the revision of its last event.
     ///
-    /// It begins with the record of the projection, which any node may answer although it lacks the last events. Then come
-    /// the events after that.
+    /// Starts from the `orders` projection's record, which may be stale, and then applies the events that
+    /// came after it.
     pub(crate) async fn load(&mut self, stream: &str) -> Result<(Order, Option<u64>), Status> {
         let state = Some(Wanted { projection: "orders".to_owned(), ..Wanted::default() });
         let mut request = Request::new(GetRequest { state, key: stream.to_owned() });
         request.metadata_mut().insert("requires-leader", MetadataValue::from_static("false"));
-        // Without an answer, all events of the order are read.
+        // If the query fails or finds no record, replay the order's events from the start.
         let record = self.queries.get(request).await.ok().and_then(|found| found.into_inner().record);
         let record = serde_json::from_str(&record.unwrap_or_default()).unwrap_or(Value::Null);
-        let (mut order, mut last) = (super::read_models::read(&record), record["revision"].as_u64());
+        let mut order = super::read_models::read(&record);
+        let mut last = record["revision"].as_u64();
         for (revision, kind, data) in self.read(stream, last.map_or(0, |last| last + 1)).await? {
             order.apply(&kind, &order::upcast(&kind, &data).unwrap_or(data));
             last = Some(revision);
@@ -64,7 +65,7 @@ impl Store {
         Ok((order, last))
     }
 
-    /// The events from a revision on: revision, type and data.
+    /// Reads a stream from revision `from`, and returns the revision, type and data of each event.
     async fn read(&mut self, stream: &str, from: u64) -> Result<Vec<(u64, String, Value)>, Status> {
         let stream_options = read_req::StreamOptions {
             stream_identifier: Some(name(stream)),
@@ -89,7 +90,8 @@ impl Store {
         Ok(events)
     }
 
-    /// Appends an event behind this revision. Returns whether that was still the last one.
+    /// Appends an event if the stream's last revision is still `last` (`None` for a new stream). Returns
+    /// false on a conflict.
     pub(crate) async fn append(
         &mut self,
         stream: &str,
@@ -114,7 +116,7 @@ impl Store {
         match self.streams.append(futures_util::stream::iter(parts)).await?.into_inner().result {
             Some(append_resp::Result::Success(_)) => Ok(true),
             Some(append_resp::Result::WrongExpectedVersion(_)) => Ok(false),
-            None => Err(Status::new(Code::Internal, "an answer without a result")),
+            None => Err(Status::new(Code::Internal, "the append response has no result")),
         }
     }
 }

@@ -28,7 +28,7 @@ impl auth_server::Auth for Auth {
         let token = header.to_str().expect("Base64 is ASCII").to_owned();
         let header = HeaderValue::from_str(&token).expect("Base64 is ASCII");
         if self.identify(Rule::Local(Role::User), Some(&header), address).await? == Caller::Anonymous {
-            // Clients compare this text, and then continue without a token.
+            // etcd clients match this exact message, and then continue without a token.
             return Err(Status::failed_precondition("etcdserver: authentication is not enabled"));
         }
         Ok(Response::new(AuthenticateResponse { token, ..AuthenticateResponse::default() }))

@@ -1,11 +1,11 @@
 //! Checks the credentials and the access rule of each request, before the request's body is read.
 //!
-//! The usual request costs no round trip, because it is checked against this node's own state. That state may
-//! lag, for example just after a user was created through another node. Before the gate rejects a login, it
-//! therefore catches up with a linearizable read and checks again.
+//! Most requests are checked against this node's own state, which needs no round trip. That state may lag,
+//! for example just after a user was created through another node. Before rejecting a login, we therefore
+//! catch up with a linearizable read and check again.
 //!
-//! A client can send a request's headers, and hold back its body until after a revocation. The gate therefore
-//! checks a privileged call again at the end of its body, which is when the handler starts.
+//! A client can send a request's headers, and hold back its body until after its access is revoked. A
+//! privileged call is therefore checked again at the end of its body, which is when the handler starts.
 
 use std::net::IpAddr;
 use std::sync::atomic::Ordering;
@@ -125,7 +125,8 @@ impl Auth {
         let attempt = Attempt { login, address };
         match self.log_in(&attempt, role, &access).await {
             Err(status) if matches!(status.code(), Code::Unauthenticated | Code::PermissionDenied) => {
-                // Hashing is slow, so repeat it only if catching up has changed this user.
+                // This node's state may be stale, so catch up. Retry the login only if the user's record has
+                // changed, because password hashing is slow.
                 let latest = Box::pin(self.latest()).await?;
                 if latest.user(&attempt.login.user) == access.user(&attempt.login.user) {
                     return Err(status);
@@ -136,12 +137,12 @@ impl Auth {
         }
     }
 
-    /// Returns the state against which a request with a local rule is checked.
+    /// Returns the users and ACLs for checking a `Rule::Local` request. This is normally the node's own copy.
     async fn access_for(&self, has_credentials: bool) -> Arc<AccessControl> {
         let local = self.local.get();
-        // If there are users, authentication may have been enabled a moment ago. Ignoring the password would
-        // then make the store reject a valid request. Without a quorum, the later checks still protect the
-        // data.
+        // Authentication looks off here, but may just have been enabled through another node. Catch up first,
+        // or we would treat a valid login as anonymous and the store would reject it. If that read fails, use
+        // the local state: reads and writes are authorized again later.
         if has_credentials && !local.is_enabled() && local.users().next().is_some() {
             let latest = Box::pin(self.streams.reader.view(true)).await;
             return latest.map_or(local, |view| Arc::clone(view.access()));
@@ -150,7 +151,8 @@ impl Auth {
     }
 
     async fn log_in(&self, attempt: &Attempt, role: Role, access: &AccessControl) -> Result<Caller, Status> {
-        // A disabled user gets the same error as an unknown user, after the same time.
+        // Treat a disabled user as unknown, so that neither the error nor the timing reveals that the account
+        // exists.
         let user = access.user(&attempt.login.user).filter(|user| !user.is_disabled);
         let hash = user.map(|user| user.password_hash.as_str());
         let verified = self.hasher.verify(&attempt.login.password.0, hash, attempt.address).await;
@@ -190,7 +192,8 @@ struct FailureCount {
 }
 
 impl FailedLogins {
-    /// The message omits the user name, because people sometimes type their password in its place.
+    /// Counts a failed login, and logs at most one warning per `LOG_INTERVAL`. The warning omits the user
+    /// name, because people sometimes type their password there.
     fn log(&self, address: Option<IpAddr>) {
         let mut count = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         count.unlogged += 1;

@@ -1,9 +1,9 @@
 //! Authentication: checks passwords, and manages users.
 //!
 //! Every request passes the `gate`, which turns its Basic credentials (`login`) into a [`Caller`] and applies
-//! the method's access rule (`rules`). The gate mostly uses this node's own state, which may lag behind the
-//! cluster. It only rejects requests early, and the authoritative checks come later: a handler authorizes a
-//! read against the view that it reads, and the store authorizes a write when it applies the entry. See
+//! the method's access rule (`rules`). That check mostly uses this node's own state, which may lag behind the
+//! cluster. It is only an early filter, and the authoritative checks come later: a handler authorizes a read
+//! against the view that it reads, and the store authorizes a write when it applies the entry. See
 //! [`events::access`].
 //!
 //! `users` serves `KurrentDB`'s `Users` service. `switch` turns authentication on and off. `etcd_login` lets
@@ -34,9 +34,9 @@ pub(crate) use self::switch::{AdminSetup, DisableAuth, EnableAuth, GetAuthStatus
 use crate::errors::{Error, exception};
 use crate::streams::Service;
 
-/// The size limit for a request that has a password. Hundreds of these requests may be waiting for the
-/// hasher, and a login can come from anyone. The largest valid request, a user with 32 long groups, has about
-/// 5 KiB.
+/// The size limit for a request that contains a password. It is small because anyone can send a login, and
+/// hundreds may be queued for hashing. The largest valid request, a user with 32 long group names, is about 5
+/// KiB.
 const MAX_PASSWORD_REQUEST_SIZE: usize = 16 << 10;
 
 /// The users and default ACLs that this node has applied. Clones share them.
@@ -67,7 +67,7 @@ pub(crate) struct Auth {
     handle: Handle<AuthStore>,
     streams: Service,
     local: LocalAccess,
-    /// The result of checking this node's own peer port.
+    /// An error if this node's peer port is unprotected, which would let clients bypass authentication.
     peer_port: Result<(), OpenPeerPortError>,
     hasher: PasswordHasher,
     failed_logins: FailedLogins,
@@ -76,7 +76,7 @@ pub(crate) struct Auth {
     is_setting_up: AtomicBool,
 }
 
-/// Returns the caller that the gate has attached to a request.
+/// Returns the identity that [`Auth::admit`] attached to a request, or the anonymous caller.
 pub(crate) fn caller<T>(request: &tonic::Request<T>) -> Caller {
     request.extensions().get().cloned().unwrap_or_default()
 }

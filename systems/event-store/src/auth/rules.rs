@@ -5,7 +5,7 @@
 
 use events::access::Role;
 
-/// The check that the gate makes before it passes a request to its handler.
+/// The access check that a request must pass before it reaches its handler.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Rule {
     /// Anyone may call the method, and credentials are ignored.
@@ -46,13 +46,14 @@ pub(super) fn rule(path: &str) -> Option<Rule> {
         ("subscriptions", _)
         | ("event_store.client.operations.Operations", "StartScavenge" | "StopScavenge") => Local(Ops),
 
-        // The built-in projections have no state, so these methods reveal and change nothing.
+        // These methods need no admin role, because they only cover the built-in projections, which have no
+        // state to reveal or change.
         ("event_store.client.projections.Projections", _) => match method {
             "Statistics" | "State" | "Result" => Local(User),
             "Enable" | "Disable" | "Reset" | "Update" | "Delete" => Local(Ops),
             _ => return None,
         },
-        // A projection reads every stream, and its error messages can quote events.
+        // Admin only, because a projection reads every stream and its error messages can quote events.
         ("events.v1.Projections", "Create" | "Replace" | "Change" | "Verify" | "List") => Local(Admin),
 
         ("events.admin.v1.Admin", _) => match method {
@@ -69,7 +70,7 @@ pub(super) fn rule(path: &str) -> Option<Rule> {
             "Create" | "Update" | "Delete" | "Disable" | "Enable" | "ResetPassword" => Local(Admin),
             _ => return None,
         },
-        // A backup has all events and all password hashes.
+        // Admin only, because a backup contains all events and all password hashes.
         ("events.backup.v1.Backup", "State" | "File") => Latest(Admin),
 
         ("etcdserverpb.Cluster", _) => match method {
@@ -78,7 +79,8 @@ pub(super) fn rule(path: &str) -> Option<Rule> {
             _ => return None,
         },
         ("etcdserverpb.Maintenance", _) => match method {
-            // A node without a leader calls this method on the other members, and has no password.
+            // Public, because a node without a leader calls this method on the other members without
+            // credentials.
             "Status" => Public,
             "MoveLeader" => Latest(Ops),
             "Alarm" | "Hash" | "HashKV" | "Snapshot" => Local(Admin),

@@ -26,7 +26,8 @@ use crate::files::Job;
 
 /// The wait between two attempts to apply `--admin-password-file`.
 const RETRY_INTERVAL: Duration = Duration::from_millis(200);
-/// The first attempts usually fail because the cluster is still forming, so their errors aren't logged.
+/// The number of failed attempts to apply `--admin-password-file` that aren't logged. Early attempts usually
+/// fail because the cluster is still forming.
 const QUIET_ATTEMPTS: u32 = 10;
 
 /// Turns authentication on. The caller must log in as an admin.
@@ -56,7 +57,7 @@ impl Call for GetAuthStatus {
     type Response = bool;
 }
 
-/// The effect of `--admin-password-file`.
+/// The admin account that `--admin-password-file` asks the node to create or reset.
 #[derive(Clone, Debug)]
 pub(crate) struct AdminSetup {
     pub(crate) password_hash: super::Secret,
@@ -64,7 +65,7 @@ pub(crate) struct AdminSetup {
     pub(crate) is_reset: bool,
 }
 
-/// A job that reads `$settings`.
+/// A job that reads the default ACLs from the `$settings` stream.
 #[derive(Clone)]
 struct ReadSettings(View);
 
@@ -84,8 +85,8 @@ impl Auth {
             auth.commit(&caller, &Change::Enable(settings), "").await
         });
         let router = admin::route(router, self, |auth, caller, DisableAuth {}| async move {
-            // The entry has feature level 3, so don't write it to a cluster that has never used
-            // authentication.
+            // Do nothing if authentication is already off. The log entry needs feature level 3, which older
+            // nodes don't support, so avoid writing it needlessly.
             if !auth.latest().await?.is_enabled() {
                 return Ok(());
             }
@@ -96,9 +97,11 @@ impl Auth {
         })
     }
 
-    /// Checks the peer ports, and reads the default ACLs that are about to take effect.
+    /// Checks that no member has an unprotected peer port, and reads the default ACLs that are about to take
+    /// effect.
     async fn prepare_to_enable(&self) -> Result<StoredSettings, Status> {
-        // After the linearizable read, this node also knows the latest description of each member.
+        // Do the linearizable read first, so that `check_peer_ports` sees up-to-date information about each
+        // member.
         let view = self.streams.reader.view(true).await?;
         self.handle.check_peer_ports().map_err(|why| Status::failed_precondition(why.to_string()))?;
 
@@ -141,8 +144,8 @@ impl Auth {
         self.commit(&Caller::System, &change, "").await
     }
 
-    /// Follows the switch for as long as the node may run. Returns only if authentication is on while this
-    /// node's peer port is open.
+    /// Watches for authentication being turned on or off, and snapshots each change. Returns only if
+    /// authentication is on while this node's peer port is unprotected, in which case the node must stop.
     pub(crate) async fn supervise(&self, was_enabled: bool) -> OpenPeerPortError {
         let mut changes = self.local.0.subscribe();
         let mut was_enabled = was_enabled;
@@ -154,8 +157,8 @@ impl Auth {
             if is_enabled != was_enabled {
                 was_enabled = is_enabled;
                 tracing::info!("authentication is {}", if is_enabled { "on" } else { "off" });
-                // A restarted node serves stale reads from its snapshot until it hears from a leader. With a
-                // snapshot from before the switch, it would serve them to anyone.
+                // Take a snapshot now. A restarted node serves stale reads from its snapshot until a leader
+                // contacts it, and a snapshot from before authentication was enabled would let anyone read.
                 if let Err(why) = self.handle.reclaim(Reclaim::Shrunk).await {
                     tracing::warn!(%why, "cannot save the new state of authentication in a snapshot");
                 }

@@ -90,8 +90,8 @@ impl Users for Auth {
         let client = request.remote_addr().map(|address| address.ip());
         let options = request.into_inner().options.ok_or_else(|| missing_part("options"))?;
         let define_req::Options { login_name, password, full_name, groups } = options;
-        // Some clients always send a password here. Ignoring a new one would leave the old password valid
-        // unnoticed.
+        // `Update` never changes the password, but some clients always send one. Accept the current password
+        // and reject any other, so that the caller doesn't think that it was changed.
         if !password.is_empty() {
             let user = self.account(&caller, &login_name).await?;
             if !self.has_password(&user, &password, client).await? {

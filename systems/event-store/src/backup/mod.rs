@@ -1,11 +1,12 @@
-//! Backups of a running store, and new clusters that begin with one.
+//! Backs up a running store, and restores a new cluster from a backup.
 //!
-//! A backup is a folder with copies of the event files, and the file `state`: a snapshot, which names these
-//! files by their hashes and has the later events. Event files never change, so the next backup copies only
-//! new ones. `state` is replaced last, in one step, so an interrupted backup leaves the previous one.
+//! A backup is a directory with copies of the event files, and a snapshot called `state`. The snapshot lists
+//! the hashes of those files, and contains the events that aren't in a file yet. Event files never change, so
+//! the next backup copies only new ones. `state` is replaced last and atomically, so an interrupted backup
+//! leaves the previous backup intact.
 //!
-//! Projections are not copied. Their definitions and their output are events, from which each node computes
-//! their state.
+//! Projection states are not copied. Definitions and emitted output are stored as events, from which each
+//! node recomputes the states.
 
 mod restore;
 mod scavenge;
@@ -26,12 +27,12 @@ pub(crate) use take::Backup;
 use crate::client::Failure;
 use crate::files::Shelf;
 
-/// Checks that a folder has this event file of a store, without damage.
+/// Checks that the store's event file `number` exists in the given directory and is intact.
 fn check_file(store: &Store, folder: &Path, number: u64) -> Result<(), Fault> {
     Audit::new(store.view()).check_file(Shelf::new(folder).archive().files(), number).map(drop)
 }
 
-/// The event at a position of the store whose event files are in this folder.
+/// Reads the event at `position`, using the event files in the given directory.
 fn event_at(store: &Store, folder: &Path, position: u64) -> Result<Option<Event>, Failure> {
     let event = store.view().stored_event(Shelf::new(folder).archive(), position);
     event.map_err(|why| Failure::of_fault(folder, &Fault::unread(position, &why)))

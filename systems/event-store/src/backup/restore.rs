@@ -67,7 +67,8 @@ impl Restore {
         let mut store = self.read()?;
         let position = store.position();
 
-        // Check the copies, since those are what the node will read.
+        // Copy the event files into a temporary directory. Verify the copies, not the originals, because the
+        // node will read the copies.
         let draft = DraftFolder::of(&target).map_err(at(&target))?;
         for number in 1..=store.files() as u64 {
             self.copy_file(number, draft.path())?;
@@ -75,7 +76,8 @@ impl Restore {
                 .map_err(|fault| Failure::of_fault(&self.from, &fault))?;
         }
 
-        // Later events must not get earlier times, whatever the new clocks say.
+        // Carry over the last event's timestamp, so that timestamps never decrease even if the new cluster's
+        // clocks are behind.
         let stamp = event_at(&store, draft.path(), position)?.map_or(Wall(0), |last| last.stamp);
         let positions = self.bump(&mut store, stamp)?;
         identity.cluster = identity.recovered(fingerprint(&store, &identity.members));
@@ -131,11 +133,12 @@ impl Restore {
     }
 
     fn copy_file(&self, number: u64, folder: &Path) -> Result<(), Failure> {
-        let (from, to) = (self.from.join(file_name(number)), folder.join(file_name(number)));
+        let from = self.from.join(file_name(number));
+        let to = folder.join(file_name(number));
         if !from.exists() {
             return Err(Failure::damaged(format!("{} is missing: the backup is incomplete", from.display())));
         }
-        // The copy must not inherit the permissions of a read-only backup.
+        // Avoid `fs::copy`, which would carry over the permissions of a read-only backup.
         let mut source = File::open(&from).map_err(at(&from))?;
         let mut copy = File::create(&to).map_err(at(&to))?;
         std::io::copy(&mut source, &mut copy).and_then(|_| copy.sync_all()).map_err(at(&to))

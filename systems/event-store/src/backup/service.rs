@@ -1,4 +1,4 @@
-//! The node's side of a backup.
+//! The gRPC service that streams a node's snapshot and event files to `event-store backup`.
 
 use std::fs::File;
 use std::io::{self, Read as _};
@@ -19,16 +19,16 @@ use wire::backup::{FileRequest, Piece, StateRequest};
 
 use crate::reading::Reader;
 
-/// How many transfers run at a time. Each keeps a state in memory, or a file open.
+/// The maximum number of concurrent transfers. Each holds a snapshot in memory or a file open.
 const MAX_TRANSFERS: usize = 4;
-/// A transfer ends if its client takes no piece for this long.
+/// A transfer is aborted if the client stops reading for this long.
 const TIMEOUT: Duration = Duration::from_mins(1);
-/// The size of the pieces of a file.
+/// The size of the chunks in which an event file is streamed, in bytes.
 const PIECE: u64 = 256 << 10;
 
 type Pieces = ReceiverStream<Result<Piece, Status>>;
 
-/// The service `Backup` of one node.
+/// One node's `Backup` gRPC service.
 pub(crate) struct Service {
     handle: Handle<AuthStore>,
     reader: Reader,
@@ -41,7 +41,7 @@ impl Service {
         Service { handle, reader, folder, transfers: Arc::new(Semaphore::new(MAX_TRANSFERS)) }
     }
 
-    /// Sends pieces, which are produced on another thread than the node's.
+    /// Streams `pieces` to the client from a dedicated thread, so that producing them doesn't block the node.
     fn send(
         &self,
         pieces: impl Iterator<Item = io::Result<Bytes>> + Send + 'static,
@@ -50,10 +50,12 @@ impl Service {
             |_| Status::resource_exhausted(format!("this node is already sending {MAX_TRANSFERS} backups"));
         let permit = Arc::clone(&self.transfers).try_acquire_owned().map_err(busy)?;
         let (sender, receiver) = mpsc::channel(3);
-        // With this slot, the client learns of an error. Otherwise it could take a part for the whole.
+        // Reserve a slot for a final error. If a full channel dropped the error, the client could mistake a
+        // truncated stream for a complete one.
         let last = sender.clone().try_reserve_owned().expect("the channel is empty");
         let runtime = tokio::runtime::Handle::current();
-        // The runtime would wait for a thread of its own when the node stops.
+        // Use a detached thread instead of `spawn_blocking`, because the runtime waits for blocking tasks at
+        // shutdown.
         std::thread::Builder::new().name("backup".to_owned()).spawn(move || {
             let _permit = permit;
             let sent = { pieces }.try_for_each(|bytes| {
@@ -75,7 +77,7 @@ impl Backup for Service {
     type FileStream = Pieces;
 
     async fn state(&self, _: Request<StateRequest>) -> Result<Response<Pieces>, Status> {
-        // After a linearizable read, this node has every acknowledged event.
+        // Do a linearizable read first, so that the snapshot includes every acknowledged event.
         self.reader.view(true).await?;
         let frozen = self.handle.inspect(AuthStore::freeze).await;
         self.send(frozen.ok_or_else(|| Status::unavailable("the node has stopped"))?.map(Ok))

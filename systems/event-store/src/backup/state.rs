@@ -1,9 +1,9 @@
-//! The file `state` of a backup.
+//! Reads and writes a backup's `state` file, which has this format:
 //!
 //! ```text
 //! event-store backup 1\n
 //! length u32, bytes        each piece of the snapshot
-//! SHA-256                  of all before it
+//! SHA-256                  of all preceding bytes
 //! ```
 
 use std::fs::{self, File};
@@ -19,13 +19,13 @@ use super::at;
 use crate::client::Failure;
 
 pub(super) const FILE: &str = "state";
-/// The name of the file until the backup is complete.
+/// The temporary name of the `state` file while the backup is incomplete.
 pub(super) const DRAFT: &str = "state.part";
 const HEAD: &[u8] = b"event-store backup 1\n";
 /// The length of the checksum.
 const SUM: usize = 32;
 
-/// A file that is being written.
+/// A `state` file that is being written, with its running checksum.
 pub(super) struct Draft {
     file: BufWriter<File>,
     sum: Sha256,
@@ -55,7 +55,7 @@ impl Draft {
     }
 }
 
-/// Reads the store from a file.
+/// Reads a backup's `state` file, verifies its checksum, and decodes the store.
 pub(super) fn read(path: &Path) -> Result<Store, Failure> {
     let bytes = Bytes::from(fs::read(path).map_err(at(path))?);
     let damaged = |why: &str| Failure::damaged(format!("{}: {why}", path.display()));

@@ -1,4 +1,4 @@
-//! `event-store backup`: copies the data of a running node into a folder.
+//! `event-store backup`: copies the data of a running node into a directory.
 
 use std::fs::{self, File};
 use std::io::{self, Write as _};
@@ -19,9 +19,9 @@ use super::{at, check_file, event_at, state};
 use crate::args::LARGEST_APPEND;
 use crate::client::{Channel, Failure, Node, connect, told};
 
-/// How long the node may take for the next piece.
+/// The maximum wait for the next chunk from the node.
 const TIMEOUT: Duration = Duration::from_mins(1);
-/// The name of the event file that is being received.
+/// The temporary name of an event file while it is being downloaded.
 const FILE_DRAFT: &str = "events.part";
 
 #[derive(Args, Clone, Debug)]
@@ -41,13 +41,13 @@ impl Backup {
         let _lock = self.lock()?;
         let result = self.update(&mut client).await;
         for draft in [state::DRAFT, FILE_DRAFT] {
-            // Only a failure leaves drafts.
+            // Remove the temporary files. They exist only after a failure, so ignore errors.
             let _ = fs::remove_file(self.folder.join(draft));
         }
         result
     }
 
-    /// Creates the folder, and keeps other backups out of it.
+    /// Creates the backup directory, and locks it against concurrent backups and scavenges.
     fn lock(&self) -> Result<File, Failure> {
         let folder = &self.folder;
         if folder.join(Identity::FILE).exists() {
@@ -67,7 +67,8 @@ impl Backup {
 
     async fn update(&self, client: &mut BackupClient<Channel>) -> Result<String, Failure> {
         let folder = &self.folder;
-        let (path, draft) = (folder.join(state::FILE), folder.join(state::DRAFT));
+        let path = folder.join(state::FILE);
+        let draft = folder.join(state::DRAFT);
         let older = path.exists().then(|| state::read(&path)).transpose().map_err(|mut failure| {
             failure.why += "; delete this file, or use another directory";
             failure
@@ -78,8 +79,8 @@ impl Backup {
         file.finish().map_err(at(&draft))?;
         let store = state::read(&draft)?;
 
-        // The older backup must stay whole until the new one is, so none of its files may get another
-        // content.
+        // An existing backup must stay usable until the new one is complete. Check that the store extends it,
+        // so that none of its event files is overwritten with different content.
         if let Some(older) = &older {
             let have_same_files = older.attachments().iter().zip(&*store.attachments()).all(|(a, b)| a == b);
             self.require_same_store(have_same_files && older.position() <= store.position())?;
@@ -96,12 +97,14 @@ impl Backup {
             self.require_same_store(event_at(older, folder, last)? == event_at(&store, folder, last)?)?;
         }
 
-        // The names of the event files must be durable before the state that needs them.
+        // Sync the directory before the rename, so that `state` never refers to event files that a crash
+        // could lose.
         sync(folder)?;
         fs::rename(&draft, &path).map_err(at(&path))?;
         sync(folder)?;
         sync(&folder.join(".."))?;
-        let (position, files) = (store.position(), store.files());
+        let position = store.position();
+        let files = store.files();
         Ok(format!(
             "{}: complete up to position {position}; saved the state and recent events\n\
              files of older events: {copied} copied, {files} in total",
@@ -126,7 +129,8 @@ impl Backup {
         store: &Store,
         number: u64,
     ) -> Result<(), Failure> {
-        let (draft, path) = (self.folder.join(FILE_DRAFT), self.folder.join(file_name(number)));
+        let draft = self.folder.join(FILE_DRAFT);
+        let path = self.folder.join(file_name(number));
         let mut file = File::create(&draft).map_err(at(&draft))?;
         receive(client.file(FileRequest { number }).await, &draft, |piece| file.write_all(piece)).await?;
         file.sync_all().map_err(at(&draft))?;
@@ -140,7 +144,7 @@ impl Backup {
     }
 }
 
-/// Passes all pieces of an answer to `write`, which writes them to `path`.
+/// Passes each chunk of a streaming response to `write`. `path` is only used in error messages.
 async fn receive(
     answer: Result<Response<Streaming<Piece>>, Status>,
     path: &Path,

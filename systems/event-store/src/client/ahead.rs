@@ -28,7 +28,8 @@ pub(super) async fn warn(channel: Channel, as_of: Option<At>) {
     else {
         return;
     };
-    let (ahead, last) = ((last - now) / 1_000_000_000, shown(last));
+    let ahead = (last - now) / 1_000_000_000;
+    let last = shown(last);
     let _ = writeln!(
         std::io::stderr(),
         "warning: the timestamp of the last event is {last}, {ahead} s ahead of this machine's clock. \

@@ -17,10 +17,10 @@ use super::url::{NodeList, UrlParser};
 use super::{PATIENCE, innermost, told};
 use crate::auth::{Login, Secret};
 
-/// The time that a node has to connect, and then to name a leader, before the next node is tried.
+/// The time that a node has to accept a connection and report a leader, before the next node is tried.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// The environment variables that stand in for `--user` and `--password-file`.
+/// The environment variables that provide defaults for `--user` and `--password-file`.
 pub(crate) const USER_VARIABLE: &str = "EVENT_STORE_USER";
 pub(crate) const PASSWORD_FILE_VARIABLE: &str = "EVENT_STORE_PASSWORD_FILE";
 
@@ -65,16 +65,16 @@ impl Node {
         &self.url.addresses
     }
 
-    /// The certificates of the flags, or else those of the connection string.
+    /// Returns the TLS settings from the flags, falling back to the connection string.
     pub(super) fn tls(&self) -> Option<&Tls> {
         self.certificates.tls().or(self.url.tls.as_ref())
     }
 
-    /// The credentials of the flags, or else those of the connection string, or else those of the
-    /// environment.
+    /// Returns the credentials to use. Flags take precedence over the connection string, which takes
+    /// precedence over the environment.
     pub(super) fn login(&self) -> Option<Login> {
-        // Otherwise an admin who tries an application's connection string would see the admin's own
-        // permissions.
+        // Prefer the connection string to the environment, so that an admin who tests an application's
+        // connection string gets the application's permissions.
         let is_from_environment = std::env::var(USER_VARIABLE).ok() == self.user;
         if is_from_environment && self.url.login.is_some() {
             return self.url.login.clone();
@@ -122,7 +122,8 @@ pub(crate) async fn connect(node: &Node) -> Result<Channel, String> {
         };
         match timeout(PROBE_TIMEOUT, probe).await {
             Ok(Ok((channel, Ok(_)))) => return Ok(channel),
-            // An error without a source comes from the node itself, not from the connection.
+            // A status without a source was sent by the node, so the node is reachable but knows no leader.
+            // Keep it as a fallback.
             Ok(Ok((channel, Err(status)))) if std::error::Error::source(&status).is_none() => {
                 leaderless.get_or_insert(channel);
             }
@@ -131,6 +132,7 @@ pub(crate) async fn connect(node: &Node) -> Result<Channel, String> {
             Err(_) => errors.push(format!("{uri} did not respond within {} s", PROBE_TIMEOUT.as_secs())),
         }
     }
-    // An election may be in progress, so let the request itself wait or fail.
+    // No node knows a leader, perhaps because of an election. Use a reachable node anyway, and let the
+    // request wait or fail.
     leaderless.ok_or_else(|| format!("no node is available: {}", errors.join("; ")))
 }

@@ -1,5 +1,4 @@
-//! `event-store append` and `event-store read`: for trying things out, for scripts, and for a look at what
-//! happened.
+//! The `event-store append` and `event-store read` subcommands, for experiments, scripts and debugging.
 
 use std::error::Error as _;
 use std::io::{self, BufRead as _, Write as _};
@@ -33,13 +32,14 @@ use super::time::{moment, shown};
 use super::{Channel, Node, PATIENCE, ahead, connect, print, told};
 use crate::convert;
 
-/// All events.
+/// The name of the stream that contains every event.
 const ALL: &str = "$all";
-/// How long to wait before an append is sent again.
+/// The delay before an append or a read is retried.
 const PAUSE: Duration = Duration::from_millis(100);
 /// The time for which a read is retried if `--url` lists several nodes.
 const FAILOVER_TIMEOUT: Duration = Duration::from_secs(3);
-/// An append has at most this many events and, about, this many bytes.
+/// The maximum number of input lines per append. The next constant limits their approximate total size, in
+/// bytes.
 const AT_ONCE: usize = 100;
 const ENOUGH: usize = 256 << 10;
 
@@ -79,10 +79,10 @@ pub(crate) struct Read {
     node: Node,
 }
 
-/// Why events were not appended.
+/// The error of a failed append.
 struct Failed {
     why: String,
-    /// Whether that is certain. Otherwise, they may have been appended.
+    /// True if the server rejected the append. False if the outcome is unknown.
     is_refusal: bool,
 }
 
@@ -92,7 +92,7 @@ enum ReadError {
     Other(String),
 }
 
-/// An error after some events were appended.
+/// Prefixes an error message with the number of events that were already appended, if any.
 fn after(count: usize, why: &str) -> String {
     if count == 0 { why.to_owned() } else { format!("after {count} events: {why}") }
 }
@@ -101,9 +101,10 @@ fn is_json(text: &str) -> bool {
     serde_json::from_str::<IgnoredAny>(text).is_ok()
 }
 
-/// Whether a request may have been carried out, or will be if it is repeated.
+/// True if the error is transient, so a retry may succeed. The failed request may or may not have taken
+/// effect.
 pub(super) fn is_open(status: &Status) -> bool {
-    // The node is cut off from the leader.
+    // `not-leader` means that the node can't reach a leader right now, which is transient.
     if status.metadata().get("exception").is_some_and(|name| name == "not-leader") {
         return true;
     }
@@ -151,7 +152,7 @@ impl Append {
             let position = self.append(&mut client, vec![data.clone()]).await.map_err(|failed| failed.why)?;
             return Ok(format!("{}: appended at position {position}", self.stream));
         }
-        // Another thread waits for input, so that the connection stays alive meanwhile.
+        // Read standard input on a separate thread, so that blocking on it doesn't stall the connection.
         let (sender, mut input) = mpsc::channel(AT_ONCE);
         std::thread::spawn(move || {
             let mut lines = io::stdin().lock().lines();
@@ -159,14 +160,18 @@ impl Append {
                 && sender.blocking_send(line).is_ok()
             {}
         });
-        let (mut count, mut position, mut texts, mut next) = (0, 0, 0, None);
+        let mut count = 0;
+        let mut position = 0;
+        let mut texts = 0;
+        let mut next = None;
         loop {
             let first = match next.take() {
                 Some(line) => Some(line),
                 None => input.recv().await,
             };
             let Some(first) = first else { break };
-            let (mut lines, mut size) = (Vec::new(), 0);
+            let mut lines = Vec::new();
+            let mut size = 0;
             let mut line = Some(first);
             while let Some(found) = line {
                 let found: String = found.map_err(|why| after(count, &format!("standard input: {why}")))?;
@@ -175,7 +180,7 @@ impl Append {
                     next = Some(Ok(found));
                     break;
                 }
-                // Some editors begin a file with this mark.
+                // Strip the byte order mark that some editors put at the start of a file.
                 let data = found.strip_prefix('\u{feff}').unwrap_or(&found).trim_end_matches('\r');
                 if !data.trim().is_empty() {
                     texts += usize::from(!is_json(data));
@@ -185,7 +190,7 @@ impl Append {
             }
             let more = lines.len();
             position = match self.append(&mut client, lines.clone()).await {
-                // Together they may be too large for this server.
+                // The batch may have exceeded the server's size limit, so retry its events one at a time.
                 Err(failed) if failed.is_refusal && more > 1 => {
                     for (place, line) in lines.into_iter().enumerate() {
                         let appended = self.append(&mut client, vec![line]).await;
@@ -199,7 +204,7 @@ impl Append {
             count += more;
         }
         if texts > 0 {
-            // The events are there, whether this can be shown or not.
+            // Ignore a failure to print the note, because the events are already stored.
             let _ = writeln!(io::stderr(), "{texts} of them are not JSON, and were stored as text");
         }
         Ok(match count {
@@ -212,7 +217,8 @@ impl Append {
     async fn append(&self, client: &mut StreamsClient<Channel>, data: Vec<String>) -> Result<u64, Failed> {
         use wire::event_store::client::streams::append_resp::{Result as Done, success::PositionOption};
         let parts = append_requests(&self.stream, ExpectedStreamRevision::Any(Empty {}), &self.kind, data);
-        // The events keep their ids, so those of an attempt without an answer are not appended again.
+        // Retries are safe: they reuse the event IDs, so the server deduplicates an append whose response was
+        // lost.
         let deadline = Instant::now() + PATIENCE;
         let answer = loop {
             match client.append(stream::iter(parts.clone())).await {
@@ -248,12 +254,13 @@ impl Append {
 }
 
 impl Read {
-    /// Whether the events of several streams are read.
+    /// True if the read goes through `$all`, either directly or with a prefix filter such as `order-*`.
     fn is_of_all(&self) -> bool {
         self.stream == ALL || self.stream.ends_with('*')
     }
 
-    /// Whether the stream has only links, which the server makes. Their targets are printed in their place.
+    /// True for a server-generated stream of links, such as `$ce-order`. The command prints the events that
+    /// they link to.
     fn is_of_links(&self) -> bool {
         let prefixes = ["$ce-", "$et-", "$streams", events::group::STREAM_PREFIX];
         !self.is_of_all() && prefixes.iter().any(|prefix| self.stream.starts_with(prefix))
@@ -273,7 +280,8 @@ impl Read {
         if self.is_of_all() {
             use all_options::AllOption::{Position, Start};
             let from = match self.from {
-                // A subscription begins after the position.
+                // `--from` is inclusive, but a subscription starts after the given position, so subtract one
+                // with `--follow`.
                 Some(from) if from > u64::from(self.follow) => {
                     let from = from - u64::from(self.follow);
                     Position(AllStreamPosition { commit_position: from, prepare_position: from })
@@ -316,9 +324,10 @@ impl Read {
                 Some(next) if self.follow => format!("{}; continue with --from {next}", told(&status)),
                 _ => told(&status),
             };
-            // A subscription moves to another node when its node fails. A broken connection has a source.
+            // Fail over on a transient error or a broken connection. Only transport errors have a `source`.
             let has_node_failed = is_open(&status) || status.source().is_some();
-            // Any other read waits for an election, unless it has already printed events.
+            // `--follow` can always resume. A plain read is retried only until the deadline, and only if it
+            // hasn't received an event yet.
             let may_retry = self.follow || (next.is_none() && Instant::now() < deadline);
             if !(may_retry && has_node_failed && self.node.has_alternatives()) {
                 return Err(why);
@@ -353,7 +362,7 @@ impl Read {
             let Some(message) = message else { break };
             let (event, link) = match message.content {
                 Some(Content::CaughtUp(_)) if next.is_none() => {
-                    // The note is not part of the output.
+                    // Print the note to stderr, so that stdout contains only JSON events.
                     let _ = writeln!(io::stderr(), "{}: no events yet", printable(&self.stream));
                     continue;
                 }
@@ -402,7 +411,8 @@ fn line(event: RecordedEvent) -> Value {
         Some(uuid::Value::String(id)) => id.clone(),
         _ => String::new(),
     };
-    let (kind, nanoseconds) = (find(&event, "type"), created(&event));
+    let kind = find(&event, "type");
+    let nanoseconds = created(&event);
     let mut line = json!({
         "position": event.commit_position,
         "stream": String::from_utf8_lossy(&event.stream_identifier.unwrap_or_default().stream_name),
@@ -418,8 +428,8 @@ fn line(event: RecordedEvent) -> Value {
     line
 }
 
-/// Adds a part of an event. What is no JSON is shown as a text. If it is no text either, the text has a mark
-/// in the place of each invalid part, and a second field has all bytes in Base64.
+/// Sets the field `name` to `bytes`, as JSON if they parse and as a string otherwise. Invalid UTF-8 is
+/// converted lossily, and the exact bytes are added as `{name}_base64`.
 fn add(line: &mut Value, name: &str, bytes: &[u8]) {
     line[name] =
         serde_json::from_slice(bytes).unwrap_or_else(|_| Value::from(String::from_utf8_lossy(bytes)));

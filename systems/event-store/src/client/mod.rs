@@ -1,4 +1,4 @@
-//! The subcommands, which talk to a running node.
+//! The client subcommands. Most of them talk to a running node.
 
 mod ahead;
 mod connection;
@@ -30,7 +30,7 @@ pub(crate) use self::connection::{Channel, Node, PASSWORD_FILE_VARIABLE, USER_VA
 use crate::backup::{Backup, Restore, Scavenge};
 use crate::errors::LOGIN_REQUIRED;
 
-/// How long a node may take to answer.
+/// The timeout for connecting to a node, and for each response.
 const PATIENCE: Duration = Duration::from_secs(10);
 
 /// What to do on a running node.
@@ -98,32 +98,31 @@ impl From<String> for Failure {
 }
 
 impl Failure {
-    /// The data is damaged.
+    /// Creates the failure for damaged data.
     pub(crate) fn damaged(why: String) -> Failure {
         Failure { why, code: 3 }
     }
 
-    /// The arguments are wrong.
+    /// Creates the failure for invalid arguments.
     pub(crate) fn wrong(why: String) -> Failure {
         Failure { why, code: crate::WRONG }
     }
 
-    /// A check has found damage, or could not be made.
+    /// Converts the error of an integrity check. A transient error gets exit code 1, and anything else counts
+    /// as damaged data.
     pub(crate) fn of_check(fault: &Fault) -> Failure {
         if fault.is_passing { Failure::from(fault.why.clone()) } else { Failure::damaged(fault.to_string()) }
     }
 
-    /// The same for a check of this folder.
+    /// Converts the error of an integrity check, and prefixes its message with the directory that was
+    /// checked.
     pub(crate) fn of_fault(folder: &Path, fault: &Fault) -> Failure {
         let Failure { why, code } = Failure::of_check(fault);
         Failure { why: format!("{}: {why}", folder.display()), code }
     }
 }
 
-/// Runs a subcommand, and returns what it prints.
-///
-/// # Errors
-/// Says what went wrong.
+/// Runs a subcommand. Returns the output to print, or an error message with an exit code.
 pub(crate) async fn run(command: Command, codes: &Codes) -> Result<String, Failure> {
     match command {
         Command::Status(status) => status.run().await,
@@ -144,7 +143,7 @@ pub(crate) async fn run(command: Command, codes: &Codes) -> Result<String, Failu
     }
 }
 
-/// The cause of an error that says most.
+/// Returns the root cause of an error, which is usually the most specific.
 fn innermost<'a>(mut error: &'a (dyn Error + 'static)) -> &'a dyn Error {
     while let Some(cause) = error.source() {
         error = cause;
@@ -154,7 +153,7 @@ fn innermost<'a>(mut error: &'a (dyn Error + 'static)) -> &'a dyn Error {
 
 pub(crate) fn told(status: &Status) -> String {
     let cause = status.source().map(|cause| innermost(cause).to_string());
-    // That is how HTTP/2 reads the alert of a port with TLS.
+    // A plaintext HTTP/2 client reports this error when it misreads a TLS alert as a frame.
     if cause.as_ref().is_some_and(|cause| cause.contains("frame with invalid size")) {
         return "the node did not respond with gRPC; if it uses TLS, use https:// and --cacert".to_owned();
     }
@@ -162,20 +161,21 @@ pub(crate) fn told(status: &Status) -> String {
         return "access denied: log in with --user and --password-file".to_owned();
     }
     match cause.filter(|cause| !status.message().contains(cause.as_str())) {
-        // In TLS 1.3, a client learns only after its handshake that its certificate is refused.
+        // Append the root cause, which the message may lack. For example, TLS 1.3 reports a rejected client
+        // certificate only after the handshake, as a transport error.
         Some(cause) => format!("{}: {cause}", status.message()),
         None if status.message().is_empty() => format!("{:?}", status.code()),
         None => status.message().to_owned(),
     }
 }
 
-/// Prints a result, with the control characters of names escaped. An empty one prints nothing. Returns
-/// whether more can follow: a reader such as `head` may have enough.
+/// Prints `text` with control characters escaped, or nothing if it is empty. Returns false if stdout is a
+/// closed pipe, as after `| head`.
 pub(crate) fn print(text: &str) -> std::io::Result<bool> {
     if text.is_empty() { Ok(true) } else { print_exactly(&printable_lines(text)) }
 }
 
-/// Prints a text that another program may read, as it is.
+/// Prints `text` without escaping, for other programs to read. Returns false if stdout is a closed pipe.
 fn print_exactly(text: &str) -> std::io::Result<bool> {
     match writeln!(std::io::stdout(), "{text}") {
         Err(why) if why.kind() == std::io::ErrorKind::BrokenPipe => Ok(false),

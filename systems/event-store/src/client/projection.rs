@@ -15,7 +15,7 @@ use wire::read_models::{
 use super::snapshots::Snapshots;
 use super::{Node, connect, print_exactly, rebuild, told};
 
-/// The largest definition, in bytes.
+/// The maximum size of a projection definition file, in bytes.
 const LARGEST: u64 = 1 << 20;
 
 /// What to do with projections.
@@ -107,7 +107,8 @@ impl One {
         let unknown = || format!("unknown projection `{}`", self.projection);
         let text = found.ok_or_else(unknown)?.trim_end();
         if std::io::stdout().is_terminal() {
-            // A tab is no character to worry about, and neither is the end of a line on Windows.
+            // Terminal output has its control characters escaped, so convert tabs and CRLF line endings first
+            // to keep the definition readable.
             return Ok(text.lines().collect::<Vec<_>>().join("\n").replace('\t', "    "));
         }
         print_exactly(text).map_err(|why| why.to_string())?;
@@ -124,7 +125,7 @@ impl Document {
         read(&self.file).map_err(|why| format!("{}: {why}", self.shown()))
     }
 
-    /// The error for a definition that the node refuses. If the document is wrong, it names the file.
+    /// Formats the node's error, prefixed with the file name if the definition is invalid.
     fn refused(&self, status: &Status) -> String {
         let why = told(status);
         if status.code() == Code::InvalidArgument { format!("{}: {why}", self.shown()) } else { why }
@@ -139,7 +140,8 @@ impl Document {
         Ok(format!("{}: {what}{}", created.name, emits(created.output)))
     }
 
-    /// Builds a new version, however long that takes.
+    /// Replaces the projection, and prints progress until the new version has caught up. There is no overall
+    /// timeout.
     async fn replace(self) -> Result<String, String> {
         let definition = self.read()?;
         let mut client = ProjectionsClient::new(connect(&self.node).await?);
@@ -165,17 +167,17 @@ impl Document {
             if done {
                 return Ok(format!("{name}: replaced{}", emits(output)));
             }
-            // Later calls continue with this version, and do not begin again if another command has come
-            // first.
+            // Pin later requests to the version being built, so that they don't restart the build if another
+            // command supersedes it.
             version = building.or(version);
             let progress = format!("{name}: the new version includes {position} of {last_position} events");
-            // If it cannot be shown, the work continues all the same.
+            // Keep going even if the progress can't be printed.
             let _ = writeln!(std::io::stderr(), "{progress}");
         }
     }
 }
 
-/// Names the stream with the events that a projection emits, if it does.
+/// Returns a message suffix that names the projection's output stream, or an empty string if it has none.
 fn emits(output: Option<String>) -> String {
     output.map_or_else(String::new, |output| format!("; it emits events into the stream {output}"))
 }

@@ -44,7 +44,7 @@ impl Query {
         super::ahead::warn(channel.clone(), as_of).await;
         let mut client = QueriesClient::new(channel);
         let as_of = as_of.map(|at| Moment { at: Some(at) });
-        let state = Some(Wanted { projection: projection.clone(), after, as_of });
+        let mut state = Some(Wanted { projection: projection.clone(), after, as_of });
         if let Some(key) = key {
             let found = client.get(GetRequest { state, key: key.clone() }).await;
             let GetResponse { state, record } = found.map_err(|status| told(&status))?.into_inner();
@@ -55,7 +55,8 @@ impl Query {
             report(as_of, state);
             return Ok(record);
         }
-        let (mut behind, mut state, mut folded) = (None, state, 0);
+        let mut behind = None;
+        let mut folded = 0;
         loop {
             let prefix = prefix.clone().unwrap_or_default();
             let request = RangeRequest { state: state.clone(), prefix, behind, limit: 0 };
@@ -64,7 +65,7 @@ impl Query {
             let mut lines = String::new();
             for Row { key, record } in found.rows {
                 let key = serde_json::to_string(&key).map_err(|why| why.to_string())?;
-                // There may be millions, and `format!` takes longer.
+                // Avoid `format!`, which is slower, because there may be millions of rows.
                 for part in [r#"{"key":"#, &key, r#","record":"#, &record, "}\n"] {
                     lines.push_str(part);
                 }
@@ -76,14 +77,15 @@ impl Query {
                 report(as_of, Found { folded, ..from });
                 return Ok(String::new());
             }
-            // All records are from the same state.
+            // Pin the next page to this page's position, so that all records come from one consistent state.
             let as_of = Some(Moment { at: Some(At::Position(from.position)) });
             state = Some(Wanted { projection: projection.clone(), after: 0, as_of });
         }
     }
 }
 
-/// Says which state an answer about the past is from. On standard error, since the answer is JSON.
+/// For an `--as-of` query, prints the position that was queried. Uses stderr, so that stdout contains only
+/// JSON.
 fn report(as_of: Option<Moment>, Found { position, folded }: Found) {
     if as_of.is_some() {
         let _ =

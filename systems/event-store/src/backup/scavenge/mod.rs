@@ -76,7 +76,8 @@ impl Scavenge {
             Some(new) if !self.dry_run => Some(Output::create(new)?),
             _ => None,
         };
-        // Each projection can have two states at the same time, with and without the erased events.
+        // Limit a projection's state to a third of the memory, because it may be held twice: with and without
+        // the erased events.
         let registry = Registry::new(codes.clone()).with_most_memory(node::memory() / 3);
         let (store, report) = self.rewrite(registry.clone(), output.as_ref())?;
 
@@ -103,7 +104,8 @@ impl Scavenge {
         if !old.is_dir() {
             return Err(Error::NoDirectory(old.clone()));
         }
-        // Opening a node's log can repair it, which would modify the input.
+        // Reject a node's data directory. Opening its log could trigger a repair, and the input must never be
+        // modified.
         if old.join(Identity::FILE).exists() {
             return Err(Error::DataDirectory(old.clone()));
         }
@@ -114,7 +116,8 @@ impl Scavenge {
         Ok(lock)
     }
 
-    /// Writes the new event files, and returns the state that belongs to them.
+    /// Writes the scavenged event files to `output` (`None` for a dry run). Returns the new store state, and
+    /// a report of what was erased.
     fn rewrite(&self, mut registry: Registry, output: Option<&Output>) -> Result<(Store, Report), Error> {
         let store = state::read(&self.old.join(state::FILE)).map_err(Error::State)?;
         let view = store.view();
@@ -122,7 +125,8 @@ impl Scavenge {
         let archive = shelf.archive();
         let damaged = |fault| Error::Check(self.old.clone(), fault);
 
-        // The new files get new hashes, so any damage that is missed here could never be detected.
+        // Verify the old files first. The rewritten files get new hashes, which would hide existing
+        // corruption forever.
         let mut audit = Audit::new(view.clone());
         let files = store.files() as u64;
         for number in progress_bar("checking", files).wrap_iter(1..=files) {

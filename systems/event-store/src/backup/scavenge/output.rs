@@ -23,7 +23,7 @@ pub(super) struct Output {
     directory: File,
     /// The files to remove if the scavenge fails.
     partial_files: RefCell<Vec<PathBuf>>,
-    /// True if the directory itself has to be removed too.
+    /// True if we created the directory, and must therefore remove it if the scavenge fails.
     removes_directory: bool,
 }
 
@@ -37,7 +37,7 @@ pub(super) fn check_path(new: &Path, old: &Path) -> Result<(), Error> {
     if !existing.exists() {
         return Err(Error::NoDirectory(existing.to_owned()));
     }
-    // Symbolic links and `..` can hide that one path is inside the other.
+    // Compare canonical paths, because symbolic links and `..` can hide that `new` is inside `old`.
     let resolve = |path: &Path| fs::canonicalize(path).map_err(Error::io(path));
     if resolve(existing)?.starts_with(resolve(old)?) {
         return Err(Error::InsideInput(new.to_owned()));
@@ -57,7 +57,7 @@ impl Output {
             fs::create_dir(path).map_err(Error::io(path))?;
         }
         let directory = lock_directory(path, File::try_lock)?;
-        // Another process may have written here before this one got the lock.
+        // Check again under the lock, because another process may have written here since `check_path`.
         require_empty(path)?;
         Ok(Output {
             path: path.to_owned(),
@@ -101,7 +101,8 @@ impl Output {
     pub(super) fn commit(mut self) -> Result<(), Error> {
         let state = self.add_file(state::FILE);
         let publish = || {
-            // The names of the event files must be durable before the state that needs them.
+            // Sync the directory before the rename, so that `state` never refers to event files that a crash
+            // could lose.
             self.directory.sync_all()?;
             fs::rename(self.path.join(state::DRAFT), &state)?;
             self.directory.sync_all()?;
@@ -116,7 +117,8 @@ impl Output {
 
 impl Drop for Output {
     fn drop(&mut self) {
-        // The state goes first, so anything that can't be removed is harmless.
+        // Remove the files in reverse order, so that `state` goes first. Without it, leftover files can't be
+        // mistaken for a backup.
         for path in self.partial_files.get_mut().iter().rev() {
             let _ = fs::remove_file(path);
         }

@@ -20,7 +20,8 @@ pub(super) struct Report {
     streams: BTreeMap<Vec<u8>, Counts>,
     total: Counts,
     group_losses: Losses,
-    /// For each stream that keeps events because its delete was undone, the revision after those events.
+    /// The streams whose deleted events survive because a metadata write made them visible again. Each maps
+    /// to the revision after its last such event.
     undeleted: BTreeMap<Vec<u8>, u64>,
 }
 
@@ -56,7 +57,7 @@ impl Report {
         if copy.is_some() && delete_guard::was_undeleted(old_view, event) {
             self.undeleted.insert(event.stream.to_vec(), event.revision + 1);
         }
-        // The stubs of an earlier scavenge don't count again.
+        // Don't count events that an earlier scavenge already erased.
         let is_changed = copy != Some(event) && !old_view.is_erased(event);
         self.group_losses.add(old_view, event, is_changed && copy.is_none());
         if is_changed {
@@ -156,7 +157,8 @@ impl Report {
             events(erased),
             HumanBytes(bytes)
         ));
-        // An operator who forgot to delete, or used an old backup, must not believe that the data is gone.
+        // Say explicitly if nothing was erased, so that an operator who forgot to delete the streams doesn't
+        // assume that the data is gone.
         lines.push(if self.streams.is_empty() { NOTHING_TO_ERASE } else { NEXT_STEPS }.to_owned());
         lines.join("\n")
     }
