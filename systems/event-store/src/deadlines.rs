@@ -1,7 +1,8 @@
-//! Reads the deadlines of appends that are a moment, as the Node client sends them.
+//! Decodes append deadlines that are absolute timestamps, which the Node.js client sends.
 //!
-//! The released [`BatchAppendReq`] has a field only for durations. So `BatchAppend` gets a decoder of its
-//! own, which turns the moment into a duration by this node's clock.
+//! [`BatchAppendReq`] is part of our released API, and only has a field for a relative deadline.
+//! `BatchAppend` therefore uses a custom decoder, which converts the timestamp to a duration using this
+//! node's clock.
 
 use axum::extract::Request;
 use axum::response::Response;
@@ -27,7 +28,8 @@ pub(crate) async fn batch_append(service: Service, clock: Clock, largest: usize,
     grpc.streaming(method, call).await.map(axum::body::Body::new)
 }
 
-/// The part of a request that [`BatchAppendReq`] lacks.
+/// A partial view of a `BatchAppend` request. It decodes only the absolute deadline, which [`BatchAppendReq`]
+/// has no field for.
 #[derive(Clone, Copy, PartialEq, Message)]
 struct Rest {
     #[prost(message, optional, tag = "2")]
@@ -36,7 +38,7 @@ struct Rest {
 
 #[derive(Clone, Copy, PartialEq, Message)]
 struct RestOfOptions {
-    /// The time since 1970.
+    /// The absolute deadline, as the time since the Unix epoch.
     #[prost(message, optional, tag = "6")]
     deadline: Option<Duration>,
 }

@@ -1,14 +1,15 @@
-//! Enables links to deletions and the delete guard, just before the first request that needs them.
+//! Enables two cluster-wide features on demand: deletion links, which show deletions in `$ce-` streams, and
+//! the delete guard, which stops a metadata write from undoing a soft delete.
 //!
-//! Once a feature is enabled, no node can return to a release that lacks it. Waiting for a request keeps that
-//! option open for as long as possible.
+//! Once a feature is enabled, no node can be downgraded to a release that lacks it. Each feature is therefore
+//! enabled only when the first request needs it.
 //!
 //! The guard is enabled before a soft delete, so that it covers every metadata write that races with the
-//! delete. A stream may also have been deleted by an older release. While the guard is off, each metadata
-//! write is therefore compared with the latest state, and enables the guard if it would undo a delete.
+//! delete. An older release may also have deleted a stream. So while the guard is off, a metadata write that
+//! would undo a delete enables the guard first.
 //!
-//! While a member lacks a feature, deletions succeed without it, but a write that would undo a delete is
-//! rejected.
+//! If a member doesn't support a feature, deletions succeed without the feature, but a write that would undo
+//! a delete is rejected.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, PoisonError};
@@ -23,12 +24,13 @@ use tokio::time::{Instant, sleep};
 
 use crate::errors::{Error, answered, broken};
 
-/// How long requests wait for a member to publish its level. A node does that shortly after it starts, so
-/// without this wait the first deletions in a new or just upgraded cluster could miss a feature.
+/// How long requests wait for a member to publish which features it supports. A node does that shortly after
+/// it starts, so without this wait the first deletions in a new or just upgraded cluster could miss a
+/// feature.
 const GRACE_PERIOD: Duration = Duration::from_secs(2);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-/// The state of both features, as this node knows it.
+/// Tracks whether deletion links and the delete guard are enabled, and enables them on demand.
 pub(crate) struct DeletionFeatures {
     handle: Handle<AuthStore>,
     links: Switch,
@@ -50,24 +52,27 @@ impl DeletionFeatures {
         DeletionFeatures { handle, links, guard }
     }
 
-    /// Call this before proposing a soft delete of `stream`, or a tombstone if `is_final`.
+    /// Enables the features that deleting `stream` needs. Call this before proposing the delete. `is_final`
+    /// is true for a tombstone, and false for a soft delete.
     pub(crate) async fn before_delete(&self, stream: &[u8], is_final: bool) -> Result<(), Error> {
-        // System streams have no links. A member that lacks links lacks the guard too, so don't wait for it
-        // twice.
+        // Enable deletion links, except for system streams, which get none. If a member is too old for links,
+        // it is also too old for the guard, so return instead of waiting for that member again.
         if !stream.starts_with(b"$") && self.links.enable(&self.handle).await?.is_err() {
             return Ok(());
         }
         if !is_final {
-            // The delete itself works without the guard.
+            // Ignore an outdated member, because the delete itself works without the guard.
             let _ = self.guard.enable(&self.handle).await?;
         } else if let Some(subject) = stream.strip_prefix(b"$$") {
-            // Tombstoning a metadata stream removes all metadata.
+            // Tombstoning a metadata stream removes all metadata, which could undo a soft delete. Treat it as
+            // a write of empty metadata.
             self.prevent_undelete(&[(subject, &Bytes::new())]).await?;
         }
         Ok(())
     }
 
-    /// Call this before proposing metadata. Each item is a stream and its new metadata.
+    /// Enables the features that metadata writes need. Call this before proposing them. Each item is a stream
+    /// and its new metadata.
     pub(crate) async fn before_metadata(&self, writes: &[(&[u8], &Bytes)]) -> Result<(), Error> {
         // A client can also delete a stream by writing its metadata.
         for (stream, metadata) in writes {
@@ -174,8 +179,8 @@ impl Switch {
     }
 }
 
-/// The client's request hasn't been proposed, so it has definitely failed even if the outcome of this step is
-/// unknown.
+/// Marks an error from a preparatory step as a definite failure. Even if the step's outcome is unknown, the
+/// client's request was never proposed.
 fn not_proposed(error: Error) -> Error {
     match error {
         Error::Cluster { why, .. } => Error::Cluster { why, is_unknown: false },

@@ -34,7 +34,8 @@ pub(crate) enum Error {
     Request(String),
     /// The events are in a damaged file.
     Damaged(Damaged),
-    /// The cluster didn't respond. If `is_unknown` is true, the request may have been executed.
+    /// The cluster couldn't complete the request. If `is_unknown` is true, the request may have been executed
+    /// anyway.
     Cluster { why: String, is_unknown: bool },
 }
 
@@ -81,7 +82,8 @@ pub(crate) fn answered(outcome: Outcome<Result<events::Reply, AccessError>>) -> 
     }
 }
 
-/// The error for a message that could not be received. If it is too long, the append in it is too large.
+/// Converts gRPC's "message too large" error to our "append too large" error, where `most` is the size limit.
+/// Returns other errors unchanged.
 pub(crate) fn received(why: Status, most: usize) -> Status {
     if why.code() != Code::OutOfRange {
         return why;
@@ -105,7 +107,8 @@ fn last_number(last: Option<u64>) -> i64 {
     last.map_or(-1, |last| i64::try_from(last).unwrap_or(i64::MAX))
 }
 
-/// A status with a name by which clients recognize it, and other trailers that they read.
+/// Builds an error in the format of `KurrentDB`. Clients identify it by `name`, which is sent in the
+/// `exception` trailer. `more` holds additional trailers.
 pub(crate) fn exception<const N: usize>(
     code: Code,
     name: &'static str,
@@ -116,7 +119,7 @@ pub(crate) fn exception<const N: usize>(
     let trailers = status.metadata_mut();
     trailers.insert("exception", MetadataValue::from_static(name));
     for (key, value) in more {
-        // A value that is not ASCII cannot be a trailer. The message contains it, too.
+        // Skip a value that is not valid in a gRPC trailer.
         if let Ok(value) = value.parse() {
             trailers.insert(key, value);
         }

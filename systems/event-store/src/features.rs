@@ -1,4 +1,4 @@
-//! The features of the server. Clients ask for them before anything else.
+//! The `ServerFeatures` service, which lists the supported gRPC methods. Clients call it when they connect.
 
 use tonic::{Request, Response, Status};
 use wire::event_store::client::Empty;

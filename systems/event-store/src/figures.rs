@@ -62,7 +62,8 @@ impl Figures {
         self.set(Metric::Files, store.files());
     }
 
-    /// All metrics. The caller provides the number of event files that are known to be damaged.
+    /// Returns the current values of all metrics. `damaged` is the number of event files that are known to be
+    /// damaged.
     pub(crate) fn read(&self, damaged: usize) -> More {
         let values = self.0.iter().map(|value| value.load(Ordering::Relaxed));
         let figure = |((name, help), value)| Figure { name, help, value };
@@ -82,7 +83,7 @@ impl Figures {
     }
 }
 
-/// Counts as a subscription until it is dropped.
+/// A guard that decrements the subscription gauge when dropped.
 #[derive(Debug)]
 pub(crate) struct Subscription(Figures);
 

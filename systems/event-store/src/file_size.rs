@@ -1,4 +1,5 @@
-//! The size of event files. It is part of the replicated state, and appends can change it.
+//! The target size of event files. The size is part of the replicated state, and a node changes it by
+//! attaching a new value to its next write.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -9,7 +10,8 @@ use events::{Limits, Store, View};
 /// three times this amount.
 pub(crate) const DEFAULT: u64 = 32 << 20;
 
-/// The size that this node requests, and the current one. Clones share the current one.
+/// The event file size from this node's `--event-file-size`, and the size that the store currently uses.
+/// Clones share `current`.
 #[derive(Clone, Debug)]
 pub(crate) struct FileSize {
     requested: Option<u64>,
@@ -36,7 +38,8 @@ impl FileSize {
         let (known, default) = match self.current.load(Ordering::Relaxed) {
             0 => {
                 let view = latest.await?;
-                // Older versions did not write the size to the log.
+                // A store that has events but no recorded size was written by an older release, so keep that
+                // release's default.
                 let default = if view.position() == 0 { DEFAULT } else { Limits::default().bytes };
                 (view.limits().map(|limits| limits.bytes), default)
             }
@@ -70,7 +73,8 @@ mod tests {
         let (command, entry) = append();
         let (default, small) = (FileSize::new(None), FileSize::new(Some(1 << 20)));
         let mut store = Store::new();
-        // `default` gets the latest state each time, and `small` is updated after each change.
+        // Cover both ways to learn the current size: `default` reads it from the view each time, and `small`
+        // caches it through `update`.
         for (size, bytes) in [
             (&default, DEFAULT),
             (&default, DEFAULT),

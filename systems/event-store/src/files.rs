@@ -61,7 +61,7 @@ impl Folder {
         if let Some((_, open)) = lock().iter().find(|(known, _)| *known == number) {
             return Ok(Arc::clone(open));
         }
-        // The lock is not held, so that other threads can read meanwhile.
+        // Open the file without holding the lock, so that other threads can keep reading.
         let file = File::open(self.path.join(file_name(number)))?;
         let sums = Sums::read(file.metadata()?.len(), |offset, length| {
             let mut bytes = vec![0; length];
@@ -76,8 +76,9 @@ impl Folder {
         Ok(open)
     }
 
-    /// The error for a file that cannot be read. A damaged file is logged once, and opened again by the next
-    /// read, since an intact copy may have replaced it.
+    /// Converts a read error to [`Damaged`], which is marked as transient unless the file is corrupt or
+    /// missing. A corrupt or missing file is logged once and evicted from the cache, so that the next read
+    /// picks up a repaired copy.
     fn trouble(&self, number: u64, why: &io::Error) -> Damaged {
         use io::ErrorKind::{InvalidData, NotFound, UnexpectedEof};
         if !matches!(why.kind(), InvalidData | NotFound | UnexpectedEof) {
@@ -123,8 +124,8 @@ pub(crate) struct Shelf {
     indexed: Arc<Semaphore>,
 }
 
-/// An operation that reads events. It first runs with the events in memory, and only if that fails with event
-/// files.
+/// An operation that reads events. It is first tried on the events in memory. If it needs an event file, it
+/// is run again on a blocking thread.
 pub(crate) trait Job: Clone + Send + 'static {
     type Found: Send + 'static;
 
@@ -152,7 +153,7 @@ impl Shelf {
         self.archive.files().damaged.lock().unwrap_or_else(PoisonError::into_inner).len()
     }
 
-    /// The event files, for threads that may wait for the disk.
+    /// Returns the event files. Reading them blocks, so don't read them on the async runtime.
     pub(crate) fn archive(&self) -> &Archive<Folder> {
         &self.archive
     }
@@ -192,7 +193,8 @@ impl Shelf {
         run.await.map_err(|why| broken(&why))
     }
 
-    /// Runs an operation, and updates its state.
+    /// Runs `job` on the events in memory if possible, and otherwise on a blocking thread. Either way, `job`
+    /// keeps any changes that it makes to itself.
     pub(crate) async fn read<J: Job>(&self, job: &mut J) -> Result<J::Found, Error> {
         let uses_index = job.uses_index();
         if !uses_index && let Ok(found) = job.read(&Archive::new(NoFiles)) {

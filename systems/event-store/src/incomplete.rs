@@ -9,10 +9,11 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tokio_util::sync::CancellationToken;
 use tonic::Status;
 
-/// The lowest possible limit, in bytes. A single call may use this much (see `Collected`).
+/// The minimum value of the memory limit, in bytes. A single `BatchAppend` call may buffer up to four appends
+/// of the maximum size.
 const LEAST: usize = 4 * crate::args::LARGEST_APPEND;
 
-/// The memory of incomplete appends. Clones share it.
+/// Tracks the memory used by partially received appends. Clones share their state.
 #[derive(Clone)]
 pub(crate) struct Incomplete {
     calls: Arc<Mutex<Calls>>,
@@ -36,7 +37,7 @@ impl Default for Incomplete {
 }
 
 impl Incomplete {
-    /// The share of a new call.
+    /// Returns a handle through which a new call reports its memory usage.
     pub(crate) fn share(&self) -> Share {
         Share { of: self.clone(), number: None, given_up: CancellationToken::new() }
     }

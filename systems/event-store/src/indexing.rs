@@ -1,7 +1,7 @@
-//! Keeps the index of categories and types up to date in the background.
+//! Keeps the index of categories and event types up to date in the background.
 //!
-//! A reader computes what it lacks, so this only saves readers that time. It takes a small share of one core,
-//! since a store that never reads a category should not pay for it.
+//! This is only an optimization, because a read builds any missing part of the index itself. The task is
+//! throttled to a small share of one core, so that it costs little in a store that never reads a category.
 
 use std::time::Duration;
 
@@ -15,7 +15,7 @@ const REST_FACTOR: u32 = 50;
 /// How often the task looks for new events.
 const INTERVAL: Duration = Duration::from_millis(250);
 
-/// Runs as long as the process.
+/// Indexes new events as they are appended. Never returns.
 pub(crate) async fn extend_index(reader: Reader, figures: Figures) {
     loop {
         let Ok(view) = reader.view(false).await else {
@@ -25,11 +25,11 @@ pub(crate) async fn extend_index(reader: Reader, figures: Figures) {
         let position = view.position();
         let files = figures.files();
         let began = Instant::now();
-        // A damaged file is logged when it is read, and its readers get the error.
+        // Errors aren't reported here. A damaged file is already logged by the code that reads it.
         let extended = reader.shelf().on_thread(true, move |archive| archive.extend_index(&view)).await;
         let has_more = matches!(extended, Ok(Ok(true) | Err(_)));
 
-        // The rest ends early when appends stop.
+        // Throttle indexing by sleeping, but only while appends keep arriving.
         let rest_until = Instant::now() + began.elapsed() * REST_FACTOR;
         let mut seen = position;
         while figures.position() != seen && Instant::now() < rest_until {

@@ -68,8 +68,9 @@ pub fn main_from(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
     main_with(Codes::default(), arguments.into_iter().collect())
 }
 
-/// Like [`main_from`], for a program with projections in Rust. All nodes of a cluster need the same.
-// Not generic, or the whole server would be compiled again in the crate that calls this.
+/// Like [`main_from`], but also registers `codes`, the projections that are written in Rust. All nodes of a
+/// cluster must register the same projections.
+// This function isn't generic, because the whole server would then be compiled again in the calling crate.
 pub fn main_with(codes: Codes, arguments: Vec<OsString>) -> ExitCode {
     node::local::exit_with_parent();
     let flags = match args::Flags::try_parse_from(arguments) {
@@ -110,7 +111,8 @@ pub fn main_with(codes: Codes, arguments: Vec<OsString>) -> ExitCode {
 }
 
 fn complain(why: &str, code: u8) -> ExitCode {
-    // It may contain names of streams and types.
+    // Escape control characters, because the message may contain stream names and event types that clients
+    // chose.
     let _ = writeln!(std::io::stderr(), "event-store: {}", printable(why));
     ExitCode::from(code)
 }

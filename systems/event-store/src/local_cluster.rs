@@ -24,8 +24,8 @@ impl Server for EventStore {
         vec![format!("--bind={}", address.ip()), format!("--port={}", address.port())]
     }
 
-    /// The login for adding and removing members. If the file can't be read, the node reports the missing
-    /// login.
+    /// Reads the login for adding and removing members from the environment. Returns `None` if a variable is
+    /// unset or the password file is unreadable.
     fn login(&self) -> Option<BasicLogin> {
         let user = env::var(USER_VARIABLE).ok()?;
         let password = Secret::from_file(&env::var(PASSWORD_FILE_VARIABLE).ok()?).ok()?;

@@ -53,8 +53,11 @@ impl Decoded {
         Ok(())
     }
 
-    /// Returns the conditions that fail in `view`. If none is for the rejected stream, that stream has
-    /// changed since or has only some of the events. The store's rejection is then reported as the violation.
+    /// Lists the violated conditions of an append that the store rejected because of the stream `refused`.
+    ///
+    /// Normally, these are all conditions that fail in `view`. But `refused` may have no failing condition,
+    /// for example because it has changed since the rejection. The result is then a single violation with
+    /// `actual_state`, the state that the store reported.
     fn violations(&self, view: &View, refused: &Bytes, actual_state: i64) -> Vec<violations::Violation> {
         let conditions = || self.append.conditions.iter().enumerate();
         let violation = |index: Option<usize>, stream: &Bytes, actual_state| {
@@ -113,8 +116,8 @@ impl Service {
             Err(Error::Invalid(Invalid::Size { size, most })) => return Err(too_large(size, most)),
             Err(why) => return Err(self.redirect.apply(why.into()).await),
         };
-        // The store only reports one stream. This node has applied the rejected entry, so its state shows any
-        // others.
+        // The store's rejection names only one stream, so check the other conditions against the local state.
+        // That state is recent enough, because this node has applied the rejected entry.
         let view = self.reader.view(false).await?;
         Ok(Err(decoded.violations(&view, &stream, actual_state)))
     }
@@ -150,7 +153,7 @@ impl StreamsService for Service {
             let details = Conflict { stream, ..Conflict::default() };
             return Err(detailed(Code::Aborted, message, "StreamAlreadyInAppendSession", &details));
         }
-        // The memory is reserved until there is a response.
+        // Hold the memory reservation until the append has completed.
         let _room = share.wait(self.writer.reserve_memory(size)).await?;
         drop(share);
 
@@ -172,8 +175,8 @@ impl StreamsService for Service {
         request: Request<AppendRecordsRequest>,
     ) -> Result<Response<AppendResponse>, Status> {
         let caller = caller(&request);
-        let (AppendRecordsRequest { records, checks }, mut decoded) =
-            (request.into_inner(), Decoded::default());
+        let AppendRecordsRequest { records, checks } = request.into_inner();
+        let mut decoded = Decoded::default();
         for check in checks {
             let state = check.stream_state.ok_or_else(|| missing_part("state in one of its checks"))?;
             decoded.add_condition(state.stream.into(), state.expected_state)?;
@@ -194,7 +197,8 @@ impl StreamsService for Service {
 
         let appended = self.append_to_several(&caller, &decoded).await?;
         appended.map(Response::new).map_err(|mut violations| {
-            // Details travel in a header, whose size clients limit.
+            // Truncate the list of violations, because error details are sent in a header and clients limit
+            // its size.
             let mut size = 0;
             violations.retain(|violation| {
                 let fits = size < MAX_DETAILS;
@@ -216,7 +220,8 @@ impl StreamsService for Service {
 /// The approximate limit on the size of the violations in an error, in bytes.
 const MAX_DETAILS: usize = 4 << 10;
 
-/// The memory that a request takes while its session is incomplete, in bytes.
+/// Estimates the bytes of memory that a request uses while it is buffered until the end of its append
+/// session.
 fn weight(request: &AppendRequest) -> usize {
     request.encoded_len() + size_of::<(Bytes, NewEvent)>() * (1 + request.records.len())
 }
@@ -251,7 +256,8 @@ fn object(properties: Vec<Property>) -> Map<String, Json> {
 fn json(value: Value) -> Json {
     match value.kind {
         None | Some(value::Kind::Null(_)) => Json::Null,
-        // Protobuf has only floats. A whole number is written without a fraction, which some readers need.
+        // Protobuf's `Value` stores all numbers as floats. Write a whole number as `1` instead of `1.0`,
+        // because some JSON readers require an integer.
         Some(value::Kind::Number(number)) => {
             number.to_string().parse::<i64>().map_or_else(|_| number.into(), Json::from)
         }

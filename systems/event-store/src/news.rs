@@ -1,8 +1,8 @@
 //! Wakes subscriptions when there are new events for them.
 //!
-//! Each event is examined once, when it is applied. It only wakes the subscriptions that it concerns: those
-//! to its stream, those to all events, and those whose filter selects it. So ten thousand idle subscriptions
-//! cost little.
+//! Each event is examined once, when it is applied. It wakes only the subscriptions to its stream, unfiltered
+//! subscriptions to `$all`, and subscriptions whose filter matches. This keeps thousands of idle
+//! subscriptions cheap.
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -14,13 +14,14 @@ use events::group::STREAM_PREFIX;
 use events::{Event, Filter, Store};
 use tokio::sync::watch;
 
-/// If an update has more new events than this, for example after a snapshot, all subscriptions are woken.
+/// The maximum number of new events to examine individually. If there are more, for example after a snapshot
+/// is installed, all subscriptions are woken.
 const MANY: u64 = 10_000;
-/// If an update has more new events than this, all filtered subscriptions are woken. That is cheaper than
-/// testing every event against every filter.
+/// If more events than this are applied in one batch, all filtered subscriptions are woken. That is cheaper
+/// than testing every event against every filter.
 const MANY_FILTERED: usize = 256;
 
-/// The subscriptions that wait for events. Clones share them.
+/// Notifies waiting subscriptions of new events. Clones share their state.
 #[derive(Clone, Debug)]
 pub(crate) struct News {
     all: watch::Sender<()>,
@@ -33,7 +34,8 @@ pub(crate) struct News {
 struct Filtered {
     /// The subscriptions, grouped by filter string because many clients use the same filter.
     groups: HashMap<String, Group>,
-    /// The lowest position at which any subscription is due.
+    /// The minimum of `Member::due` over all subscriptions. Before this position, only a matching event wakes
+    /// a subscription.
     due: Arc<AtomicU64>,
 }
 
@@ -55,7 +57,8 @@ struct Member {
 #[derive(Debug)]
 pub(crate) struct Listener {
     news: watch::Receiver<()>,
-    /// For a filtered subscription, its own due position and the lowest due position of all subscriptions.
+    /// Set only for a filtered subscription: the position at which to wake it even if no event matches
+    /// (`Member::due`), and the minimum of that position over all subscriptions (`Filtered::due`).
     due: Option<[Arc<AtomicU64>; 2]>,
 }
 
@@ -63,7 +66,7 @@ impl Listener {
     /// Marks all events so far as seen, so that only later events end the next wait.
     pub(crate) fn mark_unchanged(&mut self) {
         self.news.mark_unchanged();
-        // The due position isn't known yet, so wake on the next event even if it doesn't match.
+        // Wake on any new event, even one that doesn't match, until `changed` sets the real wakeup position.
         self.set_due(0);
     }
 
@@ -94,8 +97,8 @@ impl News {
             Source::All => self.all.subscribe(),
             Source::Stream(name) => {
                 let mut streams = self.streams.lock().unwrap_or_else(PoisonError::into_inner);
-                // Streams without new events would stay in the map forever. So unused ones are removed before
-                // it has to grow.
+                // Before the map grows, remove the streams that have no subscribers left. Otherwise, a stream
+                // that gets no more events would stay in the map forever.
                 if streams.len() == streams.capacity() {
                     streams.retain(|_, waiting| waiting.receiver_count() > 0);
                 }
@@ -104,10 +107,12 @@ impl News {
         }
     }
 
-    /// A subscription to a source, or to the events in it that a filter selects.
+    /// Returns a listener that is woken by new events in `source`, or by events that match `filter` if one is
+    /// given.
     pub(crate) fn listen(&self, source: &Source, filter: Option<&Filter>) -> Listener {
         let Some(filter) = filter else { return Listener { news: self.of(source), due: None } };
-        let ((waiting, news), due) = (watch::channel(()), Arc::new(AtomicU64::new(u64::MAX)));
+        let (waiting, news) = watch::channel(());
+        let due = Arc::new(AtomicU64::new(u64::MAX));
         let mut filtered = self.filtered.lock().unwrap_or_else(PoisonError::into_inner);
         filtered.add(filter, Member { due: Arc::clone(&due), waiting });
         Listener { news, due: Some([due, Arc::clone(&filtered.due)]) }
@@ -121,7 +126,7 @@ impl News {
         if streams.is_empty() && filtered.groups.is_empty() {
             return;
         }
-        // A subscription that has ended is removed when it would be woken.
+        // If the new events can't be examined individually, wake every subscription.
         let Some(events) = new_events(store, after) else {
             drop((streams, filtered));
             self.wake_all();
@@ -136,7 +141,9 @@ impl News {
                     streams.remove(name);
                 }
             }
-            // The subscribers of `$all` and of categories wait with a filter.
+            // New metadata for a system stream, such as `$all` or `$ce-order`, may revoke access. Subscribers
+            // of those streams are registered by filter instead of by name, so wake all filtered
+            // subscriptions.
             wakes_all_filters |= described
                 .is_some_and(|name| name.starts_with(b"$") && !name.starts_with(STREAM_PREFIX.as_bytes()));
         }
@@ -170,7 +177,8 @@ impl Filtered {
         members.push(member);
     }
 
-    /// Wakes the subscriptions whose filter matches, and those whose due position is at most `next`.
+    /// Wakes the subscriptions whose filter matches, and those that asked to be woken at or before `next`,
+    /// the store's next position.
     fn wake(&mut self, next: u64, is_concerned: impl Fn(&Filter) -> bool) {
         let are_due = self.due.load(Ordering::SeqCst) <= next;
         if are_due {
@@ -185,7 +193,7 @@ impl Filtered {
                         self.due.fetch_min(due, Ordering::SeqCst);
                         return true;
                     }
-                    // Until it waits again, no other event needs to wake it.
+                    // Clear the wakeup position. The subscription sets a new one before it waits again.
                     member.due.store(u64::MAX, Ordering::SeqCst);
                     member.waiting.send(()).is_ok()
                 });
@@ -252,9 +260,10 @@ mod tests {
         };
         assert_eq!(woken(&mut store, 1), [true, true, false, true, false]);
         assert_eq!(woken(&mut store, 7), [true, true, false, true, false]);
-        // Now 10 is the next position.
+        // The next position reaches 10, the value passed to `set_due`, so the non-matching filter is woken
+        // too.
         assert_eq!(woken(&mut store, 1), [true, true, false, true, true]);
-        assert_eq!(woken(&mut store, MANY + 1), [true; 5], "after many events, each looks for itself");
+        assert_eq!(woken(&mut store, MANY + 1), [true; 5], "a large batch wakes every subscription");
     }
 
     #[test]

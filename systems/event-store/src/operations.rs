@@ -1,5 +1,5 @@
-//! The scavenge methods of the `Operations` service. Scavenging is offline here, so they only explain the
-//! alternative.
+//! The scavenge methods of the `Operations` service. This server only supports offline scavenging, so both
+//! methods return an error that explains how to do it.
 
 use axum::Router;
 use axum::response::Response;

@@ -174,7 +174,9 @@ impl ReadOptions {
         let compatibility = options.control_option.map_or(0, |option| option.compatibility);
         let wants_last = compatibility > 0 && most.is_some() && source != Source::All;
         let mut request = Request::new(source, begin);
-        (request.is_back, request.most, request.filter) = (is_back, most, filter);
+        request.is_back = is_back;
+        request.most = most;
+        request.filter = filter;
         request.resolves_links = options.resolve_links;
         Ok(ReadOptions { request, ids_in_halves, interval, wants_last })
     }
@@ -257,7 +259,7 @@ impl Reader {
         let now = self.now();
         let mut job = PageJob { cursor, view, now };
         let (items, is_last) = self.shelf.read(&mut job).await?;
-        let end = end.filter(|_| is_last);
+        let end = if is_last { end } else { None };
         Ok(Read { items, is_last, cursor: job.cursor, now, end })
     }
 
@@ -315,7 +317,7 @@ impl Reader {
         {
             self.check_checkpoint(&source, checkpoint).await?;
         }
-        let last = last.filter(|_| wants_last);
+        let last = if wants_last { last } else { None };
         // Choose the first response: "not found" for a missing stream, or a confirmation for a subscription.
         let (first, cursor, follower) = match opened {
             Err(why) => (Some(absent(why, &source)?), None, None),

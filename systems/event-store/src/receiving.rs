@@ -18,12 +18,12 @@ const HEADER: usize = 5;
 /// The memory overhead of each buffered chunk, in bytes.
 const PART: usize = 64;
 
-/// Tracks the message boundaries in a request body.
+/// Tracks the gRPC message boundaries in a request body.
 #[derive(Default)]
 struct Progress {
     /// The bytes of the next header that have arrived so far.
     header: Vec<u8>,
-    /// How many bytes the current message has, and how many of them are missing.
+    /// The length of the current message, in bytes. `missing` of those bytes haven't arrived yet.
     length: usize,
     missing: usize,
 }
@@ -36,7 +36,8 @@ impl Progress {
             let rest = &bytes[at..];
             if self.missing > 0 {
                 let part = rest.len().min(self.missing);
-                (at, self.missing) = (at + part, self.missing - part);
+                at += part;
+                self.missing -= part;
             } else {
                 let part = rest.len().min(HEADER - self.header.len());
                 self.header.extend_from_slice(&rest[..part]);
@@ -83,7 +84,8 @@ impl Call {
             let passed = part.split_to(if is_too_long { part.len() } else { complete });
             let mut ready = Vec::new();
             if !passed.is_empty() {
-                (ready, self.size) = (take(&mut self.held), 0);
+                ready = take(&mut self.held);
+                self.size = 0;
                 ready.push(passed);
             }
             if !part.is_empty() {
@@ -100,8 +102,8 @@ impl Call {
 
 /// Wraps a request body so that it yields each message only once the message is complete.
 pub(crate) fn whole_messages(body: Body, share: Share, longest: usize) -> Body {
-    let (progress, held, size) = Default::default();
-    let call = Call { parts: body.into_data_stream().fuse(), progress, held, size, share, longest };
+    let parts = body.into_data_stream().fuse();
+    let call = Call { parts, progress: Progress::default(), held: Vec::new(), size: 0, share, longest };
     let messages = stream::unfold(call, |mut call| async { call.next().await.map(|next| (next, call)) });
     Body::from_stream(
         messages.map_ok(|parts| stream::iter(parts.into_iter().map(Ok::<_, axum::Error>))).try_flatten(),
@@ -120,9 +122,9 @@ mod tests {
         for size in 1..=sent.len() {
             let parts: Vec<_> = sent.chunks(size).map(|part| Ok::<_, axum::Error>(part.to_vec())).collect();
             let body = Body::from_stream(stream::iter(parts));
-            let (progress, held, size) = Default::default();
+            let progress = Progress::default();
             let (parts, share) = (body.into_data_stream().fuse(), Incomplete::default().share());
-            let mut call = Call { parts, progress, held, size, share, longest: 100 };
+            let mut call = Call { parts, progress, held: Vec::new(), size: 0, share, longest: 100 };
             let mut received = Vec::new();
             while let Some(parts) = call.next().await {
                 received.extend(parts.unwrap().concat());

@@ -30,7 +30,7 @@ use crate::gossip::end_point;
 
 /// The timeout for querying the other members.
 const PATIENCE: Duration = Duration::from_millis(500);
-/// How long the result of a search is cached.
+/// How long the result of a search for the leader is cached.
 const FRESH: Duration = Duration::from_millis(500);
 
 /// The last search for a leader.
@@ -71,7 +71,8 @@ impl Redirect {
         leader.map_or(status, |leader| not_leader(&leader))
     }
 
-    /// Queries all other members concurrently.
+    /// Asks all other members concurrently whether they are the leader, and returns the address of the first
+    /// that is.
     async fn find(&self) -> Option<EndPoint> {
         let (members, own) = (self.handle.known_members(), self.handle.status().replica.id);
         let ask = |node: NodeId| {

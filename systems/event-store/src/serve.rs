@@ -103,7 +103,8 @@ fn tune(config: &mut node::Config, plan: &Plan) {
 }
 
 fn empty_store(plan: &Plan) -> AuthStore {
-    // The limits are for commands from older versions, which do not carry the size.
+    // These fallback limits on event files apply to log entries from older releases, which don't specify a
+    // file size.
     let usual = Limits::default();
     let limits = Limits { bytes: plan.event_file_size.unwrap_or(usual.bytes), ..usual };
     Store::with(limits).with_bugs(plan.bugs).into()
@@ -146,7 +147,8 @@ fn on_applied(
             ahead.update(store);
             news.spread(store, before);
         }
-        // An idle subscription only notices a revoked permission when it wakes up.
+        // Wake all subscriptions when access control changes, because an idle subscription wouldn't notice a
+        // revoked permission.
         if access.update(store) {
             news.wake_all();
         }
@@ -155,12 +157,13 @@ fn on_applied(
     }
 }
 
-/// Copies the users from the node's snapshot, and returns true if authentication is on.
+/// Initializes `access` from the node's recovered state, and returns true if authentication is on.
 ///
 /// # Errors
-/// Authentication is on while the peer port is open. The node has then been stopped.
+/// Stops the node and fails if authentication is on but the peer port is unprotected.
 async fn load_access(handle: &Handle<AuthStore>, access: &LocalAccess, plan: &Plan) -> Result<bool, Failure> {
-    // The hook may not have run yet, and the gate must never see the empty initial state.
+    // Update `access` now, because `on_applied` may not have run yet. In its initial state authentication is
+    // off, so every request would be allowed.
     let local = access.clone();
     handle.inspect(move |machine| local.update(machine.store())).await;
     let has_auth = access.is_enabled();
@@ -171,7 +174,8 @@ async fn load_access(handle: &Handle<AuthStore>, access: &LocalAccess, plan: &Pl
     Ok(has_auth)
 }
 
-/// Passes each request through the gate, and then limits the memory of its messages.
+/// Adds middleware that authenticates and authorizes each request, and then limits the memory used to buffer
+/// its messages.
 fn with_gate(router: Router, auth: Arc<Auth>, incomplete: Incomplete, largest: usize) -> Router {
     router.layer(map_request(move |request: Request| {
         let auth = Arc::clone(&auth);
@@ -203,7 +207,7 @@ fn with_pages(router: Router, extension: Arc<Extension>) -> Router {
         .route("/", get(|| async { ABOUT }))
 }
 
-/// Takes over the listener for clients.
+/// Wraps the bound client socket in an acceptor that handles TLS and limits the number of connections.
 fn accept(bound: std::net::TcpListener, plan: &Plan) -> std::io::Result<Accept> {
     Accept::with_tls(
         bound,
@@ -261,7 +265,8 @@ pub(crate) async fn serve(plan: &Plan, codes: Codes) -> Result<End, Failure> {
     node::notify_ready();
     warn_of_addresses(plan, has_auth || plan.admin_setup.is_some());
 
-    // A message above this limit fails the whole call, not just the append that it contains.
+    // Set the gRPC message limit well above the append limit. An oversized message fails the whole call,
+    // whereas an oversized append fails only that append.
     let largest = plan.max_append_size.saturating_mul(2).max(16 << 20);
     let sizes = (plan.max_append_size, file_size);
     let writer =
@@ -330,7 +335,7 @@ pub(crate) async fn serve(plan: &Plan, codes: Codes) -> Result<End, Failure> {
         closed = &mut server => return closed.map(|()| End::Broken).map_err(Failure::from),
     };
     closing.cancel();
-    // Requests that are still open after this time get a reply from the node when it stops.
+    // Give open requests a grace period to finish. Stopping the node then fails any that remain.
     let _ = tokio::time::timeout(GRACE, server).await;
     Ok(match end {
         Some(end) => end,

@@ -33,7 +33,7 @@ pub(crate) struct Service {
     pub(crate) redirect: Redirect,
 }
 
-/// The responses of a call.
+/// The response stream of a gRPC call.
 pub(crate) type Answers<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
 
 impl Service {
@@ -76,7 +76,9 @@ impl Streams for Service {
             Revision
         )?;
         let stream = convert::stream_name(options.stream_identifier.as_ref())?;
-        let (mut events, mut size, most) = (Vec::new(), 0, self.writer.most);
+        let mut events = Vec::new();
+        let mut size = 0;
+        let most = self.writer.most;
         let mut share = self.writer.incomplete.share();
         while let Some(message) = share.wait(messages.message()).await?.map_err(|why| received(why, most))? {
             let Some(append_req::Content::ProposedMessage(sent)) = message.content else {
@@ -90,7 +92,7 @@ impl Streams for Service {
             events.push(convert::new_event(sent)?);
         }
         self.writer.outputs.check_client(&stream)?;
-        // The memory is reserved until there is a response.
+        // Hold the memory reservation until the append has completed.
         let _room = share.wait(self.writer.reserve_memory(size)).await?;
         drop(share);
         let result = match self.writer.append(&caller, stream, expected, events).await {

@@ -1,7 +1,8 @@
-//! The service `Projections` of `KurrentDB`, as far as it concerns categories and types.
+//! A stub of `KurrentDB`'s `Projections` service, which only covers the system projections.
 //!
-//! There, projections fill `$ce-`, `$et-` and `$streams`, and many applications enable them when they start.
-//! Here these streams are always complete. Projections in JavaScript are not served.
+//! In `KurrentDB`, system projections fill `$ce-`, `$et-` and `$streams`, so many applications enable them at
+//! startup. This server always provides those streams, so enabling is a no-op. JavaScript projections are not
+//! supported.
 
 use futures_util::stream;
 use tonic::{Request, Response, Status};
@@ -30,7 +31,8 @@ fn find(name: &str) -> Result<&'static str, Status> {
     NAMES.into_iter().find(|known| *known == name).ok_or_else(unknown)
 }
 
-/// These projections have no state, and nothing to switch on.
+/// Checks the projection's name and returns an empty response, because system projections are always enabled
+/// and have no state.
 fn stateless(request: Request<NamedReq>) -> Result<Response<Empty>, Status> {
     find(&name_in(request))?;
     Ok(Response::new(Empty {}))

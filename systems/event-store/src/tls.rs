@@ -1,4 +1,4 @@
-//! `KurrentDB`'s flags for TLS. As there, one certificate serves clients and other nodes.
+//! The TLS flags. As in `KurrentDB`, a node presents the same certificate to clients and to other nodes.
 //!
 //! Authentication is off by default, so clients need a certificate unless `--client-cert-auth=false` is
 //! given.
@@ -47,8 +47,8 @@ pub(crate) struct TlsFlags {
 }
 
 impl TlsFlags {
-    /// Checks the flags, and reads the files. Returns the TLS for clients, and the security of the other
-    /// ports.
+    /// Validates the flags and loads the certificates. Returns the TLS configuration of the client port, if
+    /// any, and the security settings of the node's other ports.
     pub(crate) fn load(&self, cluster: &ClusterFlags) -> Result<(Option<Tls>, Security), BadTls> {
         let mut settings = Settings::default();
         settings.identity = Identity::of(

@@ -26,7 +26,7 @@ pub(crate) fn salvage(folder: &Path) -> Result<Store, Fault> {
     let identity = identity.ok_or_else(|| unchecked(&"this directory contains no node data"))?;
     let members =
         Members::parse(identity.token(), &identity.members.join(",")).map_err(|why| unchecked(&why))?;
-    // The disk is used synchronously, so its reports are ignored.
+    // Pass a no-op completion callback, because the disk is only used synchronously.
     let disk = FolderDisk::open(folder, |_, _| {}).map_err(|why| unchecked(&why))?;
     let empty = AuthStore::from(Store::new());
     let salvaged = Salvaged::from_disk(identity, node::place::first_membership(&members), empty, disk);
@@ -42,7 +42,8 @@ pub(crate) fn check_folder(
     let store = salvage(folder)?;
     let shelf = Shelf::new(folder);
     let files = StateFiles::new(folder);
-    // The check has the process's memory to itself, but holds two copies of a state at a time.
+    // Limit a projection's state to a third of the memory. No server is running in this process, but the
+    // check holds two copies of a state at a time.
     let registry = Registry::new(codes.clone()).with_most_memory(node::memory() / 3);
     projections::verify::check_with(
         store.view(),

@@ -1,6 +1,7 @@
 //! Appends events and deletes streams.
 //!
-//! An append's future is copied several times before it runs. Rare steps are boxed to keep that future small.
+//! Rarely taken async branches use `Box::pin`. This keeps an append's future small, which matters because the
+//! future is moved several times before it runs.
 
 use std::slice;
 use std::sync::Arc;
@@ -33,10 +34,11 @@ use crate::projections::Outputs;
 /// How much memory the appends in progress may take, in KiB.
 const ROOM: u32 = 16 << 10;
 
-/// A sync that is shorter than this costs less than decoding a burst of appends.
+/// The mean fsync time below which commits count as quick (see `commits_quickly`). Such an fsync costs less
+/// than decoding a burst of appends.
 const QUICK_SYNC: Duration = Duration::from_micros(500);
 
-/// Sends commands to the log.
+/// Proposes appends and deletes to the Raft log.
 #[derive(Clone)]
 pub(crate) struct Writer {
     handle: Handle<AuthStore>,
@@ -71,8 +73,8 @@ impl Job for Look {
     }
 }
 
-/// The place of appended events: the last revision of the stream, if it has any events, and the last
-/// position.
+/// The result of an append: the stream's last revision (`None` if it has no events), and the last position in
+/// `$all`.
 pub(crate) type Place = (Option<u64>, u64);
 
 impl Writer {
@@ -84,7 +86,8 @@ impl Writer {
         bugs: Bugs,
         access: LocalAccess,
     ) -> Writer {
-        let (room, outputs) = (Arc::new(Semaphore::new(ROOM as usize)), Outputs::default());
+        let room = Arc::new(Semaphore::new(ROOM as usize));
+        let outputs = Outputs::default();
         let incomplete = Incomplete::default();
         let deletion_features = Arc::new(DeletionFeatures::new(handle.clone()));
         Writer {
@@ -108,9 +111,11 @@ impl Writer {
         Arc::clone(&self.room).acquire_many_owned(size).await.ok()
     }
 
-    /// The identity for the server's own writes. They record no caller while authentication is off, because
-    /// older releases can't read one. If this node lags behind the switch, the store rejects the write, and
-    /// it is sent again.
+    /// Returns the identity for the server's own writes. While authentication is off, they are anonymous,
+    /// because older releases can't decode a log entry that names a caller.
+    ///
+    /// If authentication was just enabled and this node doesn't know yet, the store rejects the write, and
+    /// its sender retries.
     pub(crate) fn system_caller(&self) -> Caller {
         if self.access.is_enabled() { Caller::System } else { Caller::Anonymous }
     }
@@ -145,7 +150,7 @@ impl Writer {
         self.handle.status().replica.leader.is_some()
     }
 
-    /// Whether a commit takes only a short sync, and no network.
+    /// True if this is a single-node cluster with fast fsyncs.
     pub(crate) fn commits_quickly(&self) -> bool {
         let is_alone = self.handle.known_members().nodes().len() == 1;
         is_alone && self.handle.mean_sync_time().is_some_and(|time| time < QUICK_SYNC)
@@ -166,7 +171,7 @@ impl Writer {
         self.append_prepared(caller, stream, expected, events).await
     }
 
-    /// Like [`append`](Writer::append), after any metadata was passed to
+    /// Like [`append`](Writer::append), but the caller must already have passed any metadata writes to
     /// [`DeletionFeatures::before_metadata`].
     pub(crate) async fn append_prepared(
         &self,
@@ -189,12 +194,13 @@ impl Writer {
             if !matches!(place, Err(Error::Refused(Refusal::Unexpected { last: None, .. }, _))) {
                 return place;
             }
-            // A stream that only has metadata exists, too.
+            // The stream has no events, but it counts as existing if it has metadata. In that case, append
+            // its first events on the condition that the metadata hasn't changed.
             let Reply::View(view) = answered(self.handle.read(()).await)? else { return place };
             let Some(check) = unchanged_metadata(&view, &write.stream) else { return place };
             let first = Write { expected: Expected::NoStream, ..write.clone() };
             match self.append_within(caller, self.most, first, vec![check]).await {
-                // Another client has written the stream or its metadata meanwhile.
+                // Another client has written the stream or its metadata in the meantime, so start over.
                 Err(Error::Refused(Refusal::Unexpected { .. }, _)) => {}
                 Err(Error::Refused(refusal, _)) => return Err(Error::Refused(refusal, write.expected)),
                 done => return done,
@@ -223,8 +229,8 @@ impl Writer {
         let limits = self.new_limits().await?;
         let mut reply = None;
         for entry in append.entries(self.bugs) {
-            // Only `entry-per-stream` produces several entries. After the first entry, a failure leaves the
-            // outcome unknown.
+            // There is a single entry unless the planted bug `entry-per-stream` is enabled. If a later entry
+            // fails, the append may be partly applied, so report an unknown outcome.
             let is_begun = reply.is_some();
             let in_doubt = |why| match why {
                 Error::Cluster { why, is_unknown } => {
@@ -337,7 +343,8 @@ impl Writer {
             Reply::Refused(refusal) => refusal,
             other => return Err(odd(&other)),
         };
-        // A stream that only has metadata exists, and has no events to hide.
+        // The store found no events. A stream that has only metadata still counts as existing, so report its
+        // soft delete as a successful no-op.
         if !is_final
             && !matches!(expected, Expected::Exactly(_))
             && matches!(refusal, Refusal::Unexpected { last: None, .. })

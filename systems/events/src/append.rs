@@ -74,7 +74,7 @@ fn check_text(what: &'static str, name: &Bytes) -> Result<(), Invalid> {
 /// The name is invalid or reserved.
 pub fn check_name(stream: &Bytes) -> Result<(), Invalid> {
     check_text("stream", stream)?;
-    // A metadata stream has no metadata of its own.
+    // Reject names that start with `$$$$`, which would be the metadata of a metadata stream.
     let is_reserved = stream == "$all" || stream == "$$" || stream.starts_with(b"$$$$");
     if is_reserved { Err(Invalid::Reserved(stream.clone())) } else { Ok(()) }
 }

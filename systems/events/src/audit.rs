@@ -1,4 +1,5 @@
-//! Checks a store against its own events: each event file against its hash, and the state against all events.
+//! Verifies a store's integrity. Checks each event file against its hash, and checks the stream table against
+//! a full scan of the events.
 
 use bytes::Bytes;
 use chunks::Map;
@@ -33,7 +34,7 @@ impl Fault {
     }
 }
 
-/// An audit of one state. It reads all events, one page after the other.
+/// An integrity check of one view of the store. It reads all events, a page at a time.
 #[derive(Debug)]
 pub struct Audit {
     view: View,
@@ -69,7 +70,9 @@ impl Audit {
         let before = number.checked_sub(1).and_then(stored);
         let first = self.view.position_at_or_after(before.map_or(1, |before| before.last + 1));
         let bad = |why: Damaged| Fault::unread(first, &why);
-        let (length, mut hash, mut offset) = (file.attachment.length, Sha256::new(), 0);
+        let length = file.attachment.length;
+        let mut hash = Sha256::new();
+        let mut offset = 0;
         while offset < length {
             let size = PIECE.min(length - offset);
             let piece =

@@ -1,4 +1,4 @@
-//! The known bugs that are switched on, and the state that they need.
+//! Planted bugs that tests can switch on in the event store, and the extra state that some of them need.
 
 #[cfg(feature = "bugs")]
 use std::sync::OnceLock;
@@ -11,7 +11,8 @@ pub(crate) use known_bugs::event_store_added::Bug as AddedBug;
 
 use crate::view::View;
 
-/// The bug in [`raft::Bug`] that implements this one, if a lower layer does.
+/// Returns the equivalent [`raft::Bug`] if `bug` is implemented in the replication layer instead of this
+/// crate.
 fn below(bug: Bug) -> Option<raft::Bug> {
     match bug {
         Bug::SnapshotBeforeFiles => Some(raft::Bug::SnapshotBeforeFiles),
@@ -21,18 +22,18 @@ fn below(bug: Bug) -> Option<raft::Bug> {
     }
 }
 
-/// The enabled bugs, including those of the layers that replicate the events. One set serves all crates, so a
-/// node's configuration passes it on unchanged.
+/// The set of enabled planted bugs. It covers both the event store and the replication layer, so a node can
+/// pass the same set to both.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
 pub struct Bugs(pub raft::Bugs);
 
 impl Bugs {
-    /// No bugs.
+    /// Returns the empty set.
     pub const fn none() -> Bugs {
         Bugs(raft::Bugs::none())
     }
 
-    /// Only these bugs.
+    /// Returns a set with exactly these bugs enabled.
     #[cfg(feature = "bugs")]
     pub fn of(bugs: impl IntoIterator<Item = Bug>) -> Bugs {
         Bugs::set(bugs.into_iter().collect(), 0, Vec::new())
@@ -97,18 +98,20 @@ fn added_bit(bug: AddedBug) -> u64 {
     1 << (Bug::ALL.len() + bug as usize)
 }
 
-/// With [`Bug::SealByLocalClock`], a process seals its tail whenever this much log time has passed, in
-/// nanoseconds.
+/// The interval at which [`Bug::SealByLocalClock`] starts a new event file, in nanoseconds. It is measured by
+/// the timestamps of log entries.
 #[cfg(feature = "bugs")]
 const AGE: u64 = 10_000_000_000;
 
-/// The state that bugs need. It is local to a process, and is neither replicated nor included in snapshots.
+/// Extra state that only planted bugs use. It is local to a process, and is neither replicated nor included
+/// in snapshots.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Local {
     /// The log time at which the current interval of `AGE` began.
     #[cfg(feature = "bugs")]
     since: Option<Wall>,
-    /// The view before the last event of the latest append, and whether a reader has seen it.
+    /// A view that lacks the last event of the latest append, for the bug that exposes partial appends. The
+    /// `OnceLock` is set once a reader has received the view.
     #[cfg(feature = "bugs")]
     between: Option<(Box<View>, OnceLock<()>)>,
 }
@@ -125,17 +128,17 @@ impl Local {
         is_old
     }
 
-    /// To be called before an entry is applied.
+    /// Discards the view that `keep_view` saved. Call this before applying an entry.
     pub(crate) fn forget_view(&mut self) {
         self.between = None;
     }
 
-    /// To be called before the last event of an append is added.
+    /// Saves a view of a partly applied append. Call this just before adding the append's last event.
     pub(crate) fn keep_view(&mut self, view: &View) {
         self.between = Some((Box::new(view.clone()), OnceLock::new()));
     }
 
-    /// The view before the last event, for the first reader after an append.
+    /// Returns the view that `keep_view` saved, but only to the first caller.
     pub(crate) fn view(&self) -> Option<View> {
         let (view, shown) = self.between.as_ref()?;
         shown.set(()).is_ok().then(|| View::clone(view))

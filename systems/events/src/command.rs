@@ -1,15 +1,18 @@
-//! Commands, and their encoding in the log: a version, a kind, and the fields of that kind.
+//! Commands, and their encoding in the log: a version byte, a kind byte, and the fields of that kind.
 //!
-//! In version 3, the version byte is followed by the tail's [limits](Limits): a byte count and an event
-//! count, each a u64. They take effect with this command, so nodes with different settings write identical
-//! event files. Version 2 is read but no longer written. It differs only in deduplication: an event that is
-//! appended again after its stream was deleted counts as new.
+//! - Version 1 has nothing else.
+//! - Version 3 adds the [limits](Limits) on an event file after the version byte: a byte count and an event
+//!   count, each a u64. Replicating the limits makes nodes with different settings write identical files.
+//! - Version 2 is read but no longer written. It is like version 3, except that an event that is appended
+//!   again after its stream was deleted isn't deduplicated.
+//! - Version 4 is a [caller](crate::access::Caller), followed by a command of another version.
 //!
-//! Appends to several streams and changes of groups have [level](raft::StateMachine::level) 1. The command
-//! that enables [links to deletions](crate::links::deletions) has level 2.
+//! Each command also has a [feature level](raft::StateMachine::level) that a node must support to apply it:
 //!
-//! Version 4 wraps a command of another version, and starts with its [caller](crate::access::Caller). It has
-//! level 3, and so do changes of users. The command that enables the [`delete_guard`] has level 4.
+//! - Level 1: multi-stream appends and changes to groups.
+//! - Level 2: enabling [links to deletions](crate::links::deletions).
+//! - Level 3: commands with a caller, and changes to users.
+//! - Level 4: enabling the [`delete_guard`].
 
 use bytes::{Buf as _, BufMut as _, Bytes};
 
@@ -25,12 +28,12 @@ use crate::group;
 use crate::multi_append::MultiAppend;
 use crate::tail::Limits;
 
-/// The command version without limits.
+/// The version byte of a command that doesn't change the limits on event files.
 const PLAIN: u8 = 1;
 const OLD_WITH_LIMITS: u8 = 2;
-/// The command version with limits.
+/// The version byte of a command that carries new limits on event files.
 const WITH_LIMITS: u8 = 3;
-/// A caller, followed by a command of another version.
+/// The version byte of a wrapper that holds a caller, followed by a command of another version.
 pub(crate) const WITH_CALLER: u8 = 4;
 
 /// A change to the store.
@@ -55,7 +58,7 @@ pub struct Delete {
     pub id: EventId,
 }
 
-/// A command of any level.
+/// Any command in the log, including the kinds that were added after the original [`Command`].
 pub(crate) enum AnyCommand {
     Level0(Command),
     MultiAppend(MultiAppend),
@@ -81,7 +84,7 @@ impl AnyCommand {
 pub(crate) struct Logged {
     pub(crate) command: AnyCommand,
     pub(crate) caller: Caller,
-    /// The limits that apply from this command on, if it has any.
+    /// New limits on the size of event files, which apply from this command on.
     pub(crate) limits: Option<Limits>,
     /// True if an event that is appended again after its stream was deleted counts as new.
     pub(crate) renews_deleted: bool,
@@ -154,14 +157,14 @@ impl Command {
             .sum::<usize>()
     }
 
-    /// Encodes the command for the log. The limits stay as they are.
+    /// Encodes the command for the log, without changing the limits on event files.
     pub fn encode(&self) -> Bytes {
         let mut out = begin(None, self.size());
         self.put(&mut out);
         out.into()
     }
 
-    /// Encodes the command for the log, with limits that apply from this command on.
+    /// Encodes the command for the log, together with new limits on event files.
     pub fn encode_with(&self, limits: Limits) -> Bytes {
         let mut out = begin(Some(limits), self.size());
         self.put(&mut out);
@@ -203,13 +206,13 @@ impl Command {
         }
     }
 
-    /// The level of an encoded command. Fails if it has a version, a kind or a field that this build does not
-    /// know.
+    /// Returns the feature level that an encoded command requires. Fails if it has a version, a kind or a
+    /// field that this build does not know.
     pub(crate) fn level_of(command: &Bytes) -> Result<u32, Malformed> {
         match Command::read(command.clone()) {
             Ok(logged) => Ok(logged.level()),
             Err(Malformed::Short) if command.first() == Some(&WITH_CALLER) => Ok(access::LEVEL),
-            // No version can execute a truncated command, so every node that knows its kind rejects it.
+            // A truncated command needs no upgrade, because every release rejects it.
             Err(Malformed::Short) => Ok(0),
             Err(why) => Err(why),
         }

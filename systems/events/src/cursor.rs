@@ -1,4 +1,5 @@
-//! Reads in pages. Each page is read from a new view, so a slow reader keeps no old state in memory.
+//! Cursors, which read events one page at a time. Each page is read from a new view, so a slow reader keeps
+//! no old state in memory.
 //!
 //! A read ignores the events that are appended after it opens, so those don't count toward `$maxCount`
 //! either. Otherwise a read of a stream with `$maxCount: 1` could return nothing: the old event would be
@@ -20,9 +21,10 @@ use crate::metadata::{Rules, described};
 use crate::tail::Copies;
 use crate::view::View;
 
-/// A page ends with the event that reaches this size, in bytes.
+/// The soft limit on the size of a page, in bytes. The last event may exceed it.
 pub(crate) const PAGE: usize = 64 << 10;
-/// A page also ends after about this many events were examined, even if a filter has matched few of them.
+/// The approximate number of events to scan for one page. This bounds the work when a filter matches few
+/// events.
 const LOOK: u64 = 4096;
 /// The batch sizes for looking up positions and for reading events.
 const FIND: u64 = 4096;
@@ -59,7 +61,7 @@ pub enum Absent {
     Tombstoned,
 }
 
-/// A place in all events or in a stream, and a direction of reading.
+/// The state of a read or a subscription: its source, its direction, and the next event to read.
 #[derive(Clone, Debug)]
 pub struct Cursor {
     source: Source,
@@ -74,7 +76,7 @@ pub struct Cursor {
     last_at_open: Option<u64>,
     /// How many more events may be returned.
     left: u64,
-    /// The positions of the next events, as far as they were looked up.
+    /// The positions of upcoming events that have been looked up but not read yet.
     ahead: VecDeque<u64>,
     resolver: Resolver,
     caller: Caller,
@@ -97,13 +99,14 @@ pub struct Request {
     pub filter: Option<Filter>,
     /// Whether the targets of links are read, too.
     pub resolves_links: bool,
-    /// The cursor skips the events of other streams that this caller may not read. To check the source
-    /// itself, use [`View::authorize_read`].
+    /// The reader's identity. In `$all` and in link streams, the cursor hides events from streams that this
+    /// caller may not read. It doesn't check access to `source` itself: use [`View::authorize_read`] for
+    /// that.
     pub caller: Caller,
 }
 
 impl Request {
-    /// Follows a source, without restrictions.
+    /// Creates a request to subscribe to `source`, with no filter and with full permissions.
     pub fn new(source: Source, begin: Begin) -> Request {
         Request {
             source,
@@ -146,8 +149,8 @@ impl Cursor {
     /// Opens a cursor to [read](Cursor::read) or [follow](Cursor::follow) a source. Unlike those
     /// constructors, this supports links.
     ///
-    /// # Errors
-    /// The source consists of computed links, and events that are not indexed yet cannot be read.
+    /// # Errors Fails if the source is a computed stream such as `$ce-order`, and an event file that is
+    /// needed to index it can't be read.
     pub fn open(
         view: &View,
         archive: &Archive<impl Files>,
@@ -174,7 +177,7 @@ impl Cursor {
         Cursor { resolver, ..self }
     }
 
-    /// Reads the events that exist now, up to `most` of them.
+    /// Creates a cursor that reads up to `most` of the events that exist now.
     ///
     /// # Errors
     /// The stream does not exist, or was deleted.
@@ -233,7 +236,8 @@ impl Cursor {
         }
     }
 
-    /// Reads the events after `begin`, and then follows new events, without an end.
+    /// Creates a cursor for a subscription. It reads the events after `begin`, and then new events as they
+    /// are appended.
     pub fn follow(view: &View, source: Source, begin: Begin, filter: Option<Filter>) -> Cursor {
         let last = match &source {
             Source::All => view.position(),
@@ -282,8 +286,8 @@ impl Cursor {
         self.resolver.computed.is_some()
     }
 
-    /// Whether the cursor uses the index of categories and types, which a node should keep in one
-    /// [`Archive`].
+    /// True if the cursor uses the index of categories and types. Each [`Archive`] caches that index, so such
+    /// cursors should share one archive.
     pub fn uses_index(&self) -> bool {
         self.is_computed() || self.filter.as_ref().and_then(Filter::selection).is_some()
     }
@@ -298,8 +302,8 @@ impl Cursor {
         self.next
     }
 
-    /// The position or revision up to which all matching events were read; none if no event comes before the
-    /// next one.
+    /// Returns the position or revision up to which all matching events have been read. Returns `None` if the
+    /// cursor is still at 0.
     pub fn done(&self) -> Option<u64> {
         if self.bugs.has(Bug::CheckpointAhead) { Some(self.next) } else { self.next.checked_sub(1) }
     }
@@ -358,12 +362,13 @@ impl Cursor {
                 return Ok(true);
             }
             let next: Vec<u64> = self.ahead.iter().take(READ).copied().collect();
-            // A filter may match few events, so only those are copied.
+            // With a filter, read events without copying them, and copy only the matches below.
             let has_filter = self.filter.is_some();
             for event in view.events(archive, &next, PAGE - size, has_filter)? {
                 let place = self.place_of(&event);
                 if self.wants(view, &event, now) {
-                    // A computed link is small, but its whole target was read.
+                    // Count the event's full size toward the page limit, even if only a small link to it is
+                    // returned.
                     let read = event.size();
                     let event = if has_filter { Copies::copy(&event) } else { event };
                     let mut item = self.resolver.item(view, archive, (place, event), now)?;
@@ -382,7 +387,8 @@ impl Cursor {
         Ok(false)
     }
 
-    /// The position or revision in the source of the next event that was looked up.
+    /// Returns the position (in `$all`) or revision (in a stream) of `event`, which must be the cursor's next
+    /// event.
     fn place_of(&self, event: &Event) -> u64 {
         match self.source {
             Source::All => event.position,
@@ -391,13 +397,13 @@ impl Cursor {
         }
     }
 
-    /// Moves past the next event that was looked up, which has this position or revision.
+    /// Advances the cursor past its next event, whose position or revision is `place`.
     fn pass(&mut self, place: u64) {
         self.ahead.pop_front();
         match place.checked_sub(1) {
             _ if !self.is_back => self.next = place + 1,
             Some(next) => self.next = next,
-            // Nothing comes before revision 0.
+            // A backward read has reached revision 0, so it is finished.
             None => self.left = 0,
         }
     }
@@ -451,7 +457,8 @@ impl Cursor {
         if let Some((_, selection)) = &self.resolver.computed {
             return archive.selected(view, selection, directed(first, last), FIND.min(self.left));
         }
-        // Stubs don't count toward the limit, and skipping a long run of them one at a time would be slow.
+        // A scavenge leaves stubs of erased events in `$all`, and reads skip them. Look up a full batch even
+        // if few events are wanted, so that a long run of stubs is skipped quickly.
         let may_have_stubs = self.source == Source::All && !view.erased.is_empty();
         let wanted = if may_have_stubs { FIND } else { FIND.min(self.left) };
         if let Some(selection) = self.filter.as_ref().and_then(Filter::selection) {

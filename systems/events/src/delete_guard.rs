@@ -55,8 +55,8 @@ impl View {
     /// The first revision after a stream's last soft delete, or 0 if the stream was never deleted.
     fn deleted_before(&self, stream: &[u8]) -> u64 {
         match self.state(stream) {
-            // A client can write the deletion marker before the events that it hides, so `since` may not
-            // cover them yet.
+            // All events of a currently deleted stream count as deleted. `row.since` can be too low here,
+            // because a client can write the deletion marker first and the events afterwards.
             State::Deleted(last) => last + 1,
             _ => self.streams.get(stream).map_or(0, |row| row.since),
         }
@@ -78,8 +78,8 @@ impl Store {
         }
         let metadata = Rules::of(&event.sent.data).truncated(self.view.hidden_by_delete(subject));
         if event.sent.kind == TOMBSTONE {
-            // Tombstoning a metadata stream removes the metadata. A tombstone has no data, so only the state
-            // keeps `$tb`.
+            // Tombstoning a metadata stream removes the metadata. A tombstone has no data in which to record
+            // `$tb`, so set `$tb` directly in the stream's rules.
             self.add(&event);
             self.view.rules.insert(Bytes::copy_from_slice(subject), Rules::of(&metadata));
         } else {

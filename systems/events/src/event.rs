@@ -86,7 +86,7 @@ const JSON: u8 = 1;
 const LAST: u8 = 2;
 
 impl Event {
-    /// The size of its record, in bytes.
+    /// Returns the size of the encoded event, in bytes.
     pub fn size(&self) -> usize {
         let NewEvent { kind, metadata, data, .. } = &self.sent;
         57 + self.stream.len() + kind.len() + metadata.len() + data.len()
@@ -95,8 +95,9 @@ impl Event {
     /// Appends the event's record to `out`:
     ///
     /// ```text
-    /// length u32 of what follows, position u64, revision u64, stamp u64 (ns), flags u8 (1 JSON, 2 last of its append),
-    /// id (16 bytes), stream u16 + bytes, type u16 + bytes, metadata u32 + bytes, data u32 + bytes
+    /// length u32 of what follows, position u64, revision u64, stamp u64 (ns),
+    /// flags u8 (1 JSON, 2 last of its append), id (16 bytes),
+    /// stream u16 + bytes, type u16 + bytes, metadata u32 + bytes, data u32 + bytes
     /// ```
     pub fn encode(&self, out: &mut impl BufMut) {
         let NewEvent { id, kind, is_json, metadata, data } = &self.sent;

@@ -79,7 +79,8 @@ impl Filter {
             RegexBuilder::new(text).size_limit(LARGEST).build().map_err(|why| {
                 let why = match why {
                     regex::Error::CompiledTooBig(_) => "it is too large".to_owned(),
-                    // The last line says what is wrong; the others show where.
+                    // Keep only the last line of the regex error, which states the problem. The other lines
+                    // point to its location.
                     why => why.to_string().lines().last().unwrap_or_default().to_owned(),
                 };
                 BadFilter { expression: expression.to_owned(), why }
@@ -99,8 +100,8 @@ impl Filter {
         Ok(Filter { field, rule })
     }
 
-    /// Selects the events of the named index. `prefixes` is the number of prefixes in the client's filter,
-    /// where the index must be the only one.
+    /// Creates a filter for an index such as `$idx-ce-order`. Clients pass the index name as a stream prefix,
+    /// and `prefixes` is how many prefixes they passed. More than one is an error.
     pub(crate) fn index(name: &str, prefixes: usize) -> Result<Filter, BadFilter> {
         let bad = |why: &str| BadFilter { expression: name.to_owned(), why: why.to_owned() };
         if prefixes > 1 {
@@ -114,7 +115,7 @@ impl Filter {
         Filter { field: Field::Stream, rule: Rule::Indexed(selection) }
     }
 
-    /// The events that the filter selects, if they have an index.
+    /// Returns the index selection, or `None` for a prefix or regex filter.
     pub(crate) fn selection(&self) -> Option<&Selection> {
         match &self.rule {
             Rule::Indexed(selection) => Some(selection),

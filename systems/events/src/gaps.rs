@@ -23,7 +23,7 @@ const TYPE: &[u8] = b"$restored";
 /// The highest position that a gap may reach. Some clients store positions as signed 64-bit integers.
 const MAX_POSITION: u64 = 1 << 62;
 
-/// The positions strictly between two events.
+/// A range of unused positions, strictly between the events at `before` and `after`.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub(crate) struct Gap {
     pub(crate) before: u64,
@@ -56,7 +56,8 @@ impl Store {
         }
         self.view.tail.first = after;
         self.view.gaps = self.view.gaps.iter().copied().chain([Gap { before, after }]).collect();
-        // Level 1 releases assume consecutive positions, so they must reject the snapshot.
+        // Raise the store's feature level, so that older releases, which assume consecutive positions, reject
+        // the snapshot.
         self.view.level = self.view.level.max(2);
 
         let id = u128::from(hash(STREAM)) << 64 | u128::from(after);

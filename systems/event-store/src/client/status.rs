@@ -19,7 +19,8 @@ pub(crate) struct Status {
 }
 
 impl Status {
-    /// Prints the status itself, because it is also needed if the command fails.
+    /// Prints the status directly instead of returning it, so that it also appears when the command fails
+    /// because the cluster is unavailable.
     pub(super) async fn run(self) -> Result<String, Failure> {
         let login = self.node.login().map(|login| BasicLogin::new(&login.user, &login.password.0));
         let status = ClusterStatus::query(self.node.addresses(), self.node.tls(), login.as_ref()).await;

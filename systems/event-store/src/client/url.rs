@@ -71,7 +71,8 @@ impl TypedValueParser for UrlParser {
             }
             return Ok(nodes);
         }
-        // If the URL is valid without its credentials, then they were the problem.
+        // The URL is invalid. Parse it again with placeholder credentials, so that the error doesn't quote
+        // the password. If that succeeds, the credentials were the problem.
         let scheme = before.split_inclusive("://").next().filter(|scheme| scheme.ends_with("://"));
         let redacted = format!("{}USER:PASSWORD@{after}", scheme.unwrap_or_default());
         let explain = |url: &str| parse(url).and(Err::<NodeList, _>(UrlError::Credentials));
@@ -94,14 +95,15 @@ fn parse(url: &str) -> Result<NodeList, UrlError> {
     Ok(NodeList { addresses, tls: None, login: None, has_ignored_login: rest.contains('@') })
 }
 
-/// Removes the `USER:PASSWORD@` after each scheme. In an address, it would be sent with every request and
+/// Removes the `USER:PASSWORD@` after each scheme, so that credentials aren't sent with every request or
 /// quoted in errors.
 fn without_logins(url: &str) -> Result<String, UrlError> {
     let mut parts = Vec::new();
     // Split at the schemes, because a password can contain a comma.
     for part in url.split("://") {
         let (login, rest) = part.rsplit_once('@').unwrap_or(("", part));
-        // After one of these characters, an `@` is part of a path or a query, and doesn't introduce the host.
+        // Reject an `@` that follows `/`, `?` or `#`. It is part of a path, query or fragment, so the text
+        // after it is not the host.
         if login.contains(['/', '?', '#']) {
             return Err(UrlError::Credentials);
         }
@@ -119,7 +121,8 @@ fn parse_connection_string(rest: &str) -> Result<NodeList, UrlError> {
     };
     let hosts = hosts.trim_end_matches('/');
 
-    // Other options tune client libraries, and don't apply here.
+    // Look up options by name, ignoring case. Unknown options are ignored, because they tune client
+    // libraries.
     let option = |name: &str| {
         let mut pairs = query.split('&').filter_map(|pair| pair.split_once('='));
         let (_, value) = pairs.rfind(|(key, _)| key.eq_ignore_ascii_case(name))?;

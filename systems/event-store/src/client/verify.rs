@@ -12,7 +12,7 @@ use wire::read_models::projections_client::ProjectionsClient;
 use super::{Failure, Node, connect, told};
 use crate::verify;
 
-/// How often the progress is shown.
+/// The minimum interval between progress messages.
 const SHOW: Duration = Duration::from_secs(1);
 
 #[derive(Args, Clone, Debug)]
@@ -24,13 +24,13 @@ pub(crate) struct Verify {
     node: Node,
 }
 
-/// Shows the progress from time to time.
+/// Returns a callback that prints the verified position to stderr, at most once per `SHOW`.
 fn progress() -> impl FnMut(u64) {
     let mut shown = Instant::now();
     move |position| {
         if shown.elapsed() >= SHOW {
             shown = Instant::now();
-            // If it cannot be shown, the work continues all the same.
+            // Keep verifying even if the progress can't be printed.
             let _ = writeln!(std::io::stderr(), "no damage so far, up to position {position}");
         }
     }
@@ -48,7 +48,8 @@ impl Verify {
         }
         let mut client = ProjectionsClient::new(connect(&self.node).await?);
         let messages = client.verify(VerifyRequest {}).await.map_err(|status| told(&status))?;
-        let (mut messages, mut show) = (messages.into_inner(), progress());
+        let mut messages = messages.into_inner();
+        let mut show = progress();
         while let Some(message) = messages.message().await.map_err(|status| told(&status))? {
             if let Some(fault) = message.fault {
                 return Err(Failure::damaged(fault));

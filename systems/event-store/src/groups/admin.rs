@@ -17,11 +17,12 @@ use super::report::scan_deadline;
 use super::{GroupReport, Groups, ParkedAction, http};
 use crate::admin::{self, Call};
 
-/// A page ends with the group that reaches this size, in bytes of JSON. Nodes accept 4 MiB from each other.
+/// The soft limit on a page of groups, in bytes of JSON. The last group may exceed it, so it is well below
+/// the 4 MiB limit on messages between nodes.
 const PAGE_SIZE: usize = 1 << 20;
 /// The time that a follower waits for the leader's response.
 const FORWARD_TIMEOUT: Duration = Duration::from_secs(8);
-/// The time that a call waits for a new leader, and the interval at which it checks for one.
+/// The maximum time that a call waits for a new leader.
 const ELECTION_TIMEOUT: Duration = Duration::from_secs(3);
 const ELECTION_POLL: Duration = Duration::from_millis(20);
 
@@ -37,7 +38,7 @@ pub(crate) struct ListGroups {
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct GroupPage {
     groups: Vec<GroupReport>,
-    /// The place where the next page starts, unless this is the last one.
+    /// The cursor to pass as `after` for the next page, or `None` if this is the last page.
     next: Option<String>,
 }
 
@@ -69,12 +70,12 @@ impl ListGroups {
     fn matches(&self, id: &GroupId) -> bool {
         self.stream.as_ref().is_none_or(|stream| *stream == id.source)
             && self.group.as_ref().is_none_or(|group| *group == id.name)
-            // The store orders its groups by this string.
+            // Skip the groups of earlier pages. The store sorts groups by the string form of their ID.
             && self.after.as_ref().is_none_or(|after| id.to_string() > *after)
     }
 }
 
-/// Replays or discards parked events. The response is their number.
+/// A request to replay or discard parked events. The response is the number of affected events.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct ChangeParked {
     pub(crate) id: GroupId,
@@ -94,7 +95,8 @@ impl Call for ChangeParked {
 pub(super) struct WithCaller<C> {
     #[serde(flatten)]
     pub(super) call: C,
-    /// Older releases neither send nor read this field.
+    /// The client's identity. It is anonymous if an older release, which lacks this field, forwarded the
+    /// call.
     #[serde(default)]
     pub(super) caller: Caller,
 }
@@ -165,7 +167,7 @@ impl Groups {
 
     /// Sends a call to the leader, and returns its response. None if this node is the leader.
     async fn forward<C: Call>(&self, call: &C) -> Result<Option<C::Response>, Status> {
-        // Without a leader, a linearizable read waits for the election.
+        // If no leader is known, do a linearizable read, which blocks until a leader is elected.
         let handle = &self.node.handle;
         if handle.replica_status().leader.is_none() {
             self.node.streams.reader.view(true).await?;
@@ -178,7 +180,8 @@ impl Groups {
         let name = handle.name(leader).unwrap_or_else(|| leader.to_string());
         match timeout(FORWARD_TIMEOUT, admin::ask_peer(handle, leader, call)).await {
             Ok(Ok(response)) => Ok(Some(response)),
-            // Older releases respond to every call between nodes with this code.
+            // Mention both possible causes, because an older release responds to every forwarded call with
+            // `Unavailable`.
             Ok(Err(why)) if why.code() == Code::Unavailable => Err(Status::unavailable(format!(
                 "the leader, {name}, is unavailable or runs an older version: {}",
                 why.message()

@@ -1,4 +1,4 @@
-//! The call of one consumer: events go out, and its answers come in.
+//! Serves the gRPC stream of one consumer: sends events, and receives acks and nacks.
 
 use std::sync::Arc;
 
@@ -23,8 +23,8 @@ pub(super) async fn connect(
     (id, options, client): (GroupId, read_req::Options, Client),
     requests: Streaming<ReadReq>,
 ) -> Result<impl Stream<Item = Result<ReadResp, Status>>, Status> {
-    // The consumer is connected by the task that disconnects it, so a call that ends early leaves none
-    // behind.
+    // Connect and disconnect the consumer in one spawned task, so that a cancelled call can't leave the
+    // consumer registered.
     let (reply, connection) = oneshot::channel();
     let capacity = usize::try_from(options.buffer_size).unwrap_or(0);
     let attendant = tokio::spawn(attend(inbox, (capacity, client), requests, reply));
@@ -36,7 +36,7 @@ pub(super) async fn connect(
     let confirmation = read_resp::Content::SubscriptionConfirmation(confirmation);
     let ids_in_halves = convert::wants_halves(options.uuid_option.as_ref());
     let events = ReceiverStream::new(pages).flat_map(move |page| {
-        // The channel can take the next page now.
+        // Wake the group's task, because the channel now has room for another page.
         wake.notify_one();
         stream::iter(page).map(move |delivery| event(delivery, ids_in_halves))
     });
@@ -44,8 +44,8 @@ pub(super) async fn connect(
     let end = stream::once(async move {
         match error.await {
             Ok(error) => Some(Err(error)),
-            // A client that stops closes its requests before it cancels the call, and would report an error
-            // between the two.
+            // End without an error if the client closed its request stream. A client does that just before it
+            // cancels the call, and would report any error that arrived in between.
             Err(_) if matches!(attendant.await, Ok(Some(Departure::Voluntary))) => None,
             Err(_) => Some(Err(dropped(&id))),
         }
@@ -56,13 +56,13 @@ pub(super) async fn connect(
 
 /// Why a consumer was disconnected.
 enum Departure {
-    /// It has closed its requests.
+    /// The consumer closed its request stream.
     Voluntary,
     Dropped,
 }
 
-/// Connects a consumer, passes its answers on until it leaves, and disconnects it. None if the group's task
-/// has ended.
+/// Connects a consumer, forwards its acks and nacks to the group's task until it leaves, and then disconnects
+/// it. Returns `None` if the group is full or its task has ended.
 async fn attend(
     inbox: mpsc::Sender<Message>,
     (capacity, client): (usize, Client),
@@ -73,7 +73,8 @@ async fn attend(
     inbox.send(Message::Connect(capacity, client, sender)).await.ok()?;
     let connection = connection.await.ok()?;
     let consumer = connection.as_ref().map(|connection| connection.id);
-    // If the call has ended, its requests end, too.
+    // Sending fails if the call was cancelled. The request stream then ends, and the code below disconnects
+    // the consumer.
     let _ = reply.send(connection);
 
     let consumer = consumer?;
@@ -94,13 +95,13 @@ async fn attend(
     Some(departure)
 }
 
-/// Decodes an answer. None if the consumer has sent something invalid.
+/// Decodes an ack or a nack. Returns `None` if the request is invalid.
 fn answer(consumer: ConsumerId, request: ReadReq) -> Option<Message> {
     let (ids, action) = match request.content? {
         read_req::Content::Ack(ack) => (ack.ids, Action::Finish),
         read_req::Content::Nack(nack) => match nack.action() {
             nack::Action::Unknown | nack::Action::Retry => (nack.ids, Action::Retry),
-            // Despite its name, a stop in `KurrentDB` only drops the events, and the consumer stays
+            // Treat `Stop` like `Skip`. In `KurrentDB`, `Stop` only drops the events, and the consumer stays
             // connected.
             nack::Action::Skip | nack::Action::Stop => (nack.ids, Action::Finish),
             nack::Action::Park => (nack.ids, Action::Park(nack.reason)),
@@ -118,7 +119,8 @@ fn event(Delivery { item, retries, .. }: Delivery, ids_in_halves: bool) -> read_
     read_resp::Content::Event(read_resp::ReadEvent { event, link, commit_position, retry_count })
 }
 
-/// The error for one consumer too many. Clients compare the beginning of its text.
+/// Returns the error for a group that has reached its consumer limit. Clients match on the start of the
+/// message.
 fn full(GroupId { source, name, .. }: &GroupId) -> Status {
     let message = format!("Maximum subscriptions reached for subscription group {name} on stream {source}.");
     let more = [("stream-name", source.clone()), ("group-name", name.clone())];

@@ -19,7 +19,7 @@ use super::{GroupReport, Groups, ListGroups};
 
 type Response = Result<Json<Value>, (StatusCode, Json<Value>)>;
 
-/// The gate attaches no caller to an anonymous request.
+/// The caller that the authentication layer attached to the request, or `None` for an anonymous request.
 type Login = Option<Extension<Caller>>;
 
 pub(super) fn routes(groups: Arc<Groups>) -> Router {
@@ -76,7 +76,8 @@ fn error(code: StatusCode, message: &str) -> (StatusCode, Json<Value>) {
 }
 
 fn summary(report: &GroupReport) -> Value {
-    // Older tools read these numbers, which exist only for streams. They are -1 if there is none.
+    // Older tools read the `…EventNumber` keys, which hold stream revisions. Report -1 for a group on `$all`,
+    // or if there is no revision yet.
     let number = |place: Option<u64>| match place {
         Some(revision) if !report.is_of_all() => revision.cast_signed(),
         _ => -1,

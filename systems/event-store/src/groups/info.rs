@@ -85,7 +85,8 @@ pub(super) fn describe(report: GroupReport) -> SubscriptionInfo {
     }
 }
 
-/// The place at which a group starts. `KurrentDB` writes the end as -1.
+/// Formats the position or revision at which a group starts. As in `KurrentDB`, -1 means the end of the
+/// stream.
 pub(super) fn start_text(report: &GroupReport) -> String {
     match report.settings.start {
         Start::At(place) => report.place_text(place),

@@ -77,7 +77,7 @@ impl Groups {
 
     async fn reports_if_leader(&self) -> Result<Vec<GroupReport>, Status> {
         let Ok(term) = self.node.leadership() else { return Ok(Vec::new()) };
-        // A scrape must not wait for a quorum, so this is the node's own state.
+        // Read the node's local state, because a scrape must not wait for a quorum.
         let view = self.node.streams.reader.view(false).await?;
         let groups: Vec<&Group> = view.groups().collect();
         let deadline = scan_deadline();

@@ -1,11 +1,11 @@
-//! Consumer groups: the service `PersistentSubscriptions`.
+//! Consumer groups: the `PersistentSubscriptions` service.
 //!
-//! The rules are in [`events::group`]. Only the leader serves groups, and the other nodes redirect to it.
-//! From its first consumer on, a group has a task (`task`) that runs its dispatcher, until the leader or the
-//! group changes. `service` takes the calls, `requests` decodes them, `consumer` serves one consumer, and
-//! `parked` replays or discards parked events.
+//! The logic is in [`events::group`]. Only the leader serves groups, and the other nodes redirect to it. When
+//! a group's first consumer connects, the leader starts a task (`task`) that runs the group's dispatcher
+//! until the leader or the group changes. `service` handles the gRPC calls, `requests` decodes them,
+//! `consumer` serves one consumer, and `parked` replays or discards parked events.
 //!
-//! `report` describes the state of a group. It is rendered for clients (`info`), for `/subscriptions`
+//! `report` describes the state of a group. The report is rendered for clients (`info`), for `/subscriptions`
 //! (`http`), for Prometheus (`metrics`), and for `event-store group` (`admin`).
 
 mod admin;
@@ -40,7 +40,7 @@ use crate::gossip::member_end_point;
 use crate::news::News;
 use crate::streams::Service;
 
-/// What groups need of their node.
+/// Handles to the parts of this node that consumer groups use.
 #[derive(Clone)]
 pub(crate) struct Node {
     pub(crate) handle: Handle<AuthStore>,
@@ -50,10 +50,10 @@ pub(crate) struct Node {
 }
 
 impl Node {
-    /// The term in which this node leads.
+    /// Returns the current term if this node is the leader.
     ///
     /// # Errors
-    /// It does not lead. The error names the leader, if one is known.
+    /// Fails if this node is not the leader. The error redirects to the leader, if one is known.
     fn leadership(&self) -> Result<Term, Status> {
         let status = self.handle.replica_status();
         if status.leader == Some(status.id) {
@@ -63,9 +63,11 @@ impl Node {
         Err(leader.map_or_else(|| Status::unavailable("no leader"), |leader| not_leader(&leader)))
     }
 
-    /// The latest state, and the term in which this node leads. The caller must have the role in that state.
+    /// Checks that this node is the leader and that `caller` has `role`. Returns a linearizable view of the
+    /// store, and the current term.
     async fn lead(&self, caller: &Caller, role: Role) -> Result<(View, Term), Status> {
-        // Without a leader, the read waits for an election.
+        // Redirect immediately if another node is the leader. If no leader is known, the read below waits for
+        // an election.
         if self.handle.replica_status().leader.is_some() {
             self.leadership()?;
         }
@@ -83,7 +85,7 @@ impl Node {
 pub(crate) struct Groups {
     node: Node,
     running: Mutex<BTreeMap<GroupId, Arc<Running>>>,
-    /// The meters that are not in use.
+    /// Each group's backlog meter, cached between requests. A request removes the meter while using it.
     meters: Mutex<BTreeMap<GroupId, BacklogMeter>>,
 }
 
@@ -96,19 +98,20 @@ impl Groups {
         self.running.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The task of this version of a group in this term, if it has one.
+    /// Returns the group's running task, unless that task is for an older version of the group or an older
+    /// term.
     fn task(&self, group: &Group, term: Term) -> Option<Arc<Running>> {
         self.running().get(&group.definition().id).filter(|task| task.serves(group, term)).cloned()
     }
 
-    /// Makes the task of a group take a step, if it has one.
+    /// Wakes the group's task, if one is running.
     fn wake(&self, id: &GroupId) {
         if let Some(task) = self.running().get(id) {
             task.wake.notify_one();
         }
     }
 
-    /// The task of a group. It is started if need be, and then replaces an earlier one.
+    /// Returns the group's task. Starts a new task if there is none, or if the existing task is outdated.
     fn start(&self, view: &View, group: &Group, term: Term) -> Result<Arc<Running>, Status> {
         if let Some(task) = self.task(group, term) {
             return Ok(task);
@@ -123,7 +126,7 @@ impl Groups {
     }
 }
 
-/// An error about a group, in the words by which clients recognize it.
+/// Builds an error about a group, with the message format and trailers that `KurrentDB` clients recognize.
 fn refusal(code: Code, name: &'static str, id: &GroupId, what: &str) -> Status {
     let message = format!("Subscription group {} on stream {} {what}.", id.name, id.source);
     exception(code, name, message, [("stream-name", id.source.clone()), ("group-name", id.name.clone())])

@@ -13,8 +13,8 @@ use super::requests::group_id;
 use super::{Groups, missing};
 use crate::errors::missing_part;
 
-/// The gRPC method that discards parked events. The released service trait lacks it, so it has its own route.
-/// Its messages are the same on the wire as those of `ReplayParked`.
+/// The path of the gRPC method that discards parked events. It has its own route, because our published
+/// `PersistentSubscriptions` trait lacks the method. It uses the same messages as `ReplayParked`.
 pub(super) const TRUNCATE_PARKED: &str =
     "/event_store.client.persistent_subscriptions.PersistentSubscriptions/TruncateParked";
 
@@ -29,7 +29,7 @@ pub(crate) enum ParkedAction {
 /// The parked events that an action applies to.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Extent {
-    /// The events before this revision of their stream.
+    /// The events before this revision of the group's parked stream.
     Before(u64),
     /// This many of the oldest events.
     Oldest(u64),
@@ -73,8 +73,8 @@ impl Groups {
         let command = match action {
             ParkedAction::Replay => Change::Replay { id: id.clone(), until }.encode(),
             ParkedAction::Truncate => {
-                // Events that are being replayed come first in the same stream, so they would be discarded
-                // too.
+                // Don't truncate during a replay. The events being replayed are at the start of the parked
+                // stream, so truncating would discard them too.
                 let replaying = self.report(&view, group, term, Instant::now()).await?.replaying;
                 if replaying > 0 {
                     return Err(Status::failed_precondition(format!(

@@ -42,7 +42,8 @@ pub(crate) struct GroupReport {
     pub(crate) checkpoint: Option<u64>,
     pub(crate) last_event: Option<u64>,
     pub(crate) events_per_second: u64,
-    /// This counter and the next two restart at 0 after a failover or an update of the group.
+    /// The number of events sent to consumers. This counter and the next two restart at 0 after a failover or
+    /// an update of the group.
     pub(crate) delivered: u64,
     pub(crate) parked_by_nack: u64,
     pub(crate) parked_after_retries: u64,
@@ -81,7 +82,8 @@ pub(crate) struct ConsumerReport {
     pub(crate) available_slots: u64,
     pub(crate) delivered: u64,
     pub(crate) events_per_second: u64,
-    /// The times that its latest responses took. Only the gRPC API reports them.
+    /// How long the consumer took to ack or nack its most recent events. Only the gRPC API reports these
+    /// times.
     #[serde(skip)]
     pub(super) times: Vec<Duration>,
 }
@@ -106,7 +108,7 @@ impl GroupReport {
         GroupId::new(&self.stream, &self.group).source() == Source::All
     }
 
-    /// The status in the words of `KurrentDB`, which lists a set of flags.
+    /// Formats the status as `KurrentDB` does: a comma-separated list of flags.
     pub(super) fn status_text(&self) -> &'static str {
         match (self.status, self.replaying > 0) {
             (GroupStatus::Live, false) => "Live",
@@ -123,7 +125,7 @@ impl GroupReport {
     }
 }
 
-/// The time at which a request that starts now stops scanning.
+/// Returns the deadline for the scans of `$all` that one request makes to compute the lag of groups.
 pub(super) fn scan_deadline() -> Instant {
     Instant::now() + SCAN_TIME
 }
@@ -182,7 +184,8 @@ impl Groups {
         })
     }
 
-    /// Measures a group's backlog. None if its events cannot be read, which must not hide the other groups.
+    /// Measures a group's backlog. Returns `None` instead of an error if its events can't be read, so that
+    /// the other groups can still be listed.
     async fn measure(
         &self,
         view: &View,
@@ -190,7 +193,8 @@ impl Groups {
         statistics: Option<Statistics>,
         deadline: Instant,
     ) -> Result<Option<Backlog>, Status> {
-        // A concurrent request finds no meter and starts its own, so neither has to wait for the other.
+        // Take the meter out of the cache instead of holding the lock. A concurrent request then creates its
+        // own meter and doesn't have to wait.
         let id = &group.definition().id;
         let known = self.meters().remove(id);
         let mut meter = match known {
@@ -212,11 +216,12 @@ impl Groups {
 
     fn keep_meter(&self, id: &GroupId, meter: BacklogMeter) {
         let mut meters = self.meters();
-        // The meters of deleted groups must not pile up.
+        // Clear an oversized cache, so that the meters of deleted groups don't accumulate.
         if meters.len() >= 2 * MAX_GROUPS {
             meters.clear();
         }
-        // A concurrent request may have returned its meter already. Either one is correct.
+        // This may overwrite a meter that a concurrent request has cached, which is fine because both meters
+        // are valid.
         meters.insert(id.clone(), meter);
     }
 
@@ -225,10 +230,11 @@ impl Groups {
     }
 }
 
-/// The status of a group with this many events that no consumer holds.
+/// Decides whether a group is live or behind. `waiting` is the number of unfinished events that aren't in
+/// flight.
 fn status(waiting: u64, consumers: &[ConsumerReport], settings: &Settings) -> GroupStatus {
-    // Under load there are always a few events on their way to a consumer with free slots. That is not
-    // falling behind.
+    // Tolerate a small backlog while a consumer has free slots, because under load a few events are always
+    // waiting to be sent.
     let has_room = consumers.iter().any(|consumer| consumer.available_slots > 0);
     let tolerated = if has_room { settings.live_buffer_size.into() } else { 0 };
     if waiting > tolerated { GroupStatus::Behind } else { GroupStatus::Live }

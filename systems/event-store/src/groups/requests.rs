@@ -10,7 +10,8 @@ use super::failed;
 use crate::convert;
 use crate::errors::missing_part;
 
-/// The strategies and their names. The first three also have their index as a number.
+/// The consumer strategies and their API names. A client can also select one of the first three by its index
+/// in this array.
 pub(super) const STRATEGIES: [(Strategy, &str); 4] = [
     (Strategy::DispatchToSingle, "DispatchToSingle"),
     (Strategy::RoundRobin, "RoundRobin"),
@@ -20,7 +21,7 @@ pub(super) const STRATEGIES: [(Strategy, &str); 4] = [
 
 const TICKS_PER_MILLISECOND: i64 = 10_000;
 
-/// The group that a request names: on `$all`, or else on a stream.
+/// Returns the ID of the group `name` on `stream`, or on `$all` if `is_of_all` is true.
 pub(super) fn group_id(
     is_of_all: bool,
     stream: Option<&StreamIdentifier>,
@@ -54,7 +55,8 @@ pub(super) fn definition(request: DefineReq) -> Result<Definition, Status> {
     let stream = stream.and_then(|stream| stream.stream_identifier).or(stream_identifier);
     let id = group_id(all.is_some(), stream.as_ref(), group_name)?;
 
-    // This server needs no such rule, but an application that breaks it would fail with `KurrentDB`.
+    // Enforce this `KurrentDB` rule although we don't need it, so that an application that works here also
+    // works there.
     if given.read_batch_size >= given.history_buffer_size && given.history_buffer_size > 0 {
         return Err(failed(&id, &"the read batch size must be less than the history buffer size"));
     }
@@ -65,7 +67,8 @@ pub(super) fn definition(request: DefineReq) -> Result<Definition, Status> {
     Ok(definition)
 }
 
-/// Some clients send the end as the number -1.
+/// Converts a position or revision to a [`Start`]. A value above `i64::MAX` means the end, because some
+/// clients send the end as -1.
 fn at(place: u64) -> Start {
     if i64::try_from(place).is_ok() { Start::At(place) } else { Start::End }
 }

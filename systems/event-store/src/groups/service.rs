@@ -26,7 +26,8 @@ use crate::streams::Answers;
 type Answer<T> = Result<Response<T>, Status>;
 
 impl Groups {
-    /// Puts a change into the log. If that is refused, returns the version of the group, if it has one.
+    /// Proposes a change to a group. The inner result is an error if the store rejects the change. That error
+    /// holds the group's current version, or `None` if the group doesn't exist.
     pub(super) async fn change(
         &self,
         caller: &Caller,
@@ -43,7 +44,7 @@ impl Groups {
     /// Updates or deletes a group, and drops its consumers.
     async fn replace(&self, caller: &Caller, id: &GroupId, change: Change) -> Answer<Empty> {
         self.change(caller, change.encode()).await?.map_err(|_| missing(id))?;
-        // A task for an earlier version sees that in its next step, and ends.
+        // Wake the group's task, so that it notices the change and exits.
         self.wake(id);
         Ok(Response::new(Empty {}))
     }
@@ -144,7 +145,8 @@ impl PersistentSubscriptions for Groups {
         let is_wanted =
             |group: &&Group| of_source.as_ref().is_none_or(|id| id.source == group.definition().id.source);
 
-        // Any node can say that there are no groups, as all nodes of earlier versions did.
+        // If there are no groups, a follower returns an empty list instead of redirecting, for compatibility
+        // with older releases.
         let view = self.node.streams.reader.view(false).await?;
         if view.groups().next().is_none() && of_source.is_none() && self.node.leadership().is_err() {
             return Ok(Response::new(ListResp::default()));

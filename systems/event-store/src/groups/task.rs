@@ -1,7 +1,7 @@
 //! The task that runs the dispatcher of a group.
 //!
-//! Each consumer has a channel that holds one page. The task reads a consumer's next events only when it is
-//! empty, so a consumer that does not read costs two pages at most.
+//! Each consumer has a channel that holds one page. The task reads a consumer's next events only when that
+//! channel is empty, so a consumer that does not read costs two pages at most.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -30,10 +30,10 @@ use crate::news::Listener;
 const INBOX: usize = 16;
 /// How often a task checks that its node still leads.
 const LEADERSHIP_CHECK: Duration = Duration::from_millis(250);
-/// After this time, a task takes a step even if it was not woken.
+/// The maximum time that a group's task sleeps before it runs its dispatcher again.
 const MAX_SLEEP: Duration = Duration::from_secs(30);
-/// Events that a filter skips don't wake a task. It looks for them this often, to move the checkpoint past
-/// them.
+/// How often a task checks for new events that the group's filter excludes. Such events don't wake the task,
+/// but the checkpoint must still move past them.
 const SKIPPED_CHECK: Duration = Duration::from_secs(1);
 /// The minimum time between two log messages about parked events, or about missing permissions.
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
@@ -51,7 +51,8 @@ pub(super) enum Message {
 pub(super) struct Connection {
     pub(super) id: ConsumerId,
     pub(super) pages: mpsc::Receiver<Vec<Delivery>>,
-    /// The error that closed `pages`. Nothing is sent if the group dropped the consumer.
+    /// Receives the error that explains why `pages` was closed. Nothing is sent if the task was aborted or
+    /// handled a `Disconnect`.
     pub(super) error: oneshot::Receiver<Status>,
 }
 
@@ -71,14 +72,15 @@ pub(super) struct Running {
     version: u64,
     term: Term,
     pub(super) inbox: mpsc::Sender<Message>,
-    /// Makes the task take a step.
+    /// Wakes the task, which then runs its dispatcher.
     pub(super) wake: Arc<Notify>,
     _task: AbortOnDropHandle<()>,
 }
 
 impl Running {
     pub(super) fn start(node: Node, group: &Group, term: Term, dispatcher: Dispatcher) -> Running {
-        let ((sender, inbox), wake) = (mpsc::channel(INBOX), Arc::new(Notify::new()));
+        let (sender, inbox) = mpsc::channel(INBOX);
+        let wake = Arc::new(Notify::new());
         let (source, filter) = dispatcher.follows();
         let task = Task {
             news: node.news.listen(&source, filter.as_ref()),
@@ -103,8 +105,8 @@ impl Running {
         self.inbox.is_closed()
     }
 
-    /// Whether the task runs for this version of a group in this term, or for later ones that the caller has
-    /// not seen.
+    /// True if the task is still running, and its group version and term are at least those given. They can
+    /// be higher if the caller's view is stale.
     pub(super) fn serves(&self, group: &Group, term: Term) -> bool {
         self.version >= group.version() && self.term >= term && !self.has_ended()
     }
@@ -135,12 +137,12 @@ struct Task {
     news: Listener,
     consumers: BTreeMap<ConsumerId, Consumer>,
     rate: Rate,
-    /// The position of the last event that the store had in the last step.
+    /// The position of the store's last event when `step` last ran.
     position: u64,
     /// The number of events that were parked since the last log message about them.
     unlogged_parked: usize,
     next_log: Instant,
-    /// The permission that a consumer lacked, unless a consumer has connected or received events since.
+    /// The most recent access denial, for reports. Cleared when a consumer connects or receives events.
     denial: Option<Denial>,
     /// The last denial that was logged, and when.
     logged_denial: Option<(Denial, Instant)>,
@@ -150,7 +152,7 @@ impl Task {
     async fn run(mut self, dispatcher: Box<Dispatcher>) {
         let Err(why) = self.serve(dispatcher).await;
         for consumer in self.consumers.into_values() {
-            // The consumer may be gone.
+            // Ignore a send error, which means that the consumer has already disconnected.
             let _ = consumer.error.send(why.clone());
         }
     }
@@ -164,7 +166,8 @@ impl Task {
             dispatcher = returned;
             self.log_parked(parked);
             if let Some(command) = command {
-                // The dispatcher sees the outcome in the store.
+                // Propose the checkpoint in the background. The dispatcher doesn't need the response, because
+                // it reads the result from the store.
                 let group = self.id.to_string();
                 let writer = self.node.streams.writer.clone();
                 let wake = Arc::clone(&self.wake);
@@ -199,14 +202,15 @@ impl Task {
         }
     }
 
-    /// Takes a step, and sends a page to each consumer whose channel is empty.
+    /// Runs the dispatcher once, and sends a page of events to each consumer whose channel is empty.
     async fn step(&mut self, mut dispatcher: Box<Dispatcher>) -> Result<(Box<Dispatcher>, Step), Status> {
         let view = self.node.streams.reader.view(false).await?;
         if !dispatcher.is_current(&view) {
             return Err(dropped(&self.id));
         }
         self.position = view.position();
-        // Check every consumer, including those that aren't ready for a page, so that none keeps its events.
+        // Disconnect consumers that have lost read access. Include those that aren't ready for a page, so
+        // that their in-flight events are released.
         let source = self.id.source();
         let revoked = |(id, consumer): (&ConsumerId, &Consumer)| {
             view.authorize_read(&consumer.client.caller, &source).err().map(|why| (*id, why))
@@ -267,7 +271,7 @@ impl Task {
                 let stream = stream.unwrap_or_else(|| self.id.source.clone());
                 self.record_denial(Denial { user: consumer.client.user, stream: Some(stream) });
             }
-            // The consumer may be gone.
+            // Ignore a send error, which means that the consumer has already disconnected.
             let _ = consumer.error.send(Error::from(why).into());
         }
         self.wake.notify_one();
@@ -299,13 +303,15 @@ impl Task {
         }
     }
 
-    /// True if the group may have events to skip that did not wake the task.
+    /// True if a group on `$all` has consumers and the store has new events. The filter may have excluded
+    /// those events, in which case they didn't wake the task.
     fn may_skip_events(&self) -> bool {
         let has_new_events = self.node.figures.position() > self.position;
         has_new_events && !self.consumers.is_empty() && self.id.source() == Source::All
     }
 
-    /// Waits until there is a reason for the next step, and passes messages on to the dispatcher.
+    /// Waits until `due`, or until a message, a wakeup or a new event arrives. Then passes all queued
+    /// messages to the dispatcher.
     async fn wait(&mut self, dispatcher: &mut Dispatcher, due: Instant) -> Result<(), Status> {
         let skipped_check = Instant::now() + SKIPPED_CHECK;
         loop {
@@ -341,14 +347,15 @@ impl Task {
                     self.handle(dispatcher, Message::Disconnect(id));
                 }
             }
-            // A rejected consumer's call can stay open for a while, and must not finish any more events.
+            // Ignore acks and nacks from a consumer that was disconnected. Its call can stay open for a
+            // while.
             Message::Answer(consumer, ..) if !self.consumers.contains_key(&consumer) => {}
             Message::Answer(consumer, events, action) => dispatcher.answer(consumer, &events, &action, now),
             Message::Disconnect(consumer) => {
                 dispatcher.disconnect(consumer, now);
                 self.consumers.remove(&consumer);
             }
-            // The caller may be gone.
+            // Ignore a send error, which means that the request was cancelled.
             Message::Activity(reply) => drop(reply.send(self.activity(dispatcher))),
         }
     }
@@ -365,9 +372,11 @@ impl Task {
     }
 
     fn add_consumer(&mut self, id: ConsumerId, client: Client) -> Connection {
-        // If the permission is still missing, a later step records that again.
+        // Clear the reported denial. If the new consumer also lacks the permission, `step` records a new
+        // denial.
         self.denial = None;
-        let ((page_sender, pages), (error_sender, error)) = (mpsc::channel(1), oneshot::channel());
+        let (page_sender, pages) = mpsc::channel(1);
+        let (error_sender, error) = oneshot::channel();
         let counted = self.node.figures.subscription();
         self.consumers.insert(
             id,

@@ -1,4 +1,4 @@
-//! The streams of projections: their definitions, and the events that they emit.
+//! Reads projection definitions, and protects the streams that projections own from client writes.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -21,10 +21,11 @@ impl Outputs {
         *self.0.lock().unwrap_or_else(PoisonError::into_inner) = emitting.map(Version::output).collect();
     }
 
-    /// Rejects client writes to indexes and to streams that are reserved for projections.
+    /// Rejects client writes to reserved streams:
     ///
-    /// A write to an index couldn't be read back. All nodes rely on the definitions stream, and its metadata
-    /// could hide definitions. A foreign event in an output stream would stop the projection.
+    /// - `$idx-` streams, because they are computed, so a write couldn't be read back.
+    /// - `$projections` and its metadata, because a write could corrupt or hide definitions.
+    /// - The output streams of projections, because an unexpected event there stops the projection.
     pub(crate) fn check_client(&self, stream: &[u8]) -> Result<(), Error> {
         let name = String::from_utf8_lossy(stream);
         let described = name.strip_prefix("$$").unwrap_or(&name);

@@ -20,16 +20,18 @@ use crate::files::Shelf;
 use crate::news::News;
 use crate::writing::Writer;
 
-/// After this time, the thread looks for new events even if it was not woken.
+/// How often to poll for new events when no notification arrives.
 const LOOK: Duration = Duration::from_secs(1);
-/// The time limit for using one view. While a view exists, the store must copy the data that it changes.
+/// The maximum time that the thread holds one view of the store. Views are copy-on-write, so holding one
+/// slows down appends.
 const TURN: Duration = Duration::from_millis(100);
-/// The initial and the maximum timeout for reading the first view.
+/// The initial timeout of the linearizable read at startup. It doubles after each timeout, up to
+/// `MAX_READ_TIMEOUT`.
 const MIN_READ_TIMEOUT: Duration = Duration::from_millis(250);
 const MAX_READ_TIMEOUT: Duration = Duration::from_secs(10);
-/// How long to wait for a leader after a start, before asking again.
+/// The delay between retries at startup, while there is no leader.
 const ELECTION: Duration = Duration::from_millis(20);
-/// The pause after each view, which lets one view cover many events under load.
+/// The pause after each round of applying events, so that events are processed in larger batches under load.
 const REST: Duration = Duration::from_millis(2);
 /// The capacity of the queue for appending emitted events.
 const APPENDS: usize = 16;
@@ -45,9 +47,10 @@ pub(crate) struct Node {
     pub(crate) figures: Figures,
 }
 
-/// A request for a view.
+/// The projection thread's request for a new view of the store.
 struct Wanted {
-    /// The view must have events after this position, unless a request is waiting for the thread.
+    /// Delay the reply until the store has events after this position, or until the thread is woken for
+    /// another reason.
     after: u64,
     /// True if there are no projections, so the view isn't urgent.
     is_idle: bool,
@@ -86,7 +89,7 @@ pub(crate) fn start(
     Ok(projections)
 }
 
-/// Sends the thread a view whenever there is something to do.
+/// Replies to each view request from the projection thread, once there are new events or the thread is woken.
 async fn send_views(
     handle: Handle<AuthStore>,
     news: News,
@@ -96,12 +99,13 @@ async fn send_views(
     let mut all = news.of(&Source::All);
     // At startup, the node may not know which log entries are committed, so the first view uses a
     // linearizable read. In a stale view, a projection could be missing and its files would look obsolete.
-    let (mut has_all, mut allowed) = (false, MIN_READ_TIMEOUT);
+    let mut has_all = false;
+    let mut allowed = MIN_READ_TIMEOUT;
     while let Some(Wanted { after, is_idle, has_output, reply }) = wanted.recv().await {
         let mut is_due = false;
         let view = loop {
-            // Without projections, wait for a request instead of for events, so that appends have no
-            // overhead.
+            // If there are no projections, poll instead of waking on every event, so that appends aren't
+            // slowed down.
             if is_idle && after > 0 && !is_due {
                 is_due = timeout(LOOK, projections.wake.notified()).await.is_ok();
             }
@@ -121,9 +125,9 @@ async fn send_views(
             has_all |= matches!(reply, Outcome::Done(_));
             match reply {
                 Outcome::Done(Ok(Reply::View(view))) if view.position() > after || is_due => break view,
-                // There is no leader yet.
+                // The first read failed, probably because there is no leader yet. Retry shortly.
                 _ if !has_all => tokio::time::sleep(ELECTION).await,
-                // There is nothing new, or the node is busy.
+                // There are no new events, or the read failed. Wait for an event, a wakeup or the next poll.
                 _ => {
                     is_due |= tokio::select! {
                         () = projections.wake.notified() => true,
@@ -132,7 +136,7 @@ async fn send_views(
                 }
             }
         };
-        // The thread only ends with the process.
+        // Ignore a send error. The projection thread runs until the process exits.
         let _ = reply.send(view);
     }
 }
@@ -158,12 +162,14 @@ fn run(
     mut snapshots: mpsc::Receiver<SnapshotRequest>,
     report: impl Fn(&Runner<StateFiles>),
 ) {
-    let (mut seen, mut trouble, mut too_large) = (0, None, 0);
+    let mut seen = 0;
+    let mut trouble = None;
+    let mut too_large = 0;
     loop {
         let (reply, view) = oneshot::channel();
         let is_idle = runner.registry().versions().next().is_none();
         let wanted = Wanted { after: seen, is_idle, has_output: runner.has_output(), reply };
-        // Both fail when the node stops.
+        // Exit if either channel is closed, which means that the node is stopping.
         if wants.blocking_send(wanted).is_err() {
             return;
         }
@@ -178,18 +184,20 @@ fn run(
         let before =
             std::mem::replace(&mut too_large, runner.folds().filter(|fold| fold.is_too_large()).count());
         if too_large > before {
-            // This frees the copies of their records that requests had.
+            // A projection has exceeded its memory limit. Publish the states again, which frees the published
+            // copy of its records.
             projections.ask(u64::MAX);
         }
         projections.publish(&runner);
         while let Ok(SnapshotRequest { id, reply }) = snapshots.try_recv() {
-            // The client may be gone.
+            // Ignore a send error, which means that the client has disconnected.
             let _ = reply.send(runner.snapshot(&id));
         }
         let status = handle.status().replica;
         let now = handle.clock().now().mono;
         for append in runner.appends(now, status.leader == Some(status.id), appends.capacity()) {
-            // There is room: this thread is the only sender.
+            // The channel can't be full, because `runner.appends` was given its free capacity and this thread
+            // is the only sender.
             let _ = appends.try_send(append);
         }
         match advanced {

@@ -15,8 +15,8 @@ use projections::{Fold, Id, Scope};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, sleep_until};
 
-/// How long a state stays cached after its last use. Meanwhile, new events must copy the records that they
-/// change.
+/// How long a state stays cached after its last use. This is short because a cached state shares records with
+/// the live state, which must then copy them on write.
 const KEPT: Duration = Duration::from_secs(10);
 /// The minimum size charged for a cached state, in bytes. This bounds the number of states.
 const LEAST: u64 = 1 << 20;
@@ -27,7 +27,7 @@ pub(crate) struct Listings {
     kept: Arc<Mutex<VecDeque<(Fold, Instant)>>>,
     /// The cache's memory limit, in bytes.
     most: u64,
-    /// The memory for states that are being computed, in MiB.
+    /// The memory budget for computing historical states, with one permit per MiB.
     room: Arc<Semaphore>,
 }
 

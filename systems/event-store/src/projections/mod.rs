@@ -37,7 +37,7 @@ pub(crate) use service::Service;
 pub(crate) use snapshots::{ListSnapshots, Snapshot, TakeSnapshot};
 pub(crate) use state_files::StateFiles;
 
-/// How long to wait for the latest states, if the thread is busy.
+/// The maximum time to wait for the projection thread to publish its latest states.
 const PATIENCE: Duration = Duration::from_secs(2);
 
 /// The projection states that are published to request handlers. Clones share them.
@@ -46,12 +46,12 @@ pub(crate) struct Projections {
     known: Arc<Mutex<Known>>,
     /// True if a request is waiting for updated states.
     is_asked: Arc<AtomicBool>,
-    /// Records are only published for projections that have reached this position. Cloning a large state is
-    /// cheap, but copy-on-write makes its next changes expensive.
+    /// The lowest position at which a waiting request needs records. Projections that haven't reached it are
+    /// published without records, because sharing records forces later events to copy them on write.
     needed: Arc<AtomicU64>,
     /// Changes whenever there are new states.
     progress: watch::Sender<()>,
-    /// Wakes the thread.
+    /// Wakes the projection thread.
     wake: Arc<Notify>,
     snapshots: mpsc::Sender<SnapshotRequest>,
 }
@@ -71,11 +71,12 @@ struct Known {
 struct Shown {
     /// The state without its records.
     fold: Fold,
-    /// The latest state with records that a request needed.
+    /// The most recently published copy of the state that includes its records. It is only made on request,
+    /// so it may be older than `fold`.
     whole: Option<Fold>,
     /// The number of records.
     records: usize,
-    /// How many emitted events are not known to be stored.
+    /// The number of emitted events that haven't yet been seen in the output stream.
     waiting: usize,
     /// The latest rebuild: the position of its request, and its progress.
     rebuild: Option<(u64, RebuildState)>,
@@ -161,7 +162,7 @@ impl Projections {
             return;
         }
         let all: Vec<Fold> = self.known().folds.values_mut().filter_map(|shown| shown.whole.take()).collect();
-        // This takes time, so it happens without the lock.
+        // Free the records after releasing the lock, because freeing them can be slow.
         drop(all);
     }
 
@@ -182,8 +183,8 @@ impl Projections {
         let mut latest = Known { registry: runner.registry().clone(), folds, position: runner.position() };
         let mut known = self.known();
         for (id, shown) in &mut latest.folds {
-            // Another request may still need it. Queries of a projection that has stopped need no records,
-            // and a rebuild makes the earlier records obsolete.
+            // Carry over the previously published records, which another request may still need. Drop them if
+            // the projection has failed or was just rebuilt.
             let Some(before) = known.folds.get_mut(id) else { continue };
             let was_rebuilt =
                 matches!(shown.rebuild, Some((_, RebuildState::Done))) && shown.rebuild != before.rebuild;

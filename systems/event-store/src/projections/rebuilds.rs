@@ -112,7 +112,8 @@ impl Service {
         let progress =
             match timeout(PEER_TIMEOUT, admin::ask_peer(&self.handle, member, &WatchNode(rebuild))).await {
                 Ok(Ok(progress)) => progress,
-                // Older releases respond to every call between nodes with this code.
+                // The cause is ambiguous, because an older release responds to every such call with
+                // `Unavailable`.
                 Ok(Err(why)) if why.code() == Code::Unavailable => {
                     NodeProgress::Unknown { reason: "it is unavailable or runs an older version".to_owned() }
                 }
@@ -124,7 +125,8 @@ impl Service {
 
     pub(super) async fn own_progress(&self, WatchNode(rebuild): WatchNode) -> Result<NodeProgress, Status> {
         let WatchRebuild { name, version, request } = rebuild;
-        // A node that is cut off from the leader fails here. Otherwise it would report no progress forever.
+        // If this node hasn't applied the rebuild request yet, do a linearizable read. A partitioned node
+        // then returns an error instead of reporting no progress forever.
         if self.figures.position() < request {
             self.view(true).await?;
         }
@@ -138,7 +140,8 @@ impl Service {
             return Err(Status::aborted(format!("`{name}` was replaced or deleted during the rebuild")));
         };
 
-        // A later request restarts the replay, and then counts for this one too.
+        // Report the latest rebuild even if a later request started it, because it also satisfies this
+        // request. A paused projection only replays up to where it was paused.
         let last = entry.paused_at.unwrap_or(last);
         Ok(match &shown.rebuild {
             Some((_, RebuildState::Replaying(position))) => {

@@ -49,7 +49,7 @@ const CLOSE: u64 = 10_000;
 /// The largest record that can be returned, in bytes.
 const LARGEST: usize = 32 << 20;
 
-/// The services on one node.
+/// The implementation of the `Projections` and `Queries` services on one node.
 #[derive(Clone)]
 pub(crate) struct Service {
     pub(crate) handle: Handle<AuthStore>,
@@ -78,7 +78,8 @@ impl projections_server::Projections for Service {
             ))),
         };
         let (is_new, _) = self.change_registry(&caller, decide).await?;
-        let (existed, output) = (!is_new, self.output(&caller, &name).await?);
+        let existed = !is_new;
+        let output = self.output(&caller, &name).await?;
         Ok(Response::new(CreateResponse { name, existed, output }))
     }
 
@@ -95,7 +96,7 @@ impl projections_server::Projections for Service {
                 shown.map_or(Ok(()), |shown| shown.fold.check_successor(&definition, entry.paused_at));
             checked.map_err(Status::failed_precondition)
         };
-        // The checks need the latest state.
+        // Refresh the published projection states, which `check` reads.
         self.projections.latest(self.figures.position(), u64::MAX).await;
         let (is_new, since) = self
             .change_registry(&caller, |registry| {
@@ -127,14 +128,18 @@ impl projections_server::Projections for Service {
             match self.next(&name, &text, since)? {
                 Next::Current => {
                     let is_first = version.is_none();
-                    (response.done, response.position) = (true, last_position);
-                    (response.existed, response.gave_up) = (is_first && !is_new, is_first && is_new);
+                    response.done = true;
+                    response.position = last_position;
+                    response.existed = is_first && !is_new;
+                    response.gave_up = is_first && is_new;
                 }
                 Next::Built(version, position) => {
-                    (response.version, response.position) = (Some(version), position);
+                    response.version = Some(version);
+                    response.position = position;
                     if position >= last_position {
                         let named = Named { name: name.clone(), version };
-                        // If it is not the next version any more, this changes nothing.
+                        // The new version has caught up, so make it current, unless a concurrent command has
+                        // already promoted or discarded it.
                         self.change_registry(&caller, |registry| {
                             check(registry)?;
                             let next = registry.entries().get(&name).and_then(|entry| entry.next.as_ref());
@@ -190,8 +195,9 @@ impl projections_server::Projections for Service {
         let live = live.into_iter().filter_map(|(id, shown)| Some((id, shown.whole?))).collect();
         let view = self.reader.view(false).await?;
         let (sender, receiver) = mpsc::channel(1);
-        let (shelf, files, registry) =
-            (self.reader.shelf().clone(), self.files.clone(), self.registry.clone());
+        let shelf = self.reader.shelf().clone();
+        let files = self.files.clone();
+        let registry = self.registry.clone();
         tokio::spawn(async move {
             let progress = sender.clone();
             let checked = shelf.run(move |archive, _| {
@@ -209,7 +215,7 @@ impl projections_server::Projections for Service {
                 }
                 Err(why) => Err(why.into()),
             };
-            // The client may be gone.
+            // Ignore a send error, which means that the client has disconnected.
             let _ = sender.send(last).await;
         });
         Ok(Response::new(ReceiverStream::new(receiver)))
@@ -220,7 +226,8 @@ impl projections_server::Projections for Service {
         let needed = if digests { 0 } else { u64::MAX };
         let Known { registry, folds, .. } = self.projections.latest(self.figures.position(), needed).await;
         let progress = move |((name, version), shown): (Id, Shown)| {
-            // A digest needs the state that includes the records, which may be older.
+            // Computing a digest needs the records, so use `whole`, even though it may be older than
+            // `shown.fold`.
             let Shown { whole, records, waiting, .. } = shown;
             let fold = whole.filter(|_| digests).unwrap_or(shown.fold);
             let entry = registry.entries().get(&name);
@@ -233,7 +240,7 @@ impl projections_server::Projections for Service {
                 records: records as u64,
                 failure: fold.failure().map(ToString::to_string),
                 definition: definitions.then(|| fold.definition().text().to_owned()),
-                // The records of a state that is too large are gone.
+                // A state that exceeded the memory limit has dropped its records, so it has no digest.
                 digest: (digests && !fold.is_too_large()).then(|| state_file::digest(&fold).to_vec().into()),
                 paused: is_current && entry.is_some_and(|entry| entry.is_paused),
                 next: is_next,
@@ -252,7 +259,7 @@ fn parsed(text: &str) -> Result<Definition, Status> {
     Definition::parse(text).map_err(|why| Status::invalid_argument(why.to_string()))
 }
 
-/// A new version of a projection, as this node knows it.
+/// The progress, on this node, of building the version that will replace a projection.
 enum Next {
     /// The projection thread has not seen the version yet.
     Unknown,
@@ -303,7 +310,7 @@ impl Service {
         Ok(self.reader.shelf().read(&mut ReadRegistry(view)).await?)
     }
 
-    /// The latest state, if the caller is an admin in that state.
+    /// Returns a linearizable view of the store. Fails unless `caller` is an admin in that view.
     pub(super) async fn admin_view(&self, caller: &Caller) -> Result<View, Status> {
         let view = self.view(true).await?;
         view.access().require(caller, Role::Admin).map_err(Error::from)?;
@@ -312,9 +319,11 @@ impl Service {
 
     /// Returns a view of this node's state. Retries until a timeout while there is no leader.
     pub(super) async fn view(&self, is_fresh: bool) -> Result<View, Status> {
-        let (deadline, mut allowed) = (Instant::now() + PATIENCE, ATTEMPT);
+        let deadline = Instant::now() + PATIENCE;
+        let mut allowed = ATTEMPT;
         loop {
-            // A request to the leader may be lost with its connection.
+            // Time out each attempt and retry, because a request to the leader is lost if the connection
+            // breaks.
             match timeout(allowed, self.reader.view(is_fresh)).await {
                 Ok(Err(Error::Cluster { .. })) if Instant::now() < deadline => sleep(ELECTION).await,
                 Ok(found) => return Ok(found?),
@@ -324,7 +333,8 @@ impl Service {
         }
     }
 
-    /// The state of the version with this definition, as of a registry that includes position `since`.
+    /// Returns the build progress of the version of `name` whose definition is `text`. The result is
+    /// `Unknown` until the published registry has reached position `since`.
     fn next(&self, name: &str, text: &str, since: u64) -> Result<Next, Status> {
         let known = self.projections.known();
         if known.position < since {
@@ -399,7 +409,7 @@ impl Queries for Service {
     }
 }
 
-/// The position of the last event at a moment.
+/// Resolves `at`, a position or a time, to the position of the last event at or before it.
 fn locate(at: At, view: &View, archive: &Archive<impl Files>, now: Wall) -> Result<u64, Error> {
     let moment = match at {
         At::Position(position) => Moment::Position(position),
@@ -503,8 +513,11 @@ impl Service {
         Ok((fold, Found { position, folded }, room))
     }
 
-    /// Waits until a projection reaches position `needed` (if given), is paused, or has failed. First waits
-    /// for the registry to reach position `wanted`, because the set of projections may be stale until then.
+    /// Returns a projection's registry entry and state.
+    ///
+    /// First waits for the registry to reach position `wanted`, so that a new projection is found. If
+    /// `needed` is given, also waits until the projection has reached that position, is paused, or has
+    /// failed.
     pub(super) async fn known(
         &self,
         name: &str,

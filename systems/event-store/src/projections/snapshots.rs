@@ -21,7 +21,7 @@ pub(crate) struct TakeSnapshot {
 
 impl Call for TakeSnapshot {
     const NAME: &'static str = "TakeSnapshot";
-    // A state can have many gigabytes.
+    // Allow a long time, because the state to write can be many gigabytes.
     const TIMEOUT: Duration = Duration::from_mins(10);
     type Response = Snapshot;
 }
@@ -67,7 +67,8 @@ impl Service {
         caller: &Caller,
         TakeSnapshot { name }: TakeSnapshot,
     ) -> Result<Snapshot, Status> {
-        // Like a query, the snapshot includes every event that was acknowledged before.
+        // Wait for the projection to catch up, so that the snapshot includes every event acknowledged before
+        // this call.
         let last = self.admin_view(caller).await?.position();
         let (entry, _) = self.known(&name, Some(last), last).await?;
 

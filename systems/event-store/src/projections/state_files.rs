@@ -13,15 +13,16 @@ use projections::{Id, Storage};
 const SUFFIX: &str = ".state";
 /// The extension of a state file whose rebuild has not finished. The next attempt overwrites it.
 const STAGED: &str = "staged";
-/// The file, next to a version's state files, with the position of the last rebuild request that this node
-/// has finished.
+/// The name of the marker file in a version's directory. It holds the position of the last rebuild request
+/// that this node has completed.
 const REBUILT: &str = "rebuilt";
 
 /// The state files in a data directory.
 #[derive(Clone, Debug)]
 pub(crate) struct StateFiles(PathBuf);
 
-/// A file that is synced after every few MiB. A single large sync would hold up the log.
+/// A file that is synced after every few MiB. A single large sync would stall the Raft log's writes to the
+/// same disk.
 struct Synced {
     file: File,
     unsynced: usize,
@@ -113,7 +114,8 @@ impl Storage for StateFiles {
     }
 
     fn last_rebuild(&self, id: &Id) -> Option<u64> {
-        // A missing or incomplete file only means that the rebuild is repeated.
+        // Treat a missing or incomplete marker file as no rebuild. This is safe, because the rebuild then
+        // runs again.
         fs::read_to_string(self.folder(id).join(REBUILT)).ok()?.strip_suffix('\n')?.parse().ok()
     }
 
@@ -129,7 +131,8 @@ impl Storage for StateFiles {
             let path = self.path(id, *position);
             fs::rename(path.with_extension(STAGED), path)?;
         }
-        // The old files must not come back after a power failure once the rebuild counts as done.
+        // Sync the directory before writing the marker file. Otherwise, a power failure could bring back the
+        // old state files of a rebuild that is marked as done.
         File::open(&directory)?.sync_all()?;
         fs::write(directory.join(REBUILT), format!("{request}\n"))
     }

@@ -84,7 +84,7 @@ async fn restored_store_has_the_events_and_projections() {
 
     let folder = tempfile::tempdir().unwrap();
     assert!(restore(&backup, &folder).status.success());
-    assert_eq!(restore(&backup, &folder).status.code(), Some(254), "the folder is in use");
+    assert_eq!(restore(&backup, &folder).status.code(), Some(254), "the directory is in use");
     let restored = Running::start_in(folder, NO_FLAGS);
     restored.client().await;
     for question in ["read $all", "query counts"] {
@@ -139,7 +139,8 @@ async fn member_that_is_restored_again_does_not_start() {
     let restored = |name: &str| start_restored(&backup, &[], &["--name", name, "--initial-cluster", &list]);
     let (_first, mut second) = (restored("n1"), restored("n2"));
 
-    // A member has run once it has published its client addresses.
+    // Wait until both members have published their client addresses, which is how the cluster knows that a
+    // member has run before.
     eventually("the members have published their addresses", || async {
         let (rosters, _) = node::rosters("cluster", &urls[..1], &BTreeMap::new()).await;
         rosters.into_iter().find(|roster| roster.members.values().all(|about| !about.client_urls.is_empty()))
@@ -149,7 +150,8 @@ async fn member_that_is_restored_again_does_not_start() {
     restored("n2").until_logged("has already run");
 }
 
-/// Creating a group doesn't append an event, so both backups end with the same event.
+/// The two backups differ only in a consumer group. They end with the same event, so comparing their events
+/// wouldn't detect the difference.
 #[tokio::test]
 async fn nodes_restored_to_different_states_reject_each_other() {
     let old = Running::start();
@@ -201,8 +203,8 @@ async fn subscriber_past_the_backup_misses_no_events_after_a_bump() {
     let mut restored = start_restored(&backup, &["--bump-position", "1000"], &[]);
     let mut client = restored.client().await;
 
-    // The backup ends at position 41 and revision 39. Revisions have no gaps, so a later one must be
-    // rejected.
+    // The backup ends at position 41 and revision 39. Subscriptions past the end must be rejected: revisions
+    // aren't bumped, and position 2000 is beyond the bump.
     for request in [of_stream("a", 45), all(AllFrom::At(2000), 0)] {
         let error = client.read(subscription(request)).await.unwrap_err();
         assert!(error.message().contains("restored from a backup"), "{error}");

@@ -12,7 +12,8 @@ use wire::event_store::client::streams::{
 
 use super::*;
 
-/// A part of the append with this number.
+/// Builds one message of a batch append. Messages with the same `number` (the correlation ID) belong to the
+/// same append.
 fn part(number: u64, events: Vec<ProposedMessage>, is_final: bool) -> BatchAppendReq {
     let options = batch_append_req::Options {
         stream_identifier: Some(name("a")),
@@ -37,7 +38,7 @@ async fn codes(
             Err(why) => return (codes, Some(why)),
         };
         let Some(uuid::Value::Structured(halves)) = correlation_id.and_then(|id| id.value) else {
-            panic!("an answer without its number")
+            panic!("the response has no correlation ID")
         };
         let code = match result.unwrap() {
             batch_append_resp::Result::Success(_) => Code::Ok,
@@ -73,21 +74,21 @@ async fn appends_before_an_error_of_the_call_are_answered() {
     let server = Running::start_with(&["--max-append-size", "2000"]);
     let mut client = server.client().await;
     let complete = (10..60).map(|number| part(number, vec![event(number, "1")], true));
-    // The server limits how much it buffers for incomplete appends.
+    // Start 900 appends and never finish them. This exceeds the server's buffer limit and fails the call.
     let incomplete = (100..1000).map(|number| part(number, Vec::new(), false));
     let (codes, end) = codes(&mut client, complete.chain(incomplete).collect()).await;
     assert_eq!(end.unwrap().code(), Code::InvalidArgument);
     assert!(codes.len() == 50 && codes.values().all(|code| *code == Code::Ok), "{codes:?}");
 }
 
-/// All appends share one memory budget, so appends that stalled on unread responses would block other
-/// clients.
+/// Appends must complete even if the client doesn't read the responses. Otherwise, they would hold on to the
+/// shared memory budget and block other clients.
 #[tokio::test]
 async fn appends_execute_while_responses_are_unread() {
     const APPENDS: u64 = 50;
     let server = Running::start();
     server.client().await;
-    // The first response fills the flow-control window.
+    // Use a one-byte flow-control window, so that the server can't finish sending even the first response.
     let endpoint = server.endpoint();
     let channel = endpoint.initial_stream_window_size(1).connect().await.unwrap();
     let large = "x".repeat(500_000);
@@ -113,9 +114,9 @@ async fn node_without_a_leader_sends_clients_away() {
     let channel = retry(async || endpoint.connect().await).await;
     let parts = vec![part(7, vec![event(1, "1")], true)];
     let (codes, end) = codes(&mut StreamsClient::new(channel.clone()), parts).await;
-    // Clients look for another node only if the call itself fails.
+    // The whole call must fail, not just the append, because only then do clients try another node.
     assert_eq!((codes, end.unwrap().code()), (BTreeMap::new(), Code::Unavailable));
-    // Some clients ask the next node only after an error.
+    // Gossip must fail too, because some clients keep asking the same node until they get an error.
     let members = GossipClient::new(channel).read(Empty {}).await;
     assert_eq!(members.unwrap_err().code(), Code::Unavailable);
 }

@@ -145,7 +145,8 @@ async fn url_list_skips_nodes_that_are_down_or_hang() {
         command.args(["append", "orders", "placed", "1", "--url", &url]).output().unwrap()
     };
 
-    // On a busy machine, the working node can miss its probe too. Nothing is appended in that case.
+    // Retry if the client also timed out on the healthy node, which can happen on a busy machine. Nothing is
+    // appended in that case.
     let nodes = format!("{},{},{}", down.address(), hanging.local_addr().unwrap(), server.address);
     let was_too_slow = format!("{}/ did not respond", server.address);
     let output = poll(

@@ -37,7 +37,7 @@ async fn stream_with_metadata_only_exists_for_an_append() {
         let answer = client.append(futures_util::stream::iter(contents)).await.unwrap().into_inner();
         assert_eq!(matches!(answer.result, Some(append_resp::Result::Success(_))), is_appended, "{stream}");
     }
-    // The second append was a retry.
+    // The second append to `a` reused the event ID, so it was deduplicated.
     assert_eq!(read(&mut client, of_stream("a", 0)).await.unwrap().len(), 1);
 }
 
@@ -100,7 +100,8 @@ async fn stale_read_header_is_case_insensitive() {
     .await;
 }
 
-/// The client may have sent an expectation or a filter that this server does not know.
+/// Protobuf decodes an unknown kind of expectation or filter as unset. The server must reject such a request
+/// instead of ignoring the option.
 #[tokio::test]
 async fn request_with_an_unknown_option_is_refused_whole() {
     let server = Running::start();

@@ -1,4 +1,5 @@
-//! Links to deletions and the delete guard, in stores and clusters that predate them.
+//! Tests the links that show deletions in `$ce-` streams, and the guard against undoing a soft delete, with
+//! data and members from older releases.
 
 use std::path::Path;
 
@@ -79,7 +80,8 @@ async fn deletion_through_metadata_gets_a_link() {
     assert_eq!(category(&server).await, ["0@person-1", "0@$$person-1"]);
 }
 
-/// A member that has never started has level 0, like an old release.
+/// The test simulates an outdated member by not starting n3. A member that has never started is assumed to
+/// support no new features.
 #[tokio::test]
 async fn deletion_has_no_link_and_cannot_be_undone_while_a_member_is_outdated() {
     let peers = [(); 3].map(|()| Port::reserve().unwrap());

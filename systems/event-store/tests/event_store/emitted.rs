@@ -12,15 +12,15 @@ type = "Tested"
 emit.type = "mail-due"
 emit.data.to = "data.customer"
 "#;
-/// The total number of events, and the number per append.
+/// The total number of events to append.
 const EVENTS: u64 = 10_000;
 const AT_ONCE: u64 = 50;
 
-/// Three nodes.
+/// A three-node cluster.
 pub(super) struct Cluster {
     pub(super) nodes: Vec<Running>,
     flags: Vec<Vec<String>>,
-    // Reserved until the end.
+    // Keeps the peer ports reserved while the cluster exists.
     _peers: Vec<Port>,
 }
 
@@ -67,7 +67,7 @@ pub(super) fn insist(node: &Running, arguments: &str, input: &str) -> String {
     String::from_utf8(output.stdout).unwrap().trim_end().to_owned()
 }
 
-/// The customers in all output streams, in the order of the versions.
+/// Returns the customer number of every emitted event, ordered by projection version and then by position.
 async fn customers(node: &Running) -> Vec<u64> {
     let messages = retry(async || {
         let result = read(&mut node.client().await, all(AllFrom::Start, u64::MAX)).await;
@@ -114,7 +114,8 @@ async fn events_emitted_once_while_leaders_are_killed() {
             insist(&cluster.nodes[0], "projection replace -", &format!("{MAILS}# 2"));
         }
     }
-    // The replaced version is gone once it has emitted everything.
+    // Wait until only the new version is listed and has emitted its events. The old version is removed once
+    // all of its output is stored.
     let is_complete =
         |list: &String| list.lines().count() == 2 && list.ends_with("running, 4950 events emitted");
     for node in &cluster.nodes {
@@ -140,7 +141,7 @@ async fn foreign_event_in_output_stops_only_its_projection() {
     assert_eq!(server.answer("query count --key all"), r#"{"events":1}"#);
     assert!(server.refusal("projection resume mails", "").contains("Replace it with a version that"));
     poll(|| server.metric("event_store_stopped_projections"), |stopped| *stopped == 1);
-    // From now on, only the projection can write there.
+    // Now that the projection exists, clients can't write to its output stream.
     let refused = append(&mut client, "emitted-mails-1", vec![event(2, "{}")]).await.unwrap_err();
     assert!(
         refused.message().contains("the output of a projection, and only that projection can write to it"),

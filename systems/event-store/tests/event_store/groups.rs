@@ -24,7 +24,7 @@ pub(super) fn channel(server: &Running) -> Channel {
     server.endpoint().connect_lazy()
 }
 
-/// The group `workers` on a stream, from its start.
+/// Builds a request to create the group `workers`, which reads `stream` from the start.
 fn define(stream: &str, settings: Settings) -> DefineReq {
     let options = groups::define_req::Options {
         stream_identifier: Some(name(stream)),
@@ -35,7 +35,7 @@ fn define(stream: &str, settings: Settings) -> DefineReq {
     DefineReq { options: Some(options) }
 }
 
-/// A group with the default settings.
+/// Builds a request to create a group with the default settings.
 pub(super) fn define_named(stream: &str, group: &str) -> DefineReq {
     let mut request = define(stream, Settings::default());
     group.clone_into(&mut request.options.as_mut().unwrap().group_name);
@@ -67,7 +67,8 @@ impl Consumer {
         Ok(Consumer { answers, events })
     }
 
-    /// The id of the next link, and the data of its target.
+    /// Receives the next link. Returns its ID (as a list, for use in an ack) and the data of the event that
+    /// it points to.
     pub(super) async fn next(&mut self) -> Result<(Vec<Uuid>, bytes::Bytes), Status> {
         let response = timeout(TIMEOUT, self.events.message()).await.unwrap()?.unwrap();
         let Some(groups::read_resp::Content::Event(event)) = response.content else { panic!("{response:?}") };
@@ -79,7 +80,7 @@ impl Consumer {
     }
 }
 
-/// Waits until the only group is as expected.
+/// Waits until the info of the server's only group satisfies `is_expected`.
 pub(super) async fn await_info(client: &mut Groups, is_expected: impl Fn(&SubscriptionInfo) -> bool) {
     retry(async || {
         let info = client.list(ListReq::default()).await.unwrap().into_inner().subscriptions.remove(0);
@@ -103,7 +104,7 @@ async fn group_on_a_category_goes_on_after_a_kill() {
     let refused = Consumer::connect(&mut client, "$ce-order").await.err().unwrap();
     assert!(refused.message().starts_with("Maximum subscriptions reached"), "{refused}");
 
-    // The first event is acknowledged, the second parked, and the third stays open.
+    // Append three events. Ack the first, park the second, and leave the third unacknowledged.
     for number in 1..=3 {
         append(&mut streams, &format!("order-{number}"), vec![event(number, &number.to_string())])
             .await
@@ -164,7 +165,8 @@ async fn consumer_that_does_not_read_is_sent_little() {
     client.create(define("$ce-order", settings)).await.unwrap();
     let _consumer = Consumer::connect(&mut client, "$ce-order").await.unwrap();
 
-    // What was sent is parked after its timeout. The other events wait for a consumer that reads.
+    // The events that were sent time out and are parked. The server must not send the rest to a consumer that
+    // isn't reading.
     await_info(&mut client, |info| info.parked_message_count > 0 && info.total_in_flight_messages == 0).await;
     let sent = server.metric("event_store_read_total");
     assert!(sent < 100, "{sent} events");

@@ -17,7 +17,7 @@ fn printed_commands_work_across_a_failover() {
         assert!(line.contains(text), "{line}");
         line
     };
-    // A busy machine can depose a leader at any time, and a command then fails.
+    // Retry each command, because a busy machine can cause a leader change that fails it.
     let shell = |command: &str| {
         let run = |_| Command::new("sh").args(["-c", command]).output().unwrap();
         let output = (0..100).map(run).find(|output| output.status.success());

@@ -1,5 +1,5 @@
 //! End-to-end tests of the server process: client API, restarts, metrics, memory use and bad input.
-#![expect(clippy::unwrap_used, reason = "a test may stop where it stands")]
+#![expect(clippy::unwrap_used, reason = "tests may panic")]
 
 mod alone;
 mod auth;
@@ -162,7 +162,8 @@ async fn bad_requests_are_refused_and_change_nothing() {
     assert_eq!(read(&mut client, all(AllFrom::Start, 10)).await.unwrap().len(), 1);
 }
 
-/// An empty response would look like an index without events.
+/// A stream filter with the prefix `$idx-…` reads an index. An unsupported index must be an error, because an
+/// empty response would look like an index without events.
 #[tokio::test]
 async fn index_is_read_as_a_filter_on_all_events() {
     let server = Running::start();
@@ -236,13 +237,14 @@ async fn missing_features_are_not_silent() {
     server.until_logged("$acl is stored, but not enforced");
 }
 
-/// A browser can send a cross-origin request without a CORS preflight.
+/// A malicious web page must not be able to change data, although a browser lets it send some cross-origin
+/// requests without a CORS preflight.
 #[tokio::test]
 async fn request_of_a_web_page_changes_nothing() {
     let server = Running::start();
     let mut client = server.client().await;
     append(&mut client, "invoices", vec![event(1, "1")]).await.unwrap();
-    // Tombstones `invoices`.
+    // An encoded gRPC request to tombstone the stream `invoices`.
     let body = b"\0\0\0\0\x10\x0a\x0e\x0a\x0a\x1a\x08invoices\"\0";
     for (content_type, origin) in [("text/plain", None), ("application/grpc", Some("http://127.0.0.1:8000"))]
     {
@@ -310,7 +312,7 @@ async fn metrics_count_what_clients_did() {
         append(&mut client, "a", vec![event(number, "1")]).await.unwrap();
     }
     append(&mut client, "b", vec![event(7, "1"), event(8, "2")]).await.unwrap();
-    // One of the two events is already in the stream.
+    // This append is rejected, because event 8 is already in the stream but event 9 is new.
     let refused = append(&mut client, "b", vec![event(8, "2"), event(9, "3")]).await.unwrap();
     assert!(matches!(refused, append_resp::Result::WrongExpectedVersion(_)), "{refused:?}");
     assert_eq!(read(&mut client, all(AllFrom::Start, 4)).await.unwrap().len(), 4);
@@ -345,7 +347,7 @@ async fn slow_readers_cost_little_memory_and_do_not_delay_others() {
     for number in 60..70 {
         append(&mut client, "a", vec![event(number, "1")]).await.unwrap();
     }
-    // Together they would take 1.5 GB if everything that they read was kept in memory.
+    // If the server buffered each whole read, the 50 readers would use 1.5 GB.
     let grown = server.resident_kib().saturating_sub(before) / 1024;
     assert!(grown < 300, "{grown} MiB for {} readers", stuck.len());
 }

@@ -23,7 +23,7 @@ async fn place_pay_and_ship() {
     let number = port.address().port().to_string();
     let data = folder.path().join("data").display().to_string();
     let flags = ["orders", "--port", &number, "--data-dir", &data].map(Into::into);
-    // It runs until the test ends.
+    // The server thread is never joined. It ends with the test's process.
     std::thread::spawn(move || example::serve(flags.into()));
     let url = format!("http://{}", port.address());
     let orders = async |command: &str| {

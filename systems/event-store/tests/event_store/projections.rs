@@ -40,8 +40,7 @@ impl Running {
         child.wait_with_output().unwrap()
     }
 
-    /// Like `run`, but retries while the projection lags, because the node waits only a few seconds for it.
-    /// On a busy machine, the client's own timeout can expire first.
+    /// Like `run`, but retries if the node or the client times out while a projection is catching up.
     fn run_when_caught_up(&self, arguments: &str, input: &str) -> Output {
         let is_behind = |output: &Output| {
             let error = String::from_utf8_lossy(&output.stderr);
@@ -61,8 +60,8 @@ impl Running {
         poll(refusal, |refusal| refusal.contains(text));
     }
 
-    /// Waits until the last line of `projection list` has these words. The list does not wait for the latest
-    /// events.
+    /// Polls until the last line of `projection list` consists of `words`. Polling is needed because the list
+    /// can lag behind the latest events.
     fn lists(&self, words: [&str; 6]) {
         let has_words = |list: &String| list.lines().last().unwrap().split_whitespace().eq(words);
         poll(|| self.answer("projection list"), has_words);
@@ -145,7 +144,8 @@ async fn pages_of_a_list_are_from_one_state() {
         let RangeResponse { state, rows, more } = queries.range(request).await.unwrap().into_inner();
         let [row] = &rows[..] else { panic!("{rows:?}") };
         assert_eq!((&row.key[..], row.record.contains(r#""events":1"#), more), (key, true, key != "a03"));
-        // No event is applied again for the later pages.
+        // Every page comes from the state at position 4. That state is cached, so no events are replayed
+        // (`folded` is 0).
         assert_eq!(state, Some(Found { position: 4, folded: 0 }), "{key}");
         (as_of, behind) = (Some(Moment { at: Some(At::Position(4)) }), Some(row.key.clone()));
         append(&mut client, "a", (1..=3).map(|number| amount(more_events + number)).collect()).await.unwrap();
@@ -249,7 +249,7 @@ async fn projection_that_outgrows_its_memory_stops_alone() {
         server.kill_and_restart(&limit);
         server.client().await;
     }
-    // With a higher limit, it continues.
+    // After a restart with the higher default limit, the projection continues.
     server.kill_and_restart(NO_FLAGS);
     server.client().await;
     assert!(server.answer("query large").len() > 1_500_000);
@@ -296,7 +296,8 @@ async fn unreadable_events_stop_only_the_projections_that_need_them() {
     append(&mut client, "a", (1..=100).map(amount).collect()).await.unwrap();
     append(&mut client, "a", (101..=200).map(amount).collect()).await.unwrap();
     server.answer("query totals --key a01");
-    // The first file has the definition.
+    // Corrupt the second event file. The first must stay readable, because it contains the projection's
+    // definition.
     let file = server.folder.path().join("data/000000000002.events");
     eventually("an event file is written", || async { file.metadata().ok() }).await;
     let mut damaged = std::fs::read(&file).unwrap();
@@ -328,7 +329,7 @@ async fn stuck_disk_delays_only_projections() {
     server.stays_behind("query totals --key a07", ", not 132001");
     append(&mut client, "a", vec![amount(7)]).await.unwrap();
     assert_eq!(server.answer("read a --from 132000").lines().count(), 1);
-    // Unblock the write, which then fails.
+    // Open and close the FIFO's read end. The node's blocked write fails, and the projection continues.
     drop(std::fs::File::open(&draft).unwrap());
     assert!(server.answer("query totals --key a07").contains(r#""events":2641"#));
 }
@@ -336,7 +337,7 @@ async fn stuck_disk_delays_only_projections() {
 #[tokio::test]
 #[ignore = "night: takes long"]
 async fn state_files_save_time_and_change_no_answer() {
-    /// A state file is due after 2^17 events.
+    /// Enough events to produce a state file, which is first written at position 2^17.
     const EVENTS: u64 = 140_000;
     let mut server = Running::start();
     let mut client = server.client().await;
@@ -344,10 +345,10 @@ async fn state_files_save_time_and_change_no_answer() {
     for first in (0..EVENTS).step_by(4_000) {
         append(&mut client, "a", (first..first + 4_000).map(amount).collect()).await.unwrap();
     }
-    // A query waits until all events are applied, and the list does not.
+    // Run the query first. Unlike `projection list`, it waits until all events are applied.
     let total = server.answer("query totals --key a07");
     let digest = server.answer("projection list --digest");
-    // The definition is event 1.
+    // Keep an intact copy of the state file. Its path is `projections/NAME/VERSION/POSITION.state`.
     let file = server.folder.path().join(format!("data/projections/totals/1/{:020}.state", 1 << 17));
     let sound = std::fs::read(&file).unwrap();
     let past = |server: &Running, position: u64, folded: &str| {

@@ -99,7 +99,8 @@ async fn every_node_rebuilds_even_one_that_was_down() {
         "{result}"
     );
 
-    // A finished rebuild has removed the snapshot.
+    // Every node must rebuild, including n3 after its restart. A finished rebuild removes the snapshot taken
+    // above.
     cluster.restart(2).await;
     for node in &cluster.nodes {
         poll(|| snapshots(node), Vec::is_empty);

@@ -25,7 +25,7 @@ use crate::view::View;
 
 /// The stream whose last event has the default ACLs.
 pub(crate) const SETTINGS: &[u8] = b"$settings";
-/// Each permission check may scan all prefixes, so their number is limited.
+/// The maximum number of entries in `$streamPrefixAcls`. A permission check may scan all of them.
 pub(super) const MAX_PREFIXES: usize = 1000;
 pub(super) const MAX_SETTINGS_SIZE: usize = 256 << 10;
 
@@ -114,13 +114,15 @@ impl DefaultAcls {
         is_valid.then_some(defaults)
     }
 
-    /// Returns the roles that may perform an operation on a stream whose own ACL doesn't say.
+    /// Returns the default roles for an operation on a stream. They apply if the stream's own ACL doesn't
+    /// cover the operation.
     pub(super) fn roles(&self, operation: Operation, stream: &[u8]) -> Option<&Roles> {
         let is_system = is_system_stream(stream);
         // A prefix sorts before its extensions, so the reverse order finds the longest match first.
         for (prefix, acl) in self.prefixes.iter().rev() {
             let prefix = prefix.as_bytes();
-            // A prefix such as `e` is meant for an application's streams, and must not open `emitted-`.
+            // Only a system prefix can match a system stream. For example, the prefix `e` must not grant
+            // access to `emitted-` streams.
             let matches = stream.starts_with(prefix) && is_system_stream(prefix) == is_system;
             if matches && let Some(roles) = acl.roles(operation) {
                 return Some(roles);
@@ -173,7 +175,8 @@ impl StoredSettings {
     }
 }
 
-/// The revision of the event that has the default ACLs. A deleted stream has no such event.
+/// Returns the revision of the last event in `$settings`, which holds the default ACLs. Returns `None` if the
+/// stream is missing or deleted.
 pub(crate) fn settings_revision(view: &View) -> Option<u64> {
     match view.state(SETTINGS) {
         // Writing the metadata of a deleted stream makes it present again, but its events stay deleted.

@@ -21,7 +21,8 @@ use crate::multi_append::MultiAppend;
 use crate::view::View;
 
 impl View {
-    /// The users and default ACLs. The pointer changes whenever they do.
+    /// Returns the users and default ACLs. Every change replaces a shared `Arc`, so holders of a clone can
+    /// detect changes with `Arc::ptr_eq`.
     pub fn access(&self) -> &Arc<AccessControl> {
         &self.access
     }
@@ -43,8 +44,8 @@ impl View {
         self.authorize_stream(caller, Operation::Read, &event.stream).is_ok()
     }
 
-    /// True if a caller may see the computed link to an event. A soft delete is recorded in a metadata
-    /// stream, but its link is meant for the readers of the deleted stream.
+    /// True if a caller may see the link to `event` in a computed stream such as `$ce-order`. For a soft
+    /// delete, this needs read access to the deleted stream, not to the metadata stream that holds the event.
     pub(crate) fn may_see_link_to(&self, caller: &Caller, event: &Event) -> bool {
         if !self.access.is_enabled {
             return true;
@@ -66,7 +67,8 @@ impl View {
     pub(crate) fn authorize_command(&self, caller: &Caller, command: &AnyCommand) -> Result<(), AccessError> {
         match command {
             AnyCommand::Access(change) => change.authorize(&self.access, caller),
-            // Any node proposes these switches before a deletion. They neither reveal nor change an event.
+            // Enabling these features needs no permission. Nodes propose them automatically before a
+            // deletion, and they neither reveal nor change an event.
             AnyCommand::EnableDeletionLinks | AnyCommand::EnableDeleteGuard => Ok(()),
             _ if !self.access.is_enabled => Ok(()),
             AnyCommand::Level0(Command::Append(append)) => self.authorize_append(caller, append),
@@ -87,7 +89,8 @@ impl View {
             }
         }
         for (stream, _) in &append.checks {
-            // The server adds a check on the metadata when a client expects the stream to exist.
+            // A check counts as a read, unless it is on a written stream or its metadata. The server itself
+            // adds a metadata check when a client expects the stream to exist.
             let subject = described(stream).unwrap_or(stream);
             if !append.writes.iter().any(|write| write.stream == subject) {
                 self.authorize_stream(caller, Operation::Read, stream)?;

@@ -28,7 +28,7 @@ pub enum Change {
     CreateUser {
         /// The login name.
         name: String,
-        /// A name for people to read.
+        /// The display name.
         full_name: String,
         /// The user's groups.
         groups: Vec<String>,
@@ -73,7 +73,7 @@ pub enum Change {
     SetUpAdmin {
         /// The hash of the password.
         password_hash: String,
-        /// The default ACLs, in case authentication is off.
+        /// The default ACLs to install if authentication is currently off.
         settings: StoredSettings,
         /// If false, the change has no effect while authentication is on.
         is_reset: bool,
@@ -132,8 +132,8 @@ fn is_name(name: &str) -> bool {
     (1..=MAX_NAME_LENGTH).contains(&name.len()) && !name.chars().any(char::is_control)
 }
 
-/// A login name is also a role, so it must not look like `$admins`. HTTP Basic credentials end the name at a
-/// colon.
+/// True if `name` is a valid login name. It can't start with `$`, because ACLs could confuse it with a role
+/// such as `$admins`. It can't contain `:`, which is the separator in HTTP Basic credentials.
 fn is_login_name(name: &str) -> bool {
     is_name(name) && !name.starts_with('$') && !name.contains(':')
 }
@@ -189,7 +189,7 @@ impl AccessControl {
             }
             Change::SetUpAdmin { is_reset: false, .. } if self.is_enabled => {}
             Change::SetUpAdmin { password_hash, settings, .. } => {
-                // This ignores the limit on users, because recovery must always be possible.
+                // Don't check `MAX_USERS`, because it must always be possible to recover admin access.
                 let groups = vec![ADMINS.to_owned()];
                 self.insert_user(FIRST_ADMIN.to_owned(), String::new(), groups, password_hash, now);
                 self.enable(view, settings)?;

@@ -54,9 +54,10 @@ impl StateMachine for AuthStore {
 
     fn level_of(&self, command: &Bytes) -> u32 {
         match Command::level_of(command) {
-            // A member that was just added counts as level 0 until it has caught up. With authentication on,
-            // every write has level 3, so adding a member would stop all writes. Waiting wouldn't help
-            // either, because an older release already can't read this store.
+            // Report feature level 0 if the store already uses access control and this command's level, so
+            // that the command doesn't wait for members to upgrade. A new member counts as level 0 until it
+            // has caught up, and would block all authenticated writes. This is safe, because an older release
+            // already can't read this store.
             Ok(level) if self.0.view.level >= level.max(LEVEL) => 0,
             Ok(level) => level,
             Err(_) => u32::MAX,

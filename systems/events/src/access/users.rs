@@ -11,7 +11,7 @@ use super::acl::DefaultAcls;
 use super::{AccessError, Caller};
 use crate::codec::{Malformed, get_long, put_long};
 
-/// Every change copies the table of users, so these limits also bound the time that a change takes.
+/// The maximum number of users. Every change copies the user table, so this also bounds the cost of a change.
 pub(super) const MAX_USERS: usize = 1000;
 pub(super) const MAX_GROUPS: usize = 32;
 pub(super) const MAX_NAME_LENGTH: usize = 128;
@@ -42,7 +42,7 @@ pub enum Role {
 pub struct User {
     /// The login name.
     pub name: String,
-    /// A name for people to read. It may be empty.
+    /// The display name. It may be empty.
     pub full_name: String,
     /// The groups, which ACLs can list as roles.
     pub groups: Vec<String>,
@@ -92,7 +92,8 @@ impl fmt::Debug for User {
 pub struct AccessControl {
     pub(super) is_enabled: bool,
     pub(super) users: BTreeMap<String, User>,
-    /// Versions are unique across users, so a caller stays invalid if its user is deleted and created again.
+    /// The most recently assigned password version. Versions are never reused, so an old login stays invalid
+    /// even if its user is deleted and created again.
     pub(super) last_password_version: u64,
     /// The content of `$settings`. It is only kept up to date while authentication is on.
     pub(super) defaults: DefaultAcls,

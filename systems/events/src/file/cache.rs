@@ -66,7 +66,7 @@ mod tests {
         let knows = |number| cache.get(number, || Err(Damaged::new(number, "unknown"))).is_ok();
         assert!(read(1) && read(2) && read(3) && read(1) && read(4));
         assert!(knows(1) && !knows(2) && knows(3) && knows(4));
-        assert!(*cache.get(5, || Ok((true, 99))).unwrap(), "what does not fit is not kept");
+        assert!(*cache.get(5, || Ok((true, 99))).unwrap(), "an oversized item is still returned");
         assert!(!knows(5) && !knows(1));
     }
 }

@@ -38,7 +38,7 @@ impl Filter {
 
     /// Returns the bits for a name, as pairs of word index and mask.
     fn places(&self, name: &[u8]) -> Vec<(usize, u64)> {
-        // The hash is weak in its upper bits, so they are mixed.
+        // Mix the hash, because its upper bits are poorly distributed.
         let mut sum = hash(name);
         sum = (sum ^ (sum >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
         sum = (sum ^ (sum >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);

@@ -9,7 +9,7 @@ use super::{Damaged, END, FOOTER, Files};
 use crate::codec::{Malformed, get_short, take};
 use crate::event::Event;
 
-/// The sparse index of a file (its marks), which is kept in memory.
+/// The in-memory sparse index of an event file. It has one entry per block.
 #[derive(Debug)]
 pub(super) struct Index {
     number: u64,
@@ -21,7 +21,7 @@ pub(super) struct Index {
     filter_at: u64,
 }
 
-/// The offsets of the parts after the records.
+/// The offsets of the sections that follow the records in an event file.
 struct Parts {
     streams: u64,
     filter: u64,
@@ -45,7 +45,7 @@ impl Parts {
     }
 }
 
-/// Reads the filter of a file with this length.
+/// Reads the Bloom filter of event file `number`, which is `length` bytes long.
 pub(super) fn filter(files: &impl Files, number: u64, length: u64) -> Result<Filter, Damaged> {
     let Parts { filter, marks, .. } = Parts::read(files, number, length)?;
     Ok(Filter::read(files.read(number, filter, size(filter, marks))?))
@@ -103,7 +103,7 @@ impl Index {
         };
         let behind = self.together(first, at, enough);
         match self.read_events(files, first..behind, at) {
-            // A damaged block must not hide the blocks before it.
+            // Retry with only the first block, so that its events stay readable if a later block is damaged.
             Err(_) if behind > first + 1 => self.read_events(files, first..first + 1, at),
             found => found,
         }

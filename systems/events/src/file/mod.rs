@@ -1,4 +1,4 @@
-//! Immutable event files, each holding the events of one full tail.
+//! Immutable event files, each written when the in-memory buffer of recent events (the tail) is full.
 //!
 //! The content depends only on the events, the number of the file and the file before, so it is the same on
 //! every node. All numbers are little-endian:
@@ -6,13 +6,14 @@
 //! ```text
 //! header   magic "evt-file", level u16, number u64, first position u64, SHA-256 of the file before (32)
 //! records  as in the tail, in order; see `Event::encode`
-//! streams  in the order of their names: name u16 + bytes, first revision u64, count u32, length u32 of what follows;
-//!          positions, each as the distance from the one before, the first from the first position of the file (LEB128)
+//! streams  in the order of their names: name u16 + bytes, first revision u64, count u32,
+//!          length u32 of the positions;
+//!          positions as LEB128 deltas, starting from the file's first position
 //! filter   Bloom filter over the names: words u64
 //! marks    number u32; for every 16 KiB of records: offset u64, position u64, stamp u64
 //!          number u32; for every 16 KiB of streams: offset u64, name u16 + bytes
-//! footer   offsets of streams, filter and marks (u64 each), number of events u64, last position u64, last stamp u64,
-//!          number of streams u64, magic "evt-last"
+//! footer   offsets of streams, filter and marks (u64 each), number of events u64, last position u64,
+//!          last stamp u64, number of streams u64, magic "evt-last"
 //! ```
 
 pub(crate) mod cache;
@@ -39,21 +40,22 @@ const END: [u8; 8] = *b"evt-last";
 const LEVEL: u16 = 1;
 const HEADER: usize = 8 + 2 + 8 + 8 + 32;
 const FOOTER: usize = 7 * 8 + 8;
-/// The minimum distance between two marks, in bytes.
+/// The minimum size of a block, in bytes. The sparse index has one entry (a mark) per block.
 const BLOCK: u64 = 16 << 10;
-/// How much memory the caches for marks and for filters may use, in bytes.
+/// The memory limits for cached sparse indexes and for cached Bloom filters, in bytes.
 const MARKS: usize = 32 << 20;
 const FILTERS: usize = 64 << 20;
 
 /// Access to the content of event files.
 pub trait Files {
-    /// Reads a part of a file. The result is complete, and the same as what was written.
+    /// Reads exactly `length` bytes at `offset` from event file `number`. An implementation must return an
+    /// error instead of corrupt data.
     ///
     /// # Errors
     /// The part is missing or damaged, or cannot be read now.
     fn read(&self, number: u64, offset: u64, length: usize) -> Result<Bytes, Damaged>;
 
-    /// Reads a file of the index of categories and types, if there is one. It may be damaged.
+    /// Loads a file that `save_index` stored, if it exists. The content isn't verified, and may be corrupt.
     fn load_index(&self, _name: &str) -> Option<Bytes> {
         None
     }
@@ -81,7 +83,7 @@ impl Damaged {
     }
 }
 
-/// No files, for stores that have all their events in memory.
+/// A [`Files`] implementation on which every read fails. Use it to read only the events that are in memory.
 #[derive(Clone, Copy, Debug)]
 pub struct NoFiles;
 

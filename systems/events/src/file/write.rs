@@ -1,4 +1,4 @@
-//! Encodes an event file, piece by piece.
+//! Encodes an event file incrementally, in chunks.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -10,21 +10,21 @@ use super::{BLOCK, END, HEADER, LEVEL, MAGIC};
 use crate::codec::{put_numbers, put_short};
 use crate::tail::Tail;
 
-/// The approximate size of a piece, in bytes.
+/// The approximate size of each chunk of output, in bytes.
 const PIECE: usize = 64 << 10;
 
-/// A full tail that is being encoded as an event file.
+/// An iterator that encodes a sealed [`Tail`] of in-memory events as an event file, one chunk at a time.
 pub(crate) struct Writing {
     tail: Arc<Tail>,
     /// The SHA-256 of the previous file.
     before: [u8; 32],
-    /// How many events were encoded, and how many bytes.
+    /// The number of events encoded so far.
     done: usize,
     offset: u64,
     marks: Vec<Mark>,
     streams: BTreeMap<Bytes, Run>,
     stamp: u64,
-    /// Everything after the records, once all of them are encoded.
+    /// The sections after the records that are still to be returned. `None` until all records are encoded.
     index: Option<Bytes>,
 }
 
@@ -81,13 +81,15 @@ impl Writing {
             positions: Vec::new(),
         });
         put_varint(event.position - run.last, &mut run.positions);
-        (run.last, run.count, self.stamp) = (event.position, run.count + 1, event.stamp.0);
+        run.last = event.position;
+        run.count += 1;
+        self.stamp = event.stamp.0;
         out.put_slice(&kept.record);
         self.done += 1;
         true
     }
 
-    /// Encodes everything after the records.
+    /// Encodes the sections after the records: the stream table, Bloom filter, sparse index and footer.
     fn index(&self) -> Bytes {
         let begin = self.offset;
         let (mut out, mut marks) = (Vec::new(), Vec::<(u64, &Bytes)>::new());

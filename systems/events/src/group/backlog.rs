@@ -25,7 +25,8 @@ use crate::filter::{BadFilter, Filter};
 use crate::links::{Resolver, Selection};
 use crate::view::View;
 
-/// The number of positions after which the scan starts a new span.
+/// The approximate number of positions per span. A `Scan` keeps one count per span, so it can drop a whole
+/// span without reading it again.
 const SPAN: u64 = 4096;
 
 /// The work that a group has left.
@@ -55,11 +56,11 @@ pub struct BacklogMeter {
 /// The way to count the unread events of a source.
 #[derive(Debug)]
 enum Counter {
-    /// By the revisions of a stored stream.
+    /// Subtract revisions of an ordinary stream.
     Stream(Bytes),
-    /// By the revisions of a stream of computed links.
+    /// Subtract revisions of a computed stream, such as `$ce-order`.
     Links(Selection),
-    /// By the index that filters `$all`.
+    /// Count entries of the index that the group uses as its filter on `$all`.
     Index(Selection),
     Scan(Scan),
 }
@@ -67,7 +68,7 @@ enum Counter {
 /// The events of a group that its dispatcher has not read.
 struct Unread {
     count: u64,
-    /// The position or revision of the last one. It has no meaning if there are none.
+    /// The position or revision of the last unread event. Meaningless if `count` is 0.
     last: u64,
     is_exact: bool,
 }
@@ -163,11 +164,12 @@ impl Counter {
                 let total = archive.count(view, selection, view.position())?;
                 let mut unread = Unread::from_revisions(passed..total);
                 if unread.count > 0 {
-                    // The index numbers its events, but the group's places are positions.
+                    // Convert `unread.last` from an ordinal in the index to a position in `$all`.
                     let positions = archive.selected(view, selection, (unread.last, unread.last), 1)?;
                     unread.last = positions.first().copied().unwrap_or(view.position());
                 }
-                // The index is shared with `$ce-` streams, so it also has deletions, which this group skips.
+                // Subtract deletion events. The index includes them for `$ce-` streams, but a group on `$all`
+                // doesn't receive them.
                 if let Some(deletions) = selection.category_deletions() {
                     let passed = archive.count(view, &deletions, last_passed)?;
                     unread.count -= archive.count(view, &deletions, view.position())? - passed;
@@ -184,7 +186,7 @@ impl Counter {
     }
 }
 
-/// The number of a group's events in a range of `$all`.
+/// An incrementally updated count of the events in a range of `$all` that match a group's filter.
 #[derive(Debug, Default)]
 struct Scan {
     filter: Option<Filter>,
@@ -198,7 +200,8 @@ struct Scan {
 impl Scan {
     /// Drops the events before a position from the count.
     fn start_at(&mut self, view: &View, archive: &Archive<impl Files>, start: u64) -> Result<(), Damaged> {
-        // A new dispatcher starts at the checkpoint, which can be before the first span.
+        // Start over if `start` is outside the scanned range. For example, a new dispatcher goes back to the
+        // checkpoint.
         let is_covered = self.spans.front().is_some_and(|(first, _)| (*first..self.end).contains(&start));
         if !is_covered || self.end > view.position() + 1 {
             self.spans.clear();
@@ -270,7 +273,8 @@ fn oldest_parked(
     let Some(first) = group.parked(view).next() else { return Ok(None) };
     let position = view.places(archive, &group.definition.id.parked_stream(), (first, first), 1)?;
     let Some(link) = view.events(archive, &position, 1, true)?.pop() else { return Ok(None) };
-    // Clients can append to the stream too, so the link may have no note.
+    // Use an empty reason if the metadata doesn't parse, because clients can append arbitrary events to the
+    // parked stream.
     let note = serde_json::from_slice::<ParkingNote>(&link.sent.metadata);
     Ok(Some((link.stamp, note.map(|note| note.reason).unwrap_or_default())))
 }

@@ -19,18 +19,19 @@ use crate::store::Store;
 
 /// A client's request to change a group.
 ///
-/// It is refused with [`Refusal::Unexpected`] if the group exists or is missing against the expectation, or
-/// if there are too many groups. `last` is then the version of the group, if there is one.
+/// `Create` is rejected if the group exists or there are too many groups. The other changes are rejected if
+/// the group doesn't exist. The error is [`Refusal::Unexpected`], whose `last` is the existing group's
+/// version, if any.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]
 pub enum Change {
     /// Creates a group.
     Create {
-        /// What the client has asked for.
+        /// The group's ID, filter and settings.
         definition: Definition,
-        /// The position or revision at which it begins. The end of a computed stream is not part of the
-        /// replicated state, so the server looks it up.
+        /// The position or revision at which the group starts. The server resolves it before proposing the
+        /// change, because the state machine can't find the end of a computed stream such as `$ce-order`.
         start: u64,
     },
     /// Replaces the settings of a group.
@@ -39,7 +40,8 @@ pub enum Change {
         id: GroupId,
         /// Its new settings.
         settings: Settings,
-        /// The position or revision at which it begins, if they have another start.
+        /// The position or revision that `settings.start` resolves to. It only applies if that setting has
+        /// changed and the group has no checkpoint yet.
         start: u64,
     },
     /// Deletes a group and its parked events.
@@ -47,11 +49,11 @@ pub enum Change {
         /// The group.
         id: GroupId,
     },
-    /// Has parked events delivered again.
+    /// Redelivers parked events.
     Replay {
         /// The group.
         id: GroupId,
-        /// The first revision of its parked events that stays parked.
+        /// The end of the replay (exclusive), as a revision of the group's parked stream.
         until: u64,
     },
 }
@@ -64,14 +66,16 @@ pub(crate) enum Command {
     Progress(Progress),
 }
 
-/// What a dispatcher has done. Applying it again, late or out of order does no harm.
+/// A log entry that stores a group's checkpoint and newly parked events. It is safe to apply twice, late or
+/// out of order.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Progress {
     pub(super) id: GroupId,
     /// The version of the group that the dispatcher serves.
     pub(super) version: u64,
-    /// Tells the dispatcher that this entry was applied.
+    /// An ID for this entry. The store copies it to `Group::last_write`, which shows the dispatcher that the
+    /// entry was applied.
     pub(super) write: u64,
     /// All events of the source before this position or revision are finished.
     pub(super) next: u64,
@@ -84,9 +88,10 @@ pub(crate) struct Progress {
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Parked {
-    /// The same for each attempt to store it, and for no other parked event of this version of the group.
+    /// A deduplication key. It is stable across retries, and unique among the parked events of this version
+    /// of the group.
     pub(super) number: u64,
-    /// The data of its link.
+    /// The target of the link to store, as `REVISION@STREAM`.
     pub(super) address: String,
     pub(super) note: ParkingNote,
 }
@@ -116,7 +121,7 @@ impl Change {
 }
 
 fn json(value: &impl Serialize) -> Vec<u8> {
-    serde_json::to_vec(value).expect("texts and numbers are JSON")
+    serde_json::to_vec(value).expect("strings and numbers always serialize")
 }
 
 impl Command {
@@ -137,9 +142,9 @@ impl Group {
     /// Encodes a command that discards the parked events before a revision of their stream. The store rejects
     /// it if the group has been updated or deleted since.
     pub fn truncate_parked(&self, before: u64) -> Bytes {
-        // For the store, discarded events are the same as events that were replayed and finished. The other
-        // fields leave the checkpoint as it is. At worst, a dispatcher misses the confirmation of a write and
-        // repeats it.
+        // Discard the events by marking them as replayed and finished. `next: 0` leaves the checkpoint
+        // unchanged. If `write` is stale by the time it is applied, the dispatcher just resends its last
+        // entry, which is safe.
         let progress = Progress {
             id: self.definition.id.clone(),
             version: self.version,
@@ -172,17 +177,16 @@ impl Store {
                 if existing.is_some() || self.view.groups.len() >= MAX_GROUPS {
                     return Err(unexpected(&definition.id, existing.map(|group| &**group)));
                 }
-                let (is_computed, version) =
-                    (is_computed(&self.view, &definition.id.source()), self.new_version());
-                let (has_checkpoint, replay_until, last_write) = Default::default();
+                let is_computed = is_computed(&self.view, &definition.id.source());
+                let version = self.new_version();
                 self.put_group(Group {
                     definition,
                     is_computed,
                     version,
                     next,
-                    has_checkpoint,
-                    replay_until,
-                    last_write,
+                    has_checkpoint: false,
+                    replay_until: 0,
+                    last_write: 0,
                 });
             }
             Command::Change(Change::Update { id, settings, start: next }) => {
@@ -213,12 +217,14 @@ impl Store {
     fn record_progress(&mut self, entry: &Entry, progress: Progress) -> Result<(), Refusal> {
         let Progress { id, version, write, next, replayed, parked } = progress;
         let mut group = self.existing_group(&id)?;
-        // After an update, the group may begin elsewhere.
+        // Reject progress from an older version of the group, because an update may have changed where the
+        // group starts.
         if group.version != version {
             return Err(unexpected(&id, Some(&group)));
         }
 
-        // A dispatcher that does not know whether its entry was applied sends the parked events again.
+        // Give each link a deterministic ID and skip links that are already stored, because a dispatcher
+        // resends an entry until it sees it applied.
         let stream = id.parked_stream();
         let to_link = |Parked { number, address, note }| {
             let id = u128::from(version) << 64 | u128::from(number);
@@ -233,7 +239,8 @@ impl Store {
         self.drop_parked(entry, &id, replayed);
 
         if next > group.next {
-            (group.next, group.has_checkpoint) = (next, true);
+            group.next = next;
+            group.has_checkpoint = true;
         }
         self.put_group(Group { last_write: write, ..group });
         Ok(())
@@ -249,7 +256,8 @@ impl Store {
         }
     }
 
-    /// Indexes of the log would not do, since a restored cluster uses them again.
+    /// Allocates a group version from a store-wide counter. Log indexes can't serve as versions, because a
+    /// restored cluster reuses them.
     fn new_version(&mut self) -> u64 {
         self.view.last_group_version += 1;
         self.view.last_group_version

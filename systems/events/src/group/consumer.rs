@@ -25,8 +25,8 @@ const MAX_TIMES: usize = 1000;
 struct Delivery {
     key: Key,
     sent_at: Mono,
-    /// The start of the timeout. It is exact for the oldest delivery, which passes it on to the next when it
-    /// ends.
+    /// The time from which the timeout runs. Only the oldest delivery's value is up to date, because
+    /// `release` carries it forward to the next delivery.
     timer_start: Mono,
 }
 
@@ -34,7 +34,8 @@ struct Delivery {
 #[derive(Debug, Default)]
 pub(super) struct Consumer {
     capacity: usize,
-    /// The assigned events, each with the number of its delivery once it was sent.
+    /// The events assigned to this consumer. The value is the event's key in `sent`, or `None` if it wasn't
+    /// sent yet.
     held: BTreeMap<Key, Option<u64>>,
     /// The events that were not sent yet, each with the time of its assignment, oldest first.
     unsent: VecDeque<(Key, Mono)>,
@@ -100,8 +101,8 @@ impl Consumer {
         }
     }
 
-    /// Records that a sent event timed out. Returns true if it was waiting in the buffer behind another such
-    /// event.
+    /// Records that a sent event timed out. Returns true if the consumer is already stuck on a different
+    /// event, so that this event was probably still in the client's buffer.
     pub(super) fn mark_timed_out(&mut self, key: Key) -> bool {
         *self.stuck_on.get_or_insert(key) != key
     }

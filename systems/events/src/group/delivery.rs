@@ -1,4 +1,4 @@
-//! Decides how a consumer receives a link whose target it can't have.
+//! Decides how a consumer receives a link whose target is missing or forbidden.
 //!
 //! Some clients silently drop a link that has no target. They never acknowledge it, so enough of these links
 //! fill the consumer's buffer and stall the group. A group that resolves links therefore never delivers one
@@ -26,17 +26,18 @@ use crate::view::View;
 pub(super) fn skips_for_everyone(view: &View, item: &Item) -> bool {
     match item.target {
         Target::Gone => true,
-        // A client chose this target, so skipping the link could tell it about a stream that it may not read.
+        // A client wrote this link, and its target was removed. With authentication on, decide per consumer,
+        // because skipping the link would reveal the state of a stream that the consumer may not read.
         Target::Removed => !view.access().is_enabled(),
         Target::Unresolved | Target::NotStored | Target::Found(_) => false,
     }
 }
 
-/// True if the group skips the computed link to `cause` when the consumer may not read it, instead of
-/// stopping.
+/// Decides what to do when a consumer may not read `cause`, the target of a computed link. True means skip
+/// the link, and false means disconnect the consumer.
 ///
-/// A group only stops for an event that can still be read from its stream. Stopping for a tombstoned stream
-/// would be permanent, because its ACL can't be changed.
+/// Deletions and hidden events are skipped. Otherwise, a tombstoned stream would block the group forever,
+/// because its ACL can't be changed.
 pub(super) fn skips_if_forbidden(view: &View, cause: &Event, now: Wall) -> bool {
     deleted_stream(&cause.stream, &cause.sent).is_some() || !links::is_visible(view, cause, now)
 }
@@ -53,7 +54,8 @@ pub(super) fn for_consumer(view: &View, caller: &Caller, mut item: Item) -> Opti
         }
         Target::Gone => return None,
         Target::Removed if may_follow(view, caller, &item.event) => return None,
-        // These cases look the same, so that a link doesn't reveal which revisions a forbidden stream has.
+        // Deliver the link itself in place of its target. All three cases must look alike, so that a link
+        // doesn't reveal which revisions a forbidden stream has.
         Target::Found(_) | Target::Removed | Target::NotStored => {
             item.target = Target::Found(Box::new(item.event.clone()));
         }

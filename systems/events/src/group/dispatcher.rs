@@ -1,5 +1,5 @@
-//! The volatile part of a group: it reads events into the [window](super::window), and says when to write a
-//! checkpoint.
+//! The in-memory part of a consumer group. It reads events into the [window](super::window) of unfinished
+//! events, and decides when to write a checkpoint.
 
 use std::time::Duration;
 
@@ -29,7 +29,8 @@ const RESEND_AFTER: Duration = Duration::from_secs(1);
 /// The maximum number of events that one log entry parks. Names and reasons have bounded lengths, so this
 /// also bounds the entry's size.
 const MAX_PARKED: usize = 100;
-/// With [`AddedBug::CheckpointBeforeParking`], links are collected for this long before they are written.
+/// With the planted bug [`AddedBug::CheckpointBeforeParking`], the delay before parked events are written to
+/// the log.
 const PARKING_DELAY: Duration = Duration::from_secs(2);
 
 /// Hands out the events of one version of a group. It does no I/O except reading events, and has no clock.
@@ -40,18 +41,20 @@ const PARKING_DELAY: Duration = Duration::from_secs(2);
 pub struct Dispatcher {
     /// The group as it was when the dispatcher began.
     group: Group,
-    /// Reads the source, without leaving out an event.
+    /// The cursor that reads the group's source in order.
     cursor: Cursor,
     resolver: Resolver,
     /// The revision of the next parked event to replay.
     next_replayed: u64,
     window: Window,
-    /// The number of the last write.
+    /// The ID of the latest `Progress` entry. The entry has been applied once the stored group has the same
+    /// ID.
     last_write: u64,
     unconfirmed: Option<Write>,
-    /// How many events were finished at the last checkpoint that was applied.
+    /// The value of `window.finished` when the last checkpoint was written, excluding events that were still
+    /// being parked.
     saved_finished: u64,
-    /// The time at which the stored checkpoint fell behind.
+    /// The time since which there has been progress to checkpoint, or `None` if no checkpoint is needed.
     behind_since: Option<Mono>,
     /// True if an assigned link was skipped since the last step.
     has_skipped: bool,
@@ -59,8 +62,8 @@ pub struct Dispatcher {
     bugs: Bugs,
 }
 
-/// A log entry that is not known to be applied. It is sent again unchanged, so that any of its copies
-/// confirms it.
+/// A proposed `Progress` entry that the dispatcher hasn't yet seen applied. Retries resend the same bytes, so
+/// it doesn't matter which attempt is applied.
 #[derive(Debug)]
 struct Write {
     command: Bytes,
@@ -72,11 +75,12 @@ struct Write {
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct Step {
-    /// A command for the log. The dispatcher sees in the store whether it was applied.
+    /// A command to propose. The response can be ignored, because the dispatcher checks the store and retries
+    /// if needed.
     pub command: Option<Bytes>,
     /// When the next step is due, if nothing else happens.
     pub due: Option<Mono>,
-    /// The number of events that the command parks. It is 0 if the command was returned before.
+    /// The number of events that the command parks, or 0 if the command is a retry.
     pub parked: usize,
 }
 
@@ -91,7 +95,8 @@ pub struct Delivery {
 }
 
 impl Dispatcher {
-    /// Begins at the checkpoint of a group. `seed` must be random, so that the writes of dispatchers differ.
+    /// Creates a dispatcher that resumes at the group's checkpoint. `seed` must be random, so that different
+    /// dispatchers give their log entries different IDs.
     ///
     /// # Errors
     /// This build cannot compile the group's filter.
@@ -117,7 +122,8 @@ impl Dispatcher {
         })
     }
 
-    /// Whether its version of the group still exists. If not, its consumers must be disconnected.
+    /// True unless the group was updated or deleted after this dispatcher was created. If false, disconnect
+    /// the consumers.
     pub fn is_current(&self, view: &View) -> bool {
         self.current(view).is_some()
     }
@@ -126,7 +132,8 @@ impl Dispatcher {
         view.group(&self.group.definition.id).filter(|group| group.version == self.group.version)
     }
 
-    /// The source and the filter of the new events that need a step.
+    /// Returns the source and filter to watch. Call [`step`](Dispatcher::step) when a matching event is
+    /// appended.
     pub fn follows(&self) -> (Source, Option<Filter>) {
         self.cursor.wakes_for()
     }
@@ -142,7 +149,8 @@ impl Dispatcher {
         self.window.connect(capacity)
     }
 
-    /// Removes a consumer. Its events go to the others, and keep all their retries.
+    /// Removes a consumer. Its unfinished events go to other consumers, which doesn't count toward their
+    /// retry limit.
     pub fn disconnect(&mut self, consumer: ConsumerId, now: Mono) {
         self.window.disconnect(consumer, now);
     }
@@ -157,7 +165,7 @@ impl Dispatcher {
         self.window.assign(now);
     }
 
-    /// The counts of the group and its consumers.
+    /// Returns the statistics of the group and its consumers.
     pub fn statistics(&self) -> Statistics {
         self.window.statistics(self.cursor.next(), self.next_replayed)
     }
@@ -187,12 +195,12 @@ impl Dispatcher {
             self.window.parking.retain(|key, _| parked.binary_search(key).is_err());
         }
 
-        // Retries go out before more is read.
+        // Reassign timed-out events before reading new ones, so that retries get the free slots first.
         self.window.expire(now.mono);
         self.window.assign(now.mono);
         let has_more = match self.read(view, archive, group, now.wall) {
             Ok(has_more) => has_more,
-            // The events before the damage are delivered first.
+            // Delay a read error until the events that were already read are finished.
             Err(_) if !self.window.is_idle() => false,
             Err(why) => return Err(why),
         };
@@ -216,8 +224,7 @@ impl Dispatcher {
 
     /// Reads a page of the events that are assigned to a consumer, and were not sent to it yet.
     ///
-    /// # Errors
-    /// The first of them cannot be read.
+    /// # Errors The first event cannot be read.
     pub fn take(
         &mut self,
         consumer: ConsumerId,
@@ -250,8 +257,8 @@ impl Dispatcher {
         }
         self.window.resume(consumer, now.mono);
 
-        // Events are read together as long as their positions ascend. Retried and replayed events are out of
-        // order.
+        // A batch read needs sorted positions, so take only the longest ascending prefix. Retried and
+        // replayed events can be out of order.
         let mut unsent: Vec<_> = self.window.unsent(consumer).take(256).collect();
         let ascending = unsent.chunk_by(|(one, _), (next, _)| one.position < next.position).next();
         unsent.truncate(ascending.map_or(0, <[_]>::len));
@@ -267,8 +274,7 @@ impl Dispatcher {
                     self.skip(consumer);
                     continue;
                 }
-                // As with a damaged event, deliver the events before it first. The next call reports the
-                // error.
+                // Deliver the events before the forbidden one first. The next call reports the error.
                 if !deliveries.is_empty() {
                     break;
                 }
@@ -294,8 +300,8 @@ impl Dispatcher {
         Ok(Ok(deliveries))
     }
 
-    /// Returns the stream on which a caller lacks the permission to receive an event of the source, if there
-    /// is one.
+    /// Returns the name of the stream whose ACL prevents `caller` from receiving `event`, or `None` if the
+    /// caller may receive it.
     fn forbidden_stream_of(&self, view: &View, caller: &Caller, event: &Event) -> Option<Bytes> {
         if !self.cursor.is_computed() {
             return (!view.may_see(caller, event)).then(|| event.stream.clone());
@@ -312,7 +318,7 @@ impl Dispatcher {
         self.has_skipped = true;
     }
 
-    /// Reads a page, if the window wants one. Returns whether there may be more.
+    /// Reads a page of events into the window, if it has room. Returns true if there may be more to read.
     fn read(
         &mut self,
         view: &View,
@@ -356,13 +362,14 @@ impl Dispatcher {
                 let end = if page.is_last && page.events.is_empty() { until } else { cursor.next() };
                 Some((page.events, end))
             }
-            // A client has deleted the stream, to discard the parked events.
+            // A client has deleted the parked stream, so there is nothing to replay.
             Err(_) => None,
         };
         let (links, end) = links.unwrap_or((Vec::new(), until));
         let is_of_stream = *self.cursor.source() != Source::All && !self.cursor.is_computed();
         for link in links.iter().filter(|link| link.revision < until) {
-            // Clients can append to this stream, too.
+            // Skip a link that has no valid `ParkingNote` (clients can also append to the parked stream), or
+            // whose event is gone.
             let note = serde_json::from_slice::<ParkingNote>(&link.sent.metadata);
             if let Ok(ParkingNote { subscription_event_number: place, position, .. }) = note
                 && let Some(event) = view.stored_event(archive, position)?
@@ -414,7 +421,8 @@ impl Dispatcher {
         (next, replayed)
     }
 
-    /// When a parked event is to be written.
+    /// Returns the time at which to write a parked event to the log. There is no delay unless the planted bug
+    /// is enabled.
     fn parking_due(&self, parking: &Parking) -> Mono {
         let is_delayed = self.bugs.has_added(AddedBug::CheckpointBeforeParking);
         if is_delayed { parking.since.after(PARKING_DELAY) } else { parking.since }
@@ -429,8 +437,9 @@ impl Dispatcher {
         let parked = visible_revisions(view, &group.definition.id.parked_stream());
         let finished = self.window.finished - self.saved_finished;
         let settings = &group.definition.settings;
-        // The checkpoint also moves past skipped events. On `$all`, a few of them are not worth a log entry:
-        // each unrelated append would cause one for every filtered group.
+        // If a group on `$all` has only skipped events, wait for `min_checkpoint_count` of them before
+        // writing a checkpoint. Otherwise, each unrelated append would cause a log entry for every filtered
+        // group.
         let has_only_skipped = finished == 0 && *self.cursor.source() == Source::All;
         let min_distance = if has_only_skipped { settings.min_checkpoint_count.max(1) } else { 1 };
         let has_moved = next.saturating_sub(group.next) >= min_distance.into();
@@ -443,7 +452,8 @@ impl Dispatcher {
         self.window.parking.values().map(|parking| self.parking_due(parking)).chain(checkpoint).min()
     }
 
-    /// Makes a log entry with the checkpoint, and with the first events that are to be parked.
+    /// Builds a log entry with the checkpoint and up to `MAX_PARKED` events to park. If the previous entry is
+    /// still unconfirmed, returns that entry again.
     fn write(&mut self, view: &View, archive: &Archive<impl Files>, now: Now) -> Result<Bytes, Damaged> {
         if let Some(write) = &mut self.unconfirmed {
             write.sent = now.mono;
@@ -455,7 +465,8 @@ impl Dispatcher {
         for (key, Parking { event, reason, .. }) in due.take(MAX_PARKED) {
             let Unfinished { place, position, .. } = *event;
             let stored = view.stored_event(archive, position)?.expect("the event was read from this store");
-            // The link leads to the event itself, since readers resolve only one link.
+            // If the event is itself a link, point to its target instead, because readers don't follow chains
+            // of links.
             let address = match links::parse(&stored) {
                 Some((revision, stream)) => format!("{revision}@{stream}"),
                 None => links::address(&stored),
@@ -469,7 +480,8 @@ impl Dispatcher {
             keys.push(*key);
         }
 
-        // An event that is being parked holds the checkpoint back, so it counts for the next one.
+        // This checkpoint doesn't cover events that are still being parked, so count them toward the next
+        // checkpoint.
         self.saved_finished = self.window.finished - self.window.parking.len() as u64;
         self.behind_since = None;
         self.last_write = self.last_write.wrapping_add(1);
@@ -496,8 +508,9 @@ fn pin(item: &Item, strategy: Strategy) -> u64 {
     {
         return hash(correlation.to_string().as_bytes());
     }
-    // A link that was not resolved belongs to the stream of its target.
+    // For an unresolved link, use the stream that the link points to.
     let stream = links::parse(event).map_or(&event.stream[..], |(_, stream)| stream.as_bytes());
-    // A soft delete is a metadata event, and must reach the consumer that has the stream's other events.
+    // Hash `$$name` as `name`, so that a soft delete, which is a metadata event, goes to the same consumer as
+    // the stream's other events.
     hash(described(stream).unwrap_or(stream))
 }

@@ -15,7 +15,8 @@ use crate::filter::Filter;
 use crate::links::{Resolver, Selection};
 use crate::view::View;
 
-/// The losses of all groups of a store. Pass every event of the store to [`add`](Losses::add), in order.
+/// Counts, for each consumer group, the unfinished events that a scavenge erases. Pass every event of the
+/// store to [`add`](Losses::add), in order.
 #[derive(Debug, Default)]
 pub struct Losses {
     streams: FxHashMap<Bytes, Vec<Tally>>,
@@ -58,7 +59,8 @@ impl Losses {
             } else if let Source::Stream(name) = source {
                 losses.streams.entry(name).or_default().push(tally);
             } else {
-                // If this build can't compile the filter, warn about too many events rather than too few.
+                // If the filter doesn't compile, treat it as matching everything. Overestimating the loss is
+                // safer than underestimating it.
                 let filter = group.definition.filter.as_ref().map(FilterText::compile).and_then(Result::ok);
                 losses.all.push((filter, tally));
             }
@@ -68,7 +70,8 @@ impl Losses {
 
     /// Counts the next event. `is_erased` is true if this scavenge erases it.
     pub fn add(&mut self, view: &View, event: &Event, is_erased: bool) {
-        // A link's revision is the number of links before it, so the events that are kept count here too.
+        // Advance `next_revision` for every linked event, erased or not, because a link's revision is the
+        // number of links before it.
         for links in self.link_streams.values_mut().filter(|links| links.selection.has_link_to(view, event)) {
             if is_erased {
                 for tally in &mut links.groups {

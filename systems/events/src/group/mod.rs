@@ -1,15 +1,16 @@
 //! Consumer groups, which `KurrentDB` calls persistent subscriptions: several consumers share the events of
 //! one source.
 //!
-//! A group has a replicated part and a volatile part. The replicated [`Group`] has the settings and a
+//! A group has a replicated part and an in-memory part. The replicated [`Group`] holds the settings and a
 //! *checkpoint*: all events before it are finished, which means acknowledged, skipped or parked. The leader
-//! runs a [`Dispatcher`], which hands out the events after the checkpoint, and moves the checkpoint by a log
-//! entry from time to time. A new leader begins at the checkpoint, so an event may be delivered again, but
-//! none is left out.
+//! runs a [`Dispatcher`], which delivers the events after the checkpoint, and periodically advances the
+//! checkpoint with a log entry. A new leader resumes at the checkpoint, so delivery is at least once.
 //!
-//! A checkpoint is correct whichever node writes it, so the entries of a deposed leader do no harm.
-//! Checkpoints replace each other and are no events. Parked events are links in a stream of the group, so
-//! they take no memory. An event counts as finished only once its link is committed.
+//! A checkpoint is correct whichever node writes it, so entries from a deposed leader are safe to apply.
+//! Checkpoints are stored in the group's state, not as events.
+//!
+//! *Parking* moves an event to the group's dead-letter stream, as a link. A parked event counts as finished
+//! only once that link is committed.
 
 mod backlog;
 mod change;
@@ -37,10 +38,10 @@ use crate::expected::State;
 use crate::metadata::described;
 use crate::view::View;
 
-/// How many groups a store can have.
+/// The maximum number of groups in a store.
 pub const MAX_GROUPS: usize = 10_000;
 
-/// The names of the streams of groups begin with this.
+/// The name prefix of the system streams that groups own, such as their parked streams.
 pub const STREAM_PREFIX: &str = "$persistentsubscription-";
 
 /// The replicated state of a group.
@@ -48,10 +49,10 @@ pub const STREAM_PREFIX: &str = "$persistentsubscription-";
 #[serde(deny_unknown_fields)]
 pub struct Group {
     definition: Definition,
-    /// Whether its source was a stream of computed links at its creation. The checkpoint counts those links,
-    /// whatever becomes of the name.
+    /// True if the source was a computed stream, such as `$ce-order`, when the group was created. This never
+    /// changes, so that the checkpoint keeps referring to the same sequence of events.
     is_computed: bool,
-    /// The number of the change that created the group, or last updated it.
+    /// A number from a store-wide counter, assigned when the group is created or updated.
     version: u64,
     /// The position or revision at which a new dispatcher begins.
     next: u64,
@@ -59,24 +60,25 @@ pub struct Group {
     has_checkpoint: bool,
     /// The parked events before this revision are to be delivered again.
     replay_until: u64,
-    /// Identifies the last checkpoint that was applied, for the dispatcher that wrote it.
+    /// The ID of the last applied `Progress` entry. The dispatcher reads it to confirm its write.
     last_write: u64,
 }
 
 impl Group {
-    /// What clients have said about the group.
+    /// Returns the group's ID, filter and settings.
     pub fn definition(&self) -> &Definition {
         &self.definition
     }
 
-    /// Grows with each update, and is greater than that of an earlier group of the same name.
+    /// Returns the group's version. It increases with each update, and when the group is deleted and created
+    /// again.
     pub fn version(&self) -> u64 {
         self.version
     }
 
     /// The position or revision up to which all events are finished. None before the first checkpoint.
     pub fn checkpoint(&self) -> Option<u64> {
-        self.next.checked_sub(1).filter(|_| self.has_checkpoint)
+        if self.has_checkpoint { self.next.checked_sub(1) } else { None }
     }
 
     /// The revisions of the parked events that are not being replayed.
@@ -86,27 +88,27 @@ impl Group {
     }
 }
 
-/// The revisions of a stream that are neither hidden nor erased. Age is not considered.
+/// The revisions of a stream that are neither hidden nor erased. `$maxAge` is ignored.
 fn visible_revisions(view: &View, stream: &Bytes) -> std::ops::Range<u64> {
     let State::Present(last) = view.state(stream) else { return 0..0 };
     let first = view.first_visible(stream, last);
     first.min(last + 1)..last + 1
 }
 
-/// Whether an event is in the stream of a group, or in its metadata.
+/// True if the event is in a group's system stream, such as its parked stream, or in that stream's metadata.
 fn is_of_a_group(event: &Event) -> bool {
     described(&event.stream).unwrap_or(&event.stream).starts_with(STREAM_PREFIX.as_bytes())
 }
 
 impl View {
-    /// A group.
+    /// Looks up a group by ID.
     pub fn group(&self, id: &GroupId) -> Option<&Group> {
         let group = self.groups.get(id.to_string().as_bytes())?;
-        // Names may contain the separator, so two ids can have the same text.
+        // Compare the full ID, because names may contain `::`, so two IDs can have the same map key.
         (group.definition.id == *id).then_some(group)
     }
 
-    /// All groups.
+    /// Iterates over all groups.
     pub fn groups(&self) -> impl Iterator<Item = &Group> {
         self.groups.iter().map(|(_, group)| &**group)
     }

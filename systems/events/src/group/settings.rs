@@ -1,4 +1,5 @@
-//! What clients say about a group. These types are stored in the log and in snapshots, as JSON.
+//! The ID, filter and settings that define a consumer group. These types are stored as JSON in the log and in
+//! snapshots.
 
 use std::fmt;
 
@@ -15,7 +16,7 @@ const ALL: &str = "$all";
 /// The largest filter of a group, in bytes. Every node keeps it in memory.
 const MAX_FILTER: usize = 8 << 10;
 
-/// Names a group. Groups of different sources may have the same name.
+/// Identifies a group by its source and name. Groups on different sources may have the same name.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]
@@ -27,12 +28,12 @@ pub struct GroupId {
 }
 
 impl GroupId {
-    /// The group of this name on a stream, or on `$all`.
+    /// Creates the ID of the group `name` on `source`, which is a stream name or `$all`.
     pub fn new(source: impl Into<String>, name: impl Into<String>) -> GroupId {
         GroupId { source: source.into(), name: name.into() }
     }
 
-    /// What the group reads.
+    /// Returns the source that the group reads.
     pub fn source(&self) -> Source {
         if self.source == ALL { Source::All } else { Source::Stream(self.source.clone().into()) }
     }
@@ -59,7 +60,7 @@ pub enum Start {
     End,
 }
 
-/// Which consumer gets an event.
+/// The strategy for choosing which consumer receives an event.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum Strategy {
@@ -86,23 +87,25 @@ pub struct Settings {
     pub strategy: Strategy,
     /// How long a consumer may take for an event, in milliseconds; 0 for no limit.
     pub timeout_ms: u32,
-    /// How often an event is delivered again before it is parked.
+    /// The maximum number of times that an event is retried before it is parked.
     pub max_retries: u32,
-    /// How long a finished event may wait for a checkpoint, in milliseconds.
+    /// The maximum delay between finishing an event and writing a checkpoint, in milliseconds.
     pub checkpoint_after_ms: u32,
-    /// How many finished events may wait for a checkpoint.
+    /// The number of finished events that triggers a checkpoint without waiting for `checkpoint_after_ms`.
     pub max_checkpoint_count: u32,
     /// How many consumers may be connected; 0 for no limit.
     pub max_consumers: u32,
-    /// Whether the statistics have the times that consumers take.
+    /// True to include consumers' response times in the statistics.
     pub measures_times: bool,
-    /// How many events of `$all` a group must skip before that alone causes a checkpoint.
+    /// For a group on `$all` that has only skipped events, the number of skipped events that triggers a
+    /// checkpoint.
     pub min_checkpoint_count: u32,
-    /// A group with more waiting events than this is reported as behind. It buffers no events.
+    /// The number of waiting events above which the group is reported as behind. The name comes from
+    /// `KurrentDB`, and doesn't refer to a buffer here.
     pub live_buffer_size: u32,
-    /// Only reported back to clients.
+    /// A `KurrentDB` setting that is stored and reported to clients, but doesn't affect delivery.
     pub history_buffer_size: u32,
-    /// Only reported back to clients.
+    /// A `KurrentDB` setting that is stored and reported to clients, but doesn't affect delivery.
     pub read_batch_size: u32,
 }
 
@@ -173,7 +176,7 @@ impl fmt::Display for FilterText {
     }
 }
 
-/// What clients have said about a group.
+/// The client-supplied definition of a group: its ID, filter and settings.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]
@@ -193,7 +196,7 @@ pub enum InvalidGroup {
     /// A name is missing.
     #[error("a group needs a name and a stream")]
     Unnamed,
-    /// The names do not fit into the name of a stream.
+    /// The group name and stream name are too long to form the name of the group's parked stream.
     #[error("the names of a group and its stream are limited to {0} bytes in total")]
     LongNames(usize),
     /// The filter is too large.
@@ -220,7 +223,8 @@ impl Definition {
         if source.is_empty() || name.is_empty() {
             return Err(InvalidGroup::Unnamed);
         }
-        // The stream of parked events has a metadata stream, whose name is longer still.
+        // The longest derived name, `$$$persistentsubscription-SOURCE::NAME-parked`, must still be a valid
+        // stream name.
         let longest = LONGEST_NAME - GroupId::new("", "").parked_stream().len() - "$$".len();
         if source.len() + name.len() > longest {
             return Err(InvalidGroup::LongNames(longest));

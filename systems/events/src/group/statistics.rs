@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::window::ConsumerId;
 
-/// Counts of a group since its dispatcher began.
+/// The statistics of a group. Totals start at 0 when the dispatcher is created.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 #[non_exhaustive]
 pub struct Statistics {
@@ -39,16 +39,16 @@ pub(super) struct Frontier {
     pub(super) open_replayed: u64,
 }
 
-/// Counts of one consumer.
+/// The statistics of one consumer.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 #[non_exhaustive]
 pub struct ConsumerStatistics {
-    /// How many events it was sent.
+    /// The number of events sent to the consumer.
     pub delivered: u64,
-    /// How many events it has now.
+    /// The number of unfinished events that are assigned to the consumer.
     pub in_flight: usize,
-    /// How many more it can take.
+    /// The number of additional events that the consumer can take.
     pub available_slots: usize,
-    /// How long its latest answers took, if the group measures that.
+    /// The consumer's most recent response times. Empty unless the group has `measures_times` set.
     pub times: Vec<Duration>,
 }

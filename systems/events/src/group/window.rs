@@ -20,18 +20,18 @@ use crate::event::EventId;
 
 /// The maximum number of events that all consumers of a group can hold.
 const MAX_ASSIGNED: usize = 20_000;
-/// No more events are read while so many wait for a consumer, or for being parked.
+/// Reading pauses while this many events are waiting to be assigned or parked.
 const MAX_BACKLOG: usize = 1000;
-/// How many recipients of an event are remembered.
+/// The number of recent recipients to remember for each event. Only those consumers can ack or nack it.
 const MAX_RECIPIENTS: usize = 4;
 /// How much of the reason for parking an event is kept, in characters.
 const MAX_REASON: usize = 500;
 
-/// Names a consumer of one dispatcher.
+/// Identifies a consumer within one dispatcher.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct ConsumerId(u64);
 
-/// What a consumer says about an event.
+/// A consumer's response to an event: an ack, or the action in a nack.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub enum Action {
@@ -43,7 +43,8 @@ pub enum Action {
     Park(String),
 }
 
-/// Where an event was read. Replayed events come first.
+/// Identifies an event in the window by where it was read. Replayed events sort first, so they are delivered
+/// first.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(super) enum Key {
     /// At this revision of the stream of parked events.
@@ -52,15 +53,16 @@ pub(super) enum Key {
     Source(u64),
 }
 
-/// What the window needs to know of an event.
+/// The ID and location of an unfinished event. The window doesn't keep the event's data.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Unfinished {
-    /// The id by which consumers name it.
+    /// The event ID that consumers use in acks and nacks.
     pub(super) id: EventId,
     /// Its position or revision in the group's source.
     pub(super) place: u64,
     pub(super) position: u64,
-    /// With a pinning strategy, events with the same number go to the same consumer.
+    /// A hash of the event's stream or correlation ID. With a pinning strategy, events with the same hash go
+    /// to the same consumer.
     pub(super) pin: u64,
 }
 
@@ -73,15 +75,16 @@ struct Entry {
     /// The number of those deliveries that ended with a nack or a timeout. Only these count toward the retry
     /// limit.
     failures: u32,
-    /// For each connected consumer, the failures that were timeouts while it was stuck on another event.
+    /// For each consumer, how many of `failures` were timeouts while that consumer was stuck on a different
+    /// event. They are subtracted from `failures` if the consumer disconnects.
     buffered_timeouts: BTreeMap<ConsumerId, u32>,
-    /// The consumer to which it is assigned.
+    /// The consumer that the event is assigned to, if any.
     holder: Option<ConsumerId>,
-    /// The last consumers to which it was sent. Only they can answer it.
+    /// The consumers that most recently received the event. Only they can ack or nack it.
     recipients: VecDeque<ConsumerId>,
 }
 
-/// An event whose link is not known to be stored yet.
+/// An event that is being parked. Its link in the parked stream is not yet confirmed as committed.
 #[derive(Debug)]
 pub(super) struct Parking {
     pub(super) event: Unfinished,
@@ -89,28 +92,29 @@ pub(super) struct Parking {
     pub(super) since: Mono,
 }
 
-/// The unfinished events that were read, and the consumers.
+/// Tracks the events that a group has read but not finished, and assigns them to consumers.
 #[derive(Debug)]
 pub(super) struct Window {
     settings: Settings,
     /// The events that wait or are assigned.
     entries: BTreeMap<Key, Entry>,
     waiting: BTreeSet<Key>,
-    /// The entries that were sent at least once. Events of different streams may have the same id.
+    /// An index by event ID of the entries that were sent at least once. It includes the key, because events
+    /// in different streams may share an ID.
     sent: BTreeSet<(EventId, Key)>,
     pub(super) parking: BTreeMap<Key, Parking>,
     consumers: BTreeMap<ConsumerId, Consumer>,
-    /// For each pin with assigned events: the consumer that has them, and their number.
+    /// For each `Unfinished::pin` hash, the consumer that holds events with that hash, and how many it holds.
     pins: BTreeMap<u64, (ConsumerId, usize)>,
     last_connected: u64,
-    /// The consumer that got the last event.
+    /// The consumer that was last assigned an event. Round-robin continues after it.
     turn: ConsumerId,
     delivered: u64,
     parked_by_nack: u64,
     parked_after_retries: u64,
     /// How many events consumers have finished or parked.
     pub(super) finished: u64,
-    /// The greatest key among them.
+    /// The highest key of any finished or parked event.
     pub(super) last_finished: Option<Key>,
     /// The position or revision of the last event that was added from the source.
     last_read: Option<u64>,
@@ -139,8 +143,8 @@ impl Window {
         }
     }
 
-    /// Adds a consumer that can have so many events at once. None if the group has all consumers that it
-    /// admits.
+    /// Adds a consumer that can hold up to `capacity` events. Returns `None` if the group has reached
+    /// `max_consumers`.
     pub(super) fn connect(&mut self, capacity: usize) -> Option<ConsumerId> {
         let most = self.settings.max_consumers as usize;
         if most > 0 && self.consumers.len() >= most {
@@ -152,11 +156,11 @@ impl Window {
         Some(id)
     }
 
-    /// Removes a consumer, whose events then wait again.
+    /// Removes a consumer, and requeues its events.
     ///
-    /// This is not a failure of those events: most of them were only in the client's buffer, and the
-    /// application never saw them. For the same reason, events that timed out in that buffer get their
-    /// retries back.
+    /// This doesn't count toward their retry limit, because most of them were only in the client's buffer and
+    /// never reached the application. For the same reason, earlier timeouts in that buffer no longer count
+    /// either.
     pub(super) fn disconnect(&mut self, id: ConsumerId, now: Mono) {
         let Some(consumer) = self.consumers.remove(&id) else { return };
         for entry in self.entries.values_mut() {
@@ -205,13 +209,13 @@ impl Window {
         self.entries.is_empty()
     }
 
-    /// The least key from this one on whose event waits or is assigned.
+    /// Returns the smallest key at or after `from` whose event is waiting or assigned.
     pub(super) fn first_open(&self, from: Key) -> Option<Key> {
         self.entries.range(from..).next().map(|(key, _)| *key)
     }
 
-    /// Takes a consumer's answer about an event. A late answer still finishes or parks it, since the work is
-    /// done.
+    /// Handles a consumer's ack or nack. Even if the event has timed out and been reassigned, a late response
+    /// can still finish or park it.
     pub(super) fn answer(&mut self, consumer: ConsumerId, id: EventId, action: &Action, now: Mono) {
         let with_id = self.sent.range((id, Key::Replayed(0))..=(id, Key::Source(u64::MAX)));
         let mut keys =
@@ -228,7 +232,7 @@ impl Window {
                 self.park(key, reason, now);
             }
             Action::Retry if own.is_some() => self.fail(key, now),
-            // The event was already taken from this consumer.
+            // Ignore a late retry request, because the event has already been requeued.
             Action::Retry => {}
         }
     }
@@ -263,7 +267,8 @@ impl Window {
                         *entry.buffered_timeouts.entry(id).or_default() += 1;
                     }
                 } else {
-                    // The consumer has stopped reading. The event is not to blame, so this is not a retry.
+                    // The event was never sent, because the consumer has stopped reading. Requeue it without
+                    // counting a retry.
                     consumer.is_stalled = true;
                     self.release(key);
                 }
@@ -271,7 +276,7 @@ impl Window {
         }
     }
 
-    /// Notes that a consumer is ready for more events.
+    /// Clears a consumer's stalled flag. If it was set, assigns waiting events again.
     pub(super) fn resume(&mut self, id: ConsumerId, now: Mono) {
         if self.consumers.get_mut(&id).is_some_and(|consumer| std::mem::take(&mut consumer.is_stalled)) {
             self.assign(now);
@@ -296,7 +301,8 @@ impl Window {
         }
     }
 
-    /// The consumer for an event, if it has a free slot.
+    /// Chooses a consumer for an event with the hash `pin`. Returns `None` if no eligible consumer has a free
+    /// slot.
     fn choose(&self, pin: u64) -> Option<ConsumerId> {
         let with_room = |(id, consumer): (&ConsumerId, &Consumer)| consumer.has_room().then_some(*id);
         match self.settings.strategy {
@@ -306,8 +312,8 @@ impl Window {
                 later.chain(&self.consumers).find_map(with_room)
             }
             Strategy::Pinned | Strategy::PinnedByCorrelation => {
-                // A pin moves only when its consumer has none of its events, so two consumers never work on
-                // it at once.
+                // Use the consumer that already holds events with this hash, if any, so that two consumers
+                // never process the same stream or correlation ID concurrently.
                 let consumer = if let Some((id, _)) = self.pins.get(&pin) {
                     self.consumers.get_key_value(id)
                 } else {
@@ -325,7 +331,7 @@ impl Window {
         keys.map(|key| (self.entries[&key].event, self.entries[&key].retries))
     }
 
-    /// Records that the first of those events was sent, which restarts its timeout.
+    /// Records that the consumer's first unsent event was sent, which restarts that event's timeout.
     pub(super) fn mark_sent(&mut self, id: ConsumerId, now: Mono) {
         let Some(consumer) = self.consumers.get_mut(&id) else { return };
         let Some(key) = consumer.mark_sent(now) else { return };
@@ -337,7 +343,7 @@ impl Window {
         entry.recipients.push_front(id);
     }
 
-    /// Finishes the first event that a consumer was going to be sent.
+    /// Marks the consumer's first unsent event as finished, without sending it.
     pub(super) fn skip_unsent(&mut self, id: ConsumerId) {
         let first = self.consumers.get(&id).and_then(|consumer| consumer.unsent().next());
         if let Some(key) = first {
@@ -345,8 +351,8 @@ impl Window {
         }
     }
 
-    /// The statistics of a dispatcher that will read next at these places, in the source and in the parked
-    /// events.
+    /// Returns the group's statistics. `next` and `next_replayed` are the dispatcher's read positions in the
+    /// source and in the parked stream.
     pub(super) fn statistics(&self, next: u64, next_replayed: u64) -> Statistics {
         let open_replayed = self.entries.range(..Key::Source(0)).count() as u64;
         let open = self.entries.len() as u64 - open_replayed;
@@ -362,7 +368,7 @@ impl Window {
         }
     }
 
-    /// Takes an event from its consumer, if it has one. It then waits.
+    /// Unassigns an event from its consumer, if it has one, and requeues it.
     fn release(&mut self, key: Key) {
         let entry = self.entries.get_mut(&key).expect("an open event has an entry");
         let Some(id) = entry.holder.take() else { return };
@@ -378,7 +384,7 @@ impl Window {
         }
     }
 
-    /// Makes an event that was sent wait for another delivery.
+    /// Requeues a sent event, and increments its retry count.
     fn retry(&mut self, key: Key) {
         self.release(key);
         let entry = self.entries.get_mut(&key).expect("an open event has an entry");

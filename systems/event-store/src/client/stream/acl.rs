@@ -70,8 +70,8 @@ enum Permission {
 
 impl Acl {
     pub(crate) async fn run(self) -> Result<String, Failure> {
-        // `event-store read` accepts such a pattern, but an ACL would only protect a stream with that exact
-        // name.
+        // Reject a wildcard such as `order-*`. `event-store read` accepts wildcards, but an ACL would only
+        // protect a stream with that literal name.
         if self.stream.ends_with('*') {
             return Err(Failure::wrong(format!(
                 "`{}` is a pattern, but an ACL applies to one stream; use `$streamPrefixAcls` in `$settings` instead",
@@ -121,7 +121,8 @@ impl Acl {
                 acl.insert(field.to_owned(), roles.into());
             }
         }
-        // Showing an ACL must not reformat it, because that would be a write.
+        // Leave an unchanged ACL as it is. Serializing it again could change its formatting, and merely
+        // showing the ACL would then write the metadata.
         if acl != current {
             metadata.insert(KEY.to_owned(), to_raw_value(&acl).expect("an ACL is JSON"));
         }

@@ -74,8 +74,7 @@ impl Delete {
                 expected_stream_revision: Some(expected),
             }),
         };
-        // Without an expectation, a misspelled name would succeed, and the intended stream would keep its
-        // events.
+        // Require the stream to exist. Otherwise, the command would report success for a misspelled name.
         match client.tombstone(request(StreamExists(Empty {}))).await {
             // A soft-deleted stream can still be tombstoned.
             Err(status) if is_exception(&status, "stream-deleted") => {

@@ -22,8 +22,8 @@ use super::{Client, is_exception, tombstoned, write_failure};
 use crate::client::events::{append_requests, name};
 use crate::client::{Failure, PATIENCE, told};
 
-/// The keys of a stream's metadata. The values aren't parsed, so that an edit can't round an application's
-/// numbers.
+/// A stream's metadata, as a map from keys to raw JSON. The values aren't parsed, so that an edit can't round
+/// an application's numbers.
 pub(super) type Metadata = BTreeMap<String, Box<RawValue>>;
 
 /// The result of reading the end of a stream.
@@ -76,13 +76,14 @@ async fn is_soft_deleted(client: &mut Client, stream: &str) -> Result<bool, Fail
             Ok(matches!(success.current_revision_option, Some(CurrentRevisionOption::CurrentRevision(_))))
         }
         Err(status) if status.code() != Code::PermissionDenied => Err(told(&status).into()),
-        // Another client has just created the stream, or this user may not write it. Either way, a write is
-        // rejected too.
+        // Another client has just created the stream, or this user may not write to it. `false` is safe in
+        // both cases, because the caller's write with `NoStream` will be rejected.
         _ => Ok(false),
     }
 }
 
-/// Explains why a stream's metadata is reported as tombstoned. The tombstone can be in either stream.
+/// Builds the error for a metadata read that found a tombstone. The error says whether `stream` or its
+/// metadata stream is tombstoned.
 async fn explain_tombstone(client: &mut Client, stream: &str) -> Failure {
     match read_last(client, stream).await {
         Ok(Last::Tombstoned) => tombstoned(stream),
@@ -91,7 +92,7 @@ async fn explain_tombstone(client: &mut Client, stream: &str) -> Failure {
     }
 }
 
-/// Returns a stream's metadata, and the expectation that holds until the metadata changes.
+/// Returns a stream's metadata, and the expected revision for a write that replaces this metadata.
 async fn read(client: &mut Client, stream: &str) -> Result<(Metadata, ExpectedStreamRevision), Failure> {
     let metadata_stream = format!("$${stream}");
     let event = match read_last(client, &metadata_stream).await? {

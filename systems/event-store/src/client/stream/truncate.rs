@@ -42,8 +42,8 @@ impl Truncate {
         let last = match metadata::read_last(&mut client, &stream).await? {
             Last::NoStream => return Err(no_stream(&stream)),
             Last::Tombstoned => return Err(tombstoned(&stream)),
-            // Events that only `$maxCount` or `$maxAge` hides would return with a higher limit, so `$tb` is
-            // still needed.
+            // Truncate even if all events are hidden. If `$maxCount` or `$maxAge` hides them, raising that
+            // limit would make them visible again.
             Last::Hidden { revision } => revision,
             Last::Event(event) => event.stream_revision,
         };

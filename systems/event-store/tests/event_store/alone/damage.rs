@@ -49,7 +49,8 @@ fn flipped_bit_never_shortens_or_changes_a_stream() {
                     refused += 1;
                 }
                 Err(why) => assert!(why.to_string().contains(&name), "byte {byte} of {name}: {why}"),
-                // Corruption is harmless in redundant or unused data.
+                // The node may start if the flipped bit is redundant or not read at startup, but it must
+                // recover the same state.
                 Ok((node, _)) => {
                     assert_eq!(node.raft().log().last(), last, "byte {byte} of {name}");
                     assert_eq!(node.machine().view(), state, "byte {byte} of {name}");
@@ -66,5 +67,5 @@ fn flipped_bit_never_shortens_or_changes_a_stream() {
             }
         }
     }
-    assert!(refused > 1_000 && unread > 1_000, "{refused} starts refused, {unread} reads with an error");
+    assert!(refused > 1_000 && unread > 1_000, "{refused} failed starts, {unread} reads with an error");
 }

@@ -42,7 +42,7 @@ fn acknowledged_events_survive_a_power_failure() {
             assert_eq!(numbers, (0..next).collect::<Vec<u8>>(), "after {calls} calls");
             assert!(numbers.len() >= answered, "after {calls} calls: {} of {answered}", numbers.len());
             driven.append(next..27);
-            assert!(files(&disk) == expected, "after {calls} calls the files are others");
+            assert!(files(&disk) == expected, "after {calls} calls the files differ");
         }
     }
 }

@@ -78,7 +78,7 @@ impl Disk for Counting {
     }
 }
 
-/// The disk of a node with this many event files. Each append fills one.
+/// Returns the disk of a node that has written `files` event files. Each append of ten events fills one file.
 fn with_files(files: u64) -> MemoryDisk {
     let disk = MemoryDisk::new();
     let mut driven = DrivenNode::new(&disk, usize::MAX);

@@ -47,7 +47,7 @@ async fn user_errors_have_the_names_that_clients_expect() {
     let update = admin.call(&format!("{USERS}/Update"), define_user("app", "another", &[])).await;
     assert!(update.unwrap_err().message().contains("use ResetPassword"));
 
-    // A user may see only the own account.
+    // A non-admin user can only see their own account.
     let details = server.user("app").manage_user("Details", "app").await.unwrap();
     assert_eq!(DetailsResp::decode(details[0].clone()).unwrap().user_details.unwrap().groups, ["shop"]);
     assert_denied(server.user("app").manage_user("Details", "admin").await);
@@ -113,7 +113,7 @@ async fn oversized_password_does_not_wait_for_the_hasher() {
     let admin = server.user("admin");
     assert_eq!(code(change_password(&admin, "admin", &oversized, "second").await), Code::OutOfRange);
 
-    // The largest valid user still fits.
+    // A request with the longest valid name, password and group list is still within the size limit.
     let name = "x".repeat(128);
     let largest = define_user(&name, &"x".repeat(72), &[name.as_str(); 32]);
     admin.call(&format!("{USERS}/Create"), largest).await.unwrap();
@@ -129,18 +129,21 @@ async fn call_that_is_completed_after_a_revocation_is_denied() {
         admin.call(&format!("{USERS}/Update"), define_user("former", "", groups)).await.unwrap();
     };
 
-    // The first method has a linearizable check, and the second has a local one. Their requests are empty.
+    // `State` is authorized against a linearizable view, and `List` against local state. Both take an empty
+    // request.
     for path in ["/events.backup.v1.Backup/State", "/events.v1.Projections/List"] {
         set_groups(&["$admins"]).await;
         let (requests, unsent) = mpsc::channel(1);
         let held_call = former.open(path, ReceiverStream::new(unsent));
         let revoke = async {
-            // These calls use the same connection, so the held call passes the gate before they return.
+            // Make two round trips on the same connection, so that the server authorizes the headers of
+            // `held_call` before the revocation.
             for _ in 0..2 {
                 former.exchange(path, vec![Vec::new()]).await.unwrap();
             }
             set_groups(&[]).await;
-            // If the call was denied at the gate after all, it has already ended.
+            // Send the body of `held_call`. Ignore a send error, which means that the call was already
+            // denied.
             let _ = requests.send(Vec::new()).await;
             drop(requests);
         };

@@ -13,7 +13,8 @@ use wire::read_models::{GetRequest, RangeRequest, Wanted};
 use super::streams::{BATCH_APPEND, batch, consumer_options, record};
 use super::*;
 
-/// The least privileged login that may call a method. For streams, the requests name one that has no ACL.
+/// The least privileged login that may call a method. Methods on streams are tested with a stream that has no
+/// ACL.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 enum Needs {
     Nothing,
@@ -55,7 +56,7 @@ const METHODS: &[(&str, &str, Needs)] = &[
     ("events.admin.v1.Admin", "ListGroups ChangeParked", Needs::Ops),
     ("events.admin.v1.Admin", "WatchNodeRebuild", Needs::NotServed),
     ("events.admin.v1.Admin", "StartRebuild WatchRebuild TakeSnapshot ListSnapshots", Needs::Admin),
-    // The admin's call of `DisableAuth` succeeds, so it must come last.
+    // `DisableAuth` must come last, because the admin's call really turns authentication off.
     ("events.admin.v1.Admin", "EnableAuth DisableAuth", Needs::Admin),
 ];
 
@@ -124,7 +125,8 @@ fn tables_list_every_method_and_page() {
     assert_eq!(listed, declared_paths());
 }
 
-/// Returns requests that get as far as the method's last permission check.
+/// Returns encoded requests for the method at `path`. They are valid enough to reach all of the method's
+/// permission checks.
 fn requests(path: &str) -> Vec<Vec<u8>> {
     let stream_identifier = Some(name("secret"));
     let state = Some(Wanted { projection: "totals".to_owned(), ..Wanted::default() });
@@ -132,7 +134,7 @@ fn requests(path: &str) -> Vec<Vec<u8>> {
         "Streams/Append" => return append_requests("secret", event(1, "1")),
         "Streams/Read" => of_stream("secret", 0).encode_to_vec(),
         "Streams/BatchAppend" => batch("secret"),
-        // A tombstone request has the same fields.
+        // `TombstoneReq` has the same wire format as `DeleteReq`, so one request serves both methods.
         "Streams/Delete" | "Streams/Tombstone" => {
             let expected_stream_revision = Some(delete_req::options::ExpectedStreamRevision::Revision(99));
             let options = delete_req::Options { stream_identifier, expected_stream_revision };
@@ -209,7 +211,8 @@ async fn every_method_and_page_has_an_access_rule() {
     admin.create_user("app", &[]).await.unwrap();
     admin.create_user("operator", &["$ops"]).await.unwrap();
     admin.call(&format!("/{GROUPS}/Create"), crate::groups::define_named("stream", "group")).await.unwrap();
-    // Each login, the most that it may do, and its errors in gRPC and in HTTP.
+    // Each row has a label, a client, its privilege level, and the gRPC outcome and HTTP status to expect
+    // when a call needs a higher level.
     let logins = [
         ("anonymous", server.anonymous(), Needs::Nothing, Outcome::Denied, 401),
         ("wrong password", server.login("admin", "guess"), Needs::Nothing, Outcome::Unauthenticated, 401),

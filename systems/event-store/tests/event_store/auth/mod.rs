@@ -38,7 +38,7 @@ fn password_file(user: &str) -> String {
     static DIRECTORY: LazyLock<PathBuf> =
         LazyLock::new(|| PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join("event-store-passwords"));
     std::fs::create_dir_all(&*DIRECTORY).unwrap();
-    // Tests run concurrently, so the file must appear in one step.
+    // Write a temporary file and rename it, so that a concurrent test never reads a partial file.
     let mut file = tempfile::NamedTempFile::new_in(&*DIRECTORY).unwrap();
     writeln!(file, "{}", password(user)).unwrap();
     let path = DIRECTORY.join(user);

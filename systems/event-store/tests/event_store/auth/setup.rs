@@ -9,7 +9,8 @@ use super::*;
 use crate::backups::start_restored;
 
 impl Running {
-    /// Waits until a snapshot includes the switch, which the node saves as soon as authentication is on.
+    /// Waits until the node has saved a snapshot in which authentication is on. A node saves such a snapshot
+    /// right after authentication is enabled.
     fn wait_for_snapshot_with_auth(&self) {
         let is_snapshot = |path: &PathBuf| path.extension().is_some_and(|extension| extension == "snap");
         let has_switch = || {
@@ -28,7 +29,7 @@ fn files_with(directory: &Path, text: &str) -> Vec<PathBuf> {
         let path = entry.unwrap().path();
         if path.is_dir() {
             found.extend(files_with(&path, text));
-        // The node may remove a file meanwhile.
+        // Ignore read errors, because the running node may delete a file during the search.
         } else if std::fs::read(&path).is_ok_and(|bytes| String::from_utf8_lossy(&bytes).contains(text)) {
             found.push(path);
         }
@@ -44,14 +45,15 @@ async fn ignored_password_is_logged_once_and_formats_stay_old() {
         server.user("admin").append("orders", "1").await.unwrap();
     }
     assert!(server.run_as("admin", "auth disable").status.success());
-    // This warning comes last, so the log has all earlier warnings once it appears.
+    // Trigger an unrelated warning and wait for it, to be sure that all earlier warnings are in the log.
     server.anonymous().set_acl("orders", "{}").await;
     server.until_logged("$acl is stored, but not enforced");
     let log = server.log();
     assert_eq!(log.lines().filter(|line| line.contains("password")).count(), 1, "{log}");
     assert!(!log.contains(PASSWORD_PREFIX));
 
-    // The version of the snapshot follows a header line and the length of the first piece.
+    // The snapshot must still use format version 2. In a backup, the version byte follows the header line and
+    // a four-byte length.
     let backup = server.folder.path().join("backup");
     assert!(server.run_as("admin", &format!("backup {}", backup.display())).status.success());
     let state = std::fs::read(backup.join("state")).unwrap();
@@ -65,7 +67,7 @@ async fn users_survive_a_restore_and_no_file_has_a_password() {
     admin.create_user("shop", &[]).await.unwrap();
     admin.append("$settings", r#"{"$userStreamAcl": {"$r": "shop"}}"#).await.unwrap();
     admin.append("orders", "1").await.unwrap();
-    // A user types the password in the wrong field.
+    // A password that is mistakenly sent as the user name must not leak either.
     let failed = server.login(&password("shop"), &password("wrong")).read("orders").await.unwrap_err();
     assert!(!format!("{failed:?}").contains(PASSWORD_PREFIX));
     server.until_logged("a login failed");
@@ -79,7 +81,8 @@ async fn users_survive_a_restore_and_no_file_has_a_password() {
     assert_denied(shop.append("orders", "2").await);
     assert_denied(restored.anonymous().read("orders").await);
 
-    // These directories have the logs, the data directories and the backup.
+    // Search the logs, the data directories and the backup. They contain bcrypt hashes, but no plaintext
+    // password.
     for directory in [server.folder.path(), restored.folder.path()] {
         assert!(!files_with(directory, "$2b$").is_empty(), "the search finds the hashes");
         assert_eq!(files_with(directory, PASSWORD_PREFIX), [] as [PathBuf; 0]);
@@ -141,7 +144,8 @@ async fn authentication_needs_every_member_and_survives_a_failover() {
     let admin_file = password_file("admin");
     let flags = |name| ["--name", name, "--initial-cluster", &list];
 
-    // A member that has never started has level 0, like an old release.
+    // Leave n3 down. A member that has never started is treated like an old release, so authentication can't
+    // be enabled yet.
     let second = Running::start_with(&flags("n2"));
     let first = Running::start_with(&[&flags("n1")[..], &["--admin-password-file", &admin_file]].concat());
     second.client().await;
@@ -151,7 +155,7 @@ async fn authentication_needs_every_member_and_survives_a_failover() {
     first.until_logged("--admin-password-file has not taken effect yet");
     assert_eq!(code(first.anonymous().read("orders").await), Code::Unavailable);
 
-    // The switch reaches the nodes that don't have the flag.
+    // Once n3 starts, authentication is enabled on all nodes, although only n1 has `--admin-password-file`.
     let mut nodes = vec![first, second, Running::start_with(&flags("n3"))];
     nodes[0].user("admin").wait_until_served().await;
     nodes[0].user("admin").create_user("shop", &["$ops"]).await.unwrap();
@@ -173,7 +177,8 @@ async fn authentication_needs_every_member_and_survives_a_failover() {
         assert_denied(node.anonymous().read("orders").await);
     }
 
-    // Without a quorum, a restarted node only has its snapshot. It must not fall back to serving everyone.
+    // Restart one node alone. Without a quorum it only has the state in its snapshot, and must still require
+    // a login.
     let mut last = nodes.pop().unwrap();
     drop(nodes);
     last.kill_and_restart(&flags(if leader == Some(2) { "n2" } else { "n3" }));

@@ -74,7 +74,7 @@ pub(super) fn consumer_options(stream: &str) -> Vec<u8> {
 /// A consumer of the group `workers`.
 struct Consumer {
     responses: Streaming<Bytes>,
-    /// Closing the requests would disconnect the consumer.
+    /// Keeps the request stream open, because closing it would disconnect the consumer.
     _requests: mpsc::Sender<Vec<u8>>,
 }
 
@@ -104,7 +104,7 @@ async fn links_categories_and_all_hide_events_that_the_user_may_not_read() {
     assert_denied(shop.read("$et-Tested").await);
     assert_denied(shop.read("$streams").await);
 
-    // Any writer can append a link to any stream.
+    // A user can append a link to an event that they may not read, but the link must not resolve for them.
     append_link(&shop, "order-links", "0@salary").await;
     append_link(&shop, "order-links", "0@order-1").await;
     assert_eq!(shop.read("order-links").await.unwrap(), ["link", "1"]);
@@ -196,8 +196,8 @@ async fn subscribe(client: &Client, mut request: ReadReq) -> Streaming<Bytes> {
     }
 }
 
-/// Returns the error that ends a subscription. An idle subscription polls every 30 s, so this waits for less
-/// than that.
+/// Returns the error code that ends a subscription. The timeout is shorter than the server's 30 s poll
+/// interval, so the subscription must have been woken.
 async fn end_of(mut subscription: Streaming<Bytes>) -> Code {
     code(timeout(Duration::from_secs(20), subscription.message()).await.unwrap())
 }
@@ -240,14 +240,15 @@ async fn consumer_gets_only_events_that_it_may_read() {
         ["$ce-order", "order-links"]
     );
 
-    // Skipping a forbidden event would lose it, so it stays in the group for a consumer that may read it.
+    // The consumer is disconnected at the first event that it may not read. The event stays in the group,
+    // because skipping it would lose it.
     let mut consumer = Consumer::connect(&shop, "$ce-order").await.unwrap();
     assert_eq!(consumer.next().await.unwrap(), "1");
     let denied = consumer.next().await;
     assert!(!format!("{denied:?}").contains("order-vip"));
     assert_denied(denied);
 
-    // Only those who may read the stream learn its name.
+    // `group show` reveals the forbidden stream's name only to users who may read that stream.
     admin.create_user("operator", &["$ops"]).await.unwrap();
     let show = |user| {
         String::from_utf8(server.run_as(user, "group show workers --stream $ce-order").stdout).unwrap()
@@ -264,7 +265,8 @@ async fn consumer_gets_only_events_that_it_may_read() {
     assert_eq!(received, ["1", "secret", "2"]);
     assert!(!show("admin").contains("access denied"));
 
-    // The links without a target would fill the consumer's buffer twice.
+    // Links to a truncated event must not block the consumer. Append 20 of them, twice its buffer size. The
+    // two links to the forbidden stream then arrive unresolved.
     admin.append("$$order-1", r#"{"$tb":1}"#).await.unwrap();
     for target in ["0@order-1"; 20].into_iter().chain(["0@salary", "9@salary"]) {
         append_link(&shop, "order-links", target).await;
@@ -323,7 +325,8 @@ async fn projection_state_and_output_need_their_own_permissions() {
     let created = server.run_as("admin", &create);
     assert!(created.status.success(), "{created:?}");
 
-    // The server emits events under its own identity.
+    // The server can write the output stream, because it emits events under its own identity. `shop` may not
+    // read that stream.
     let text = String::from_utf8(created.stdout).unwrap();
     let output = text.split([' ', '\n', '`']).find(|word| word.starts_with("emitted-")).unwrap();
     poll(|| server.run_as("admin", &format!("read {output}")), |read| read.status.success());

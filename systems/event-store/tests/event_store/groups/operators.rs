@@ -145,7 +145,8 @@ workers  orders             live    0    0          0       0          0"#;
 async fn follower_reports_the_groups_of_the_leader() {
     let cluster = Cluster::start().await;
     insist(&cluster.nodes[0], "append orders placed 1", "");
-    // The leader can change on a busy machine, and groups need every member to have announced its version.
+    // Retry, because the leader can change on a busy machine, and creating a group fails until every member
+    // has announced its version.
     retry(async || {
         let mut client = Groups::new(channel(&cluster.nodes[cluster.leader()]));
         match client.create(define("orders", Settings::default())).await {

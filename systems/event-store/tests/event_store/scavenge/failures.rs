@@ -28,7 +28,7 @@ async fn damaged_or_busy_input_is_rejected() {
         fs::write(&path, intact).unwrap();
     }
 
-    // A running backup holds this lock.
+    // Simulate a backup in progress by taking its directory lock.
     let lock = fs::File::open(&old).unwrap();
     lock.lock().unwrap();
     assert_eq!(scavenge(directory.path(), "old new").status.code(), Some(254));
@@ -37,8 +37,8 @@ async fn damaged_or_busy_input_is_rejected() {
 #[tokio::test]
 async fn output_of_a_killed_scavenge_is_not_restored() {
     let directory = directory_with_backup().await;
-    // The kernel kills the process in the middle of its first file. Our parent may ignore SIGXFSZ, and a
-    // shell can't reset a signal that was ignored when it started, so `env` does that.
+    // Set a file size limit, so that SIGXFSZ kills the process while it writes its first file. `env` restores
+    // the signal's default action, which a shell can't do if its parent ignored the signal.
     let script = r#"ulimit -c 0; ulimit -f 100; exec env --default-signal=XFSZ "$0" scavenge old new"#;
     let status = Command::new("sh").current_dir(&directory).args(["-c", script, PROGRAM]).status().unwrap();
     assert_eq!(status.code(), None);
@@ -87,7 +87,8 @@ async fn power_failure_leaves_a_complete_backup_or_none() {
     let old = server.folder.path().join("old");
     assert!(back_up(&server, &old).status.success());
 
-    // The output may only be rejected if it has no state, and the command hasn't reported success.
+    // After a crash, the new backup must restore and verify. The restore may only fail if the `state` file is
+    // missing and `scavenge` hadn't reported success.
     let check = r#"
         if "$PROGRAM" restore {data}/new --data-dir {data}/node; then
             "$PROGRAM" verify --data-dir {data}/node | grep -q 'no damage up to position 8$'

@@ -38,7 +38,7 @@ fn disk_usage(directory: &Path) -> u64 {
     files_in(directory).iter().map(|path| path.metadata().unwrap().blocks() * 512).sum()
 }
 
-/// Appends this many megabytes of events that contain the marker.
+/// Appends `megabytes` MB of events whose data contains `MARKER`.
 async fn fill(server: &Running, stream: &str, megabytes: u64) {
     let mut client = server.client().await;
     let data = format!(r#"{{"name":"{MARKER}","photo":"{}"}}"#, "x".repeat(EVENT_SIZE));
@@ -55,7 +55,8 @@ async fn connect_to_leader(nodes: &[Running], stream: &str) -> Consumer {
     Consumer::connect(&mut Groups::new(channel(leader)), stream).await.unwrap()
 }
 
-/// Follows the whole procedure from the manual, and restores this many nodes.
+/// Erases a stream that contains `MARKER` as the manual describes: tombstone, back up, scavenge, and restore
+/// `node_count` nodes. Checks that no restored file contains the marker.
 async fn erase_marker(megabytes: u64, flags: &[&str], node_count: usize) {
     let mut old = Running::start_with(flags);
     let mut client = old.client().await;
