@@ -1,4 +1,4 @@
-//! `harness bench cache`: measures cache-server, also compared with Redis.
+//! `harness bench cache`: benchmarks `cache-server`, optionally against Redis.
 
 use std::fmt::Display;
 use std::path::PathBuf;

@@ -1,9 +1,11 @@
-//! `harness bench checker`: measures what a verdict costs.
+//! `harness bench checker`: measures the time and memory that the checker needs to reach a verdict.
 //!
-//! The histories are generated from fixed seeds, so that results can be reproduced; recorded ones can be
-//! added. Only the check is timed: not parsing, not generating, and unless a figure says so, not the search
-//! for evidence after the verdict. Each generated row is measured in a process of its own: this program
-//! again, with the name of the row as an argument.
+//! Histories are generated from fixed seeds, so that results are reproducible. `--histories` adds recorded
+//! histories. Timings exclude parsing and generation. Unless a metric says otherwise, they also exclude the
+//! search for evidence that explains the verdict.
+//!
+//! A *row* is one benchmark case. Except with `--against`, each generated row is measured in a child process,
+//! which runs this binary with `--row=NAME`.
 
 mod ablation;
 mod child;
@@ -92,7 +94,7 @@ pub(super) struct CheckerArgs {
     variant: Option<String>,
 }
 
-/// What is to be measured.
+/// The selected benchmark cases, and the options for measuring them.
 struct Bench {
     rows: Vec<Row>,
     folders: Vec<Folder>,
@@ -125,7 +127,8 @@ pub(super) fn bench(args: CheckerArgs) -> Result<Exit, Refusal> {
     }
 }
 
-/// Measures the row that this process was started for.
+/// Measures one benchmark case and prints the result as JSON. This runs in the child process that was started
+/// with `--row`.
 fn one_row(name: &str, variant: Option<&str>, options: &Options, quick: bool) -> Result<Exit, Refusal> {
     child::exit_with_parent();
     let row = rows::rows(quick).into_iter().find(|row| row.name == name);
@@ -141,7 +144,7 @@ fn one_row(name: &str, variant: Option<&str>, options: &Options, quick: bool) ->
     Ok(Exit::Valid)
 }
 
-/// The rows and folders that `--only` names.
+/// Keeps the generated cases and history directories that `--only` names, or all of them if `only` is empty.
 fn chosen(
     mut rows: Vec<Row>,
     mut folders: Vec<Folder>,
@@ -162,7 +165,7 @@ fn chosen(
 }
 
 impl Bench {
-    /// Measures every row and folder.
+    /// Runs the default benchmark on all recorded and generated histories, and prints the results.
     fn plain(&self, as_json: bool) -> Result<Exit, Refusal> {
         let mut outcome = Outcome::default();
         for folder in &self.folders {
@@ -179,7 +182,7 @@ impl Bench {
         self.print(&outcome, None, as_json)
     }
 
-    /// The arguments of a process that measures a row.
+    /// Builds the arguments for the child process that measures `row`.
     fn arguments(&self, row: &Row, variant: Option<&str>) -> Vec<String> {
         let Options { runs, budget, .. } = &self.options;
         let mut arguments = vec![
@@ -193,7 +196,8 @@ impl Bench {
         arguments
     }
 
-    /// The rows that are compared: those that measure a check, up to [`MOST_COMPARED`] ops.
+    /// Returns the cases to use for `--against` and `--ablation`: those that time a check of at most
+    /// [`MOST_COMPARED`] ops.
     fn compared(&self) -> impl Iterator<Item = (&Row, &Checks)> {
         self.rows.iter().filter_map(|row| match &row.what {
             What::Checks(checks) if checks.plan.ops <= MOST_COMPARED => Some((row, checks)),
@@ -201,7 +205,7 @@ impl Bench {
         })
     }
 
-    /// Measures every row and folder with each variant of the search.
+    /// Implements `--ablation`: measures each case with each checker configuration, and prints the table.
     fn ablation(&self, as_json: bool) -> Result<Exit, Refusal> {
         let variants = ablation::variants();
         let mut outcome = Outcome::default();
@@ -252,7 +256,8 @@ impl Bench {
         Ok(outcome.exit())
     }
 
-    /// Measures every row and folder in turns with a peer.
+    /// Implements `--against`: runs our checker and the external checker `peer` on the same histories, and
+    /// prints the results.
     fn against(&self, peer: &Peer, as_json: bool) -> Result<Exit, Refusal> {
         peer.is_there()?;
         let place = tempfile::tempdir().map_err(Refusal::broken)?;
@@ -296,7 +301,8 @@ impl Bench {
         self.print(&outcome, Some(peer), as_json)
     }
 
-    /// A failure of the peer is an inner error: the benchmark goes on.
+    /// Runs both checkers on one history. The inner error means that the external checker failed, and the
+    /// benchmark can continue. The outer error means that the history files couldn't be written.
     fn compare(
         &self,
         peer: &Peer,
@@ -345,7 +351,7 @@ fn note_difference(report: &mut RowReport, which: &str, compared: &Compared) {
     }
 }
 
-/// The sums of all times, and the median of the ratios.
+/// Adds each checker's total time to `report`, along with the median ratio of the peer's time to ours.
 fn figures(report: &mut RowReport, peer: &str, all: &[Compared]) {
     let ratios: Vec<f64> = all.iter().map(|compared| compared.ratio).collect();
     let Some(ratio) = median(ratios) else { return };
@@ -354,13 +360,13 @@ fn figures(report: &mut RowReport, peer: &str, all: &[Compared]) {
     report.figure("it takes, median", ratio, "times ours", None);
 }
 
-/// The results of all rows.
+/// The results of all benchmark cases.
 #[derive(Debug, Default)]
 struct Outcome {
     rows: Vec<RowReport>,
-    /// Verdicts that are certainly wrong.
+    /// One message for each verdict that contradicts the history's expected verdict.
     wrong: Vec<String>,
-    /// What could not be measured, and why.
+    /// One message for each case that couldn't be measured, with the reason.
     missing: Vec<String>,
 }
 
@@ -376,7 +382,8 @@ impl Outcome {
         self.rows.push(RowReport::new(name, description));
     }
 
-    /// One figure of a report.
+    /// Builds a cell of the ablation table from the report's metric named `figure`. Also records the report's
+    /// wrong verdicts.
     fn cell(&mut self, report: &RowReport, figure: &str) -> Option<Cell> {
         let found = report.value(figure).or_else(|| report.value("check, median seed"));
         let known = report.found(Verdict::Valid) + report.found(Verdict::Invalid);

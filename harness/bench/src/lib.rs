@@ -1,7 +1,7 @@
 //! `harness bench`: measures the performance of the built-in servers and of the checker.
 //!
-//! Each benchmark has its own module: `raft`, `cache`, `event_store` and `checker`. The Raft and cache
-//! benchmarks can also measure another system for comparison.
+//! Each benchmark has its own module: `raft`, `cache`, `event_store` and `checker`. Each can also measure
+//! another system for comparison.
 #![forbid(unsafe_code)]
 
 mod cache;
@@ -41,7 +41,8 @@ pub fn bench(args: BenchArgs) -> Result<Exit, Refusal> {
     }
 }
 
-/// The client gets one thread; the systems under test need the other cores.
+/// Builds the clients' async runtime. It has one worker thread, to leave the other cores to the systems under
+/// test.
 fn runtime() -> Result<tokio::runtime::Runtime, Refusal> {
     let mut builder = tokio::runtime::Builder::new_multi_thread();
     builder.worker_threads(1).enable_all().build().map_err(Refusal::broken)

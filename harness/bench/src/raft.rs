@@ -1,4 +1,4 @@
-//! `harness bench raft`: measures puts, reads and failover of raft-node, also compared with another system.
+//! `harness bench raft`: measures puts, reads and failover of `raft-node`, optionally against another system.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;

@@ -1,8 +1,8 @@
 //! A register server that keeps its data in memory: the smallest system that the runner can test.
 //!
-//! A single node without faults is linearizable. After a kill, it has lost acknowledged writes; and several
-//! nodes do not replicate. So tests get a valid run, and invalid ones that they must not miss. It accepts the
-//! flags of `raft-node` and uses two of them.
+//! A single node without faults is linearizable. But a killed node loses acknowledged writes, and nodes don't
+//! replicate, so tests can use this server for both valid and invalid runs. Of `raft-node`'s flags, it uses
+//! `--name` and `--listen-client-urls`, and ignores the rest.
 //!
 //! With `--defect` it misbehaves in ways that a harness must notice: see [`Defect`].
 
@@ -24,22 +24,22 @@ use wire::etcdserverpb::{
 };
 use wire::mvccpb::KeyValue;
 
-/// Its bug.
+/// A deliberate misbehavior, selected with `--defect`.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Defect {
-    /// As it should.
+    /// The server behaves normally.
     None,
-    /// Reads of existing keys return a text in place of a number.
+    /// Reads of existing keys return a string that isn't a number.
     TextValues,
     /// Reads of existing keys return a number that no client wrote.
     InventedValues,
-    /// Every other read is refused.
+    /// Every second read fails with `UNAVAILABLE`.
     RefusedReads,
-    /// No read is answered.
+    /// Reads hang forever, except for health checks.
     SilentReads,
     /// Each status request starts a new term.
     EndlessTerms,
-    /// The third status request starts the second term, which then stays.
+    /// The reported term changes once, from 1 to 2, at the third status request.
     SecondTerm,
 }
 
@@ -55,7 +55,7 @@ impl Defect {
     ];
 }
 
-/// The data.
+/// An in-memory implementation of etcd's key-value service.
 struct Memory {
     map: Mutex<BTreeMap<Vec<u8>, Vec<u8>>>,
     defect: Defect,
@@ -116,18 +116,18 @@ impl Kv for Memory {
         &self,
         _request: Request<DeleteRangeRequest>,
     ) -> Result<Response<DeleteRangeResponse>, Status> {
-        Err(Status::unimplemented("it never forgets on purpose"))
+        Err(Status::unimplemented("deletes are not supported"))
     }
 
     async fn compact(
         &self,
         _request: Request<CompactionRequest>,
     ) -> Result<Response<CompactionResponse>, Status> {
-        Err(Status::unimplemented("it has no past"))
+        Err(Status::unimplemented("compaction is not supported"))
     }
 }
 
-/// The status: this node is always the leader.
+/// An implementation of etcd's maintenance service that always reports this node as the leader.
 struct Alone {
     number: u64,
     defect: Defect,
@@ -190,7 +190,7 @@ impl Maintenance for Alone {
 }
 
 fn elsewhere() -> Status {
-    Status::unimplemented("it only says how it is")
+    Status::unimplemented("only status requests are supported")
 }
 
 #[tokio::main(flavor = "current_thread")]

@@ -1,7 +1,8 @@
 //! Three replicas in one process: a write survives the loss of the leader.
 //!
 //! A [`Replica`] has no sockets and no clock: it gets events, and returns effects. Here, the network is a
-//! queue of events, and time passes when the program says so. `node` has real sockets, disks and timers.
+//! queue of events, and time passes when the program says so. The `node` crate adds real sockets, disks and
+//! timers.
 #![expect(clippy::print_stdout, reason = "an example says what happens")]
 
 use std::collections::{BTreeMap, VecDeque};
@@ -36,7 +37,7 @@ impl StateMachine for Counter {
         self.0
     }
 
-    // The other functions are for snapshots, which replace the beginning of a long log.
+    // The remaining methods serialize the state and replies for snapshots.
     fn freeze(&self) -> Once<Bytes> {
         once(Bytes::copy_from_slice(&self.0.to_le_bytes()))
     }
@@ -62,18 +63,20 @@ struct Cluster {
 }
 
 impl Cluster {
-    /// Processes an event and all that follow from it. Returns the outcomes of calls.
+    /// Delivers an event to a replica, and then processes all resulting messages and disk writes. Returns the
+    /// outcomes of the client calls that completed.
     fn run(&mut self, id: NodeId, event: Event<()>) -> Vec<Outcome<u64>> {
         let (mut events, mut outcomes) = (VecDeque::from([(id, event)]), Vec::new());
         while let Some((id, event)) = events.pop_front() {
-            // Messages to a lost replica are lost, too.
+            // Drop messages to a replica that has been removed.
             let Some((replica, disk)) = self.replicas.get_mut(&id) else { continue };
             let mut effects = Effects::default();
             replica.step(self.now, event, &mut effects);
             replica.flush(self.now, &mut effects);
             events.extend(effects.send.into_iter().map(|message| (message.to, Event::Peer(message))));
             outcomes.extend(effects.reply.into_iter().map(|(_, outcome)| outcome));
-            // A vote or an acknowledgement is sent only after the disk has confirmed what it promises.
+            // Complete the queued disk writes. The replica holds back votes and acknowledgments until their
+            // writes are durable.
             while let Some((ticket, result)) = disk.run_one() {
                 events.push_back((id, Event::Disk(ticket, result)));
             }
@@ -81,8 +84,8 @@ impl Cluster {
         outcomes
     }
 
-    /// The election timeout of a replica expires. The others vote for it if they have not heard from a leader
-    /// for a while, and if its log has everything that theirs have.
+    /// Makes `id` the leader by firing its election timer. The clock advances first, because replicas don't
+    /// vote while they have recently heard from a leader.
     fn elect(&mut self, id: NodeId) {
         self.now.mono = self.now.mono.after(Duration::from_millis(600));
         self.run(id, Event::Timer(Timer::Raft(raft::Timer::Election)));
@@ -97,11 +100,11 @@ fn main() -> Result<(), OpenError> {
     let mut cluster = Cluster::default();
     for id in ids {
         let identity = Identity { cluster: "demo".into(), name: id.to_string(), node: id, members: vec![] };
-        // Each start of a replica needs a session id of its own. A server takes a random number.
+        // A replica needs a unique session ID each time it starts. A real server uses a random number.
         let config = Config::new(identity, Membership::of(ids), SessionId(id.0.into()));
         let (disk, mut effects) = (MemoryDisk::new(), Effects::default());
         let replica = Replica::open(config, Counter::default(), disk.clone(), cluster.now, &mut effects)?;
-        // The effects are timers to arm. This program decides itself which timer expires.
+        // Ignore `effects`, which only asks to arm timers. This example fires timers by hand.
         cluster.replicas.insert(id, (replica, disk));
     }
 

@@ -100,7 +100,8 @@ impl<M: StateMachine, D: Disk> Replica<M, D> {
     }
 
     fn count_as_stored(&mut self, (number, attachment): (u64, Attachment)) {
-        // A snapshot that was installed in the meantime may already include this attachment.
+        // Notify the state machine only if it is still waiting for this attachment. A snapshot that was
+        // installed during the write may already include it.
         let is_next = self.machine.attachments().len() as u64 + 1 == number;
         if is_next && self.machine.unstored().is_some() {
             self.machine.stored(attachment);

@@ -2,8 +2,8 @@
 //!
 //! With one request at a time, a fetch would move one piece per round trip, however fast the link is. So the
 //! receiver keeps a *window* of requests in flight. The sender decides how long a piece is, and the receiver
-//! assumes that the next pieces are as long as the previous piece. Senders keep no state for this, so they
-//! can run any release.
+//! assumes that the next pieces are as long as the previous piece. The window needs no support from the
+//! sender, so it also works with senders that run older releases.
 //!
 //! Heartbeats share the link with the pieces, so a large window on a slow link would delay them and break the
 //! connection. The window therefore starts at one piece, and grows only while pieces arrive nearly as quickly
@@ -17,10 +17,11 @@ use std::time::Duration;
 use bytes::Bytes;
 use raft::Mono;
 
-/// The maximum size of the window. A sender's queue for a peer holds twice as much before it drops messages.
+/// The maximum number of requested bytes in flight. This is half of what a sender queues for a peer before it
+/// drops messages.
 const MAX_WINDOW_BYTES: u64 = 4 << 20;
-/// Shorter pieces don't adjust the window or the timeout, because their latency says little about the link's
-/// bandwidth.
+/// The minimum size of a piece whose latency is used to adjust the window and the timeout. The latency of a
+/// smaller piece says little about the link's bandwidth.
 const MIN_SAMPLE_BYTES: u64 = 128 << 10;
 /// The window shrinks if a piece takes this much longer than the fastest piece. It is well below the election
 /// timeout.
@@ -62,8 +63,8 @@ impl FetchWindow {
         let offsets = offsets.take_while(|offset| total.is_none_or(|total| *offset < total));
         let mut requests = Vec::new();
         for (index, offset) in offsets.enumerate() {
-            // The offsets no longer line up if the pieces have changed their length, for example under a new
-            // leader.
+            // Add a slot if there is none for this offset. If the piece length has changed, for example under
+            // a new leader, the remaining slots have the wrong offsets, so drop them first.
             if self.slots.get(index).is_none_or(|slot| slot.offset != offset) {
                 self.slots.truncate(index);
                 self.slots.push_back(Slot { offset, first_requested: now, state: State::Unsent });
@@ -89,7 +90,7 @@ impl FetchWindow {
         slot.state = State::Received(bytes);
         let latency = now.since(slot.first_requested);
 
-        // The last piece of a file is usually shorter than the sender's other pieces.
+        // Don't estimate the piece length or latency from a file's last piece, which is usually shorter.
         if offset + length == total {
             return;
         }
@@ -104,7 +105,8 @@ impl FetchWindow {
         self.min_latency = Some(min_latency);
         self.last_latency = latency;
 
-        // One step per piece doubles the window in each round trip, like TCP's slow start.
+        // Shrink the window if pieces are queuing. Otherwise, grow it by one for each received piece, which
+        // doubles it every round trip, like TCP's slow start.
         let is_queuing = latency > min_latency + MAX_QUEUE_DELAY;
         let lookahead = if is_queuing { self.lookahead.saturating_sub(1) } else { self.lookahead + 1 };
         let max_pieces = MAX_WINDOW_BYTES / self.piece_length;
@@ -126,8 +128,8 @@ impl FetchWindow {
         (MIN_TIMEOUT + 2 * self.last_latency).min(MAX_TIMEOUT)
     }
 
-    /// Treats the unanswered requests as lost. They may only be late, so they are repeated starting with a
-    /// window of one piece, and their responses are still accepted.
+    /// Marks the unanswered requests for resending, and shrinks the window to one piece. Late responses to
+    /// the original requests are still accepted.
     pub(crate) fn on_timeout(&mut self) {
         self.lookahead = 0;
         for slot in &mut self.slots {

@@ -47,7 +47,8 @@ pub(crate) struct Fetching {
     total: Option<u64>,
     /// The number of times that the next piece has been requested.
     tries: u32,
-    /// The attachments that are missing; the first is being fetched. `None` until the snapshot is complete.
+    /// The numbered attachments that remain to be fetched, starting with the current attachment. `None` while
+    /// the snapshot file itself is being fetched.
     missing: Option<VecDeque<(u64, Attachment)>>,
     /// The number of consecutive members that couldn't send the next piece of the current attachment.
     refused: usize,
@@ -58,18 +59,21 @@ impl Fetching {
         self.missing.as_ref()?.front().copied()
     }
 
-    /// Selects the next member.
+    /// Switches the fetch to the next member in round-robin order, skipping this node (`here`).
     fn select_next_member(&mut self, here: NodeId) {
         let members = self.checkpoint.membership.nodes();
         let others = || members.iter().copied().filter(|id| *id != here);
         let next = others().find(|id| *id > self.from).or_else(|| others().next());
         self.from = next.unwrap_or(self.from);
-        // The open requests and the measured latency belong to the previous member.
+        // Reset the window, because its pending requests and latency estimate apply to the previous member.
         self.window = FetchWindow::default();
     }
 
     fn begin_file(&mut self, total: Option<u64>) {
-        (self.received, self.writing, self.total, self.tries) = (0, false, total, 0);
+        self.received = 0;
+        self.writing = false;
+        self.total = total;
+        self.tries = 0;
     }
 }
 
@@ -79,8 +83,9 @@ impl<M: StateMachine, D: Disk> Replica<M, D> {
         let Offer { from, checkpoint } = offer;
         if let Some(fetching) = &mut self.snapshots.fetching {
             if fetching.checkpoint.id == checkpoint.id {
-                // The leader repeats its offer regularly. Don't switch back to it while fetching attachments,
-                // which may have to come from another member.
+                // This is a repeated offer of the snapshot that is being fetched. Continue with the offer's
+                // sender, unless the fetch has reached the attachments, which may have to come from another
+                // member.
                 if fetching.missing.is_none() {
                     fetching.from = from;
                 }
@@ -170,8 +175,8 @@ impl<M: StateMachine, D: Disk> Replica<M, D> {
             return;
         }
         let end = offset + bytes.len() as u64;
-        // The peer does not have the snapshot, or has a different one with this name. The leader will offer
-        // another.
+        // Give up if the peer no longer has the snapshot, or its file has a different length than expected.
+        // The leader will make a new offer.
         if bytes.is_empty() || known != total || end > total {
             self.stop_fetching(Discarded::Gone);
             return;
@@ -216,8 +221,8 @@ impl<M: StateMachine, D: Disk> Replica<M, D> {
                 fetching.received = self.wal.add_bytes(bytes);
             }
         }
-        // If the sender changed, longer pieces may have completed the file while other requests are still
-        // open.
+        // Drop any pending requests once the file is complete. Some can remain if the fetch switched to a
+        // sender with longer pieces.
         if fetching.total == Some(fetching.received) {
             fetching.window.end_file();
         }
@@ -226,7 +231,8 @@ impl<M: StateMachine, D: Disk> Replica<M, D> {
     /// Requests more pieces, or finishes the file. Called when all queued pieces have been written.
     pub(crate) fn continue_fetching(&mut self, effects: &mut Effects<M::Reply>) {
         let Some(fetching) = &mut self.snapshots.fetching else { return };
-        // Ignore the completion for the empty draft, because the first piece has already been requested.
+        // Do nothing if no pieces were being written. Creating the empty file also triggers this call, but
+        // the first piece has already been requested by then.
         if !std::mem::take(&mut fetching.writing) {
             return;
         }
@@ -234,8 +240,8 @@ impl<M: StateMachine, D: Disk> Replica<M, D> {
             return self.request_pieces(effects);
         }
         let Some((_, attachment)) = fetching.attachment() else { return self.find_missing(effects) };
-        // The sender verified each piece, so a mismatch can't be traced to one piece. Fetch the whole file
-        // again from the next member.
+        // If the file's hash is wrong, there is no way to tell which piece is bad. Fetch the whole file again
+        // from the next member.
         if self.wal.finish_attachment(Source::Fetched, Some(attachment)).is_err() {
             fetching.select_next_member(self.raft.id());
             self.fetch_next(effects);
@@ -284,8 +290,8 @@ impl<M: StateMachine, D: Disk> Replica<M, D> {
 
     /// Fetches the next missing attachment. After the last one, renames the snapshot.
     pub(crate) fn fetch_next(&mut self, effects: &mut Effects<M::Reply>) {
-        // An attachment from an earlier fetch may be waiting to be renamed. This function runs again
-        // afterward.
+        // Only one fetched attachment can be written at a time, and an earlier fetch may still be renaming
+        // its file. `on_attached` calls this function again after the rename.
         if self.wal.files_attachment(Source::Fetched) {
             return;
         }
@@ -309,8 +315,8 @@ impl<M: StateMachine, D: Disk> Replica<M, D> {
         self.request_pieces(effects);
     }
 
-    /// Switches to the next member when the current member can't send a piece. Each copy of a file may be
-    /// corrupt in a different place.
+    /// Requests the piece from the next member, because the current member's copy is missing or corrupt.
+    /// Abandons the fetch if no member can send the piece.
     fn ask_next_member(&mut self, effects: &mut Effects<M::Reply>) {
         let here = self.raft.id();
         let Some(fetching) = &mut self.snapshots.fetching else { return };

@@ -28,10 +28,10 @@ pub enum Call<Q> {
         /// The command.
         command: Command,
     },
-    /// Make one membership change.
+    /// Change the membership. All listed changes go into one log entry.
     Change(Vec<Change>),
-    /// Transfer leadership to a node, or to the one with the most complete log (`None`). Only the leader can
-    /// do that.
+    /// Transfer leadership to the given node, or with `None`, to the node with the most complete log. Only
+    /// the leader accepts this call.
     Transfer(Option<NodeId>),
     /// Read the membership linearizably.
     Members,
@@ -59,7 +59,7 @@ pub enum Event<Q> {
 /// A replica's timers. Arming a timer again replaces its deadline.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum Timer {
-    /// A timer of the protocol.
+    /// A timer of the Raft core, such as the election timeout.
     Raft(raft::Timer),
     /// Time to check for calls that have timed out.
     Calls,
@@ -72,7 +72,7 @@ pub enum Timer {
 /// The duration of a timer.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum Wait {
-    /// This duration.
+    /// A fixed duration.
     Exactly(Duration),
     /// A duration sampled uniformly each time, from the first value (inclusive) to the second (exclusive).
     Between(Duration, Duration),
@@ -89,7 +89,8 @@ pub struct Effects<R> {
     pub reply: Vec<(CallId, Outcome<R>)>,
     /// Timers to arm, replacing earlier deadlines.
     pub arm: BTreeMap<Timer, Wait>,
-    /// This node must stop. Its calls have been answered, and it accepts no more events.
+    /// Set if this node must stop. All pending calls have been completed, and the replica processes no more
+    /// events.
     pub halt: Option<Halt>,
 }
 
@@ -114,13 +115,13 @@ pub enum Outcome<R> {
     Members(Members),
 }
 
-/// The members of the cluster, according to the executed part of the log.
+/// The cluster's membership as of the last applied entry.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Members {
     /// The members.
     pub now: Arc<Membership>,
-    /// The index of the entry that set them; 0 if they were never changed. [`Change::Since`] makes a change
-    /// conditional on it.
+    /// The index of the entry that last changed the membership, or 0 if it never changed. Pass it in
+    /// [`Change::Since`] to make a change only if the membership is still the same.
     pub since: Index,
 }
 
@@ -132,8 +133,8 @@ impl Deref for Members {
     }
 }
 
-/// Why a call certainly had no effect. For a write with a client's request id, this only applies to this
-/// attempt; an earlier one may have been executed.
+/// The reason that a call definitely had no effect. If a client retries a write with the same request ID, an
+/// earlier attempt may still have been executed.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, thiserror::Error)]
 pub enum Failed {
     /// The call wasn't sent, because no leader is known.
@@ -193,7 +194,7 @@ pub enum Unknown {
     Halted,
 }
 
-/// Why a node must stop.
+/// The reason that a node must stop.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum Halt {
     /// A peer or the disk contradicts this node's state in a way that is impossible in a correct cluster.
@@ -227,13 +228,14 @@ pub struct Status {
     pub commit: Index,
     /// The index of the last applied entry.
     pub applied: Index,
-    /// The last entry that its latest snapshot covers; 0 if it has none.
+    /// The last index that the latest snapshot covers, or 0 if there is no snapshot.
     pub snapshot: Index,
-    /// The last entry that was removed from its log; 0 if the log is complete.
+    /// The last index that was compacted out of the log, or 0 if the log has never been compacted.
     pub base: Index,
-    /// On a leader: how many other members it has heard from recently. Otherwise 0.
+    /// The number of other members that have recently responded to this leader, or 0 if this node isn't the
+    /// leader.
     pub heard: usize,
-    /// How many calls are waiting.
+    /// The number of pending client calls.
     pub waiting: usize,
 }
 
@@ -242,25 +244,26 @@ pub struct Status {
 /// [`Replica::keep_journal`]: crate::Replica::keep_journal
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Noted<R> {
-    /// An input of the core.
+    /// An input was passed to the Raft core.
     Given(Input),
-    /// Reads that were requested from the core.
+    /// These linearizable reads were submitted to the Raft core.
     Asked(Vec<RequestId>),
-    /// A response from the core.
+    /// The Raft core responded to a request.
     Answered(Answer),
     /// An entry was executed.
     Executed(Entry, Fate<R>),
-    /// A hash of the state after that entry.
+    /// The state had this hash after the entry at this index was applied.
     Reached(Index, u64),
     /// A snapshot was installed, and the resulting state has this hash.
     Installed(Checkpoint, u64),
-    /// The attachment with this number is durable. It may have been [`Fetched`](Source::Fetched).
+    /// The attachment with this number became durable. The [`Source`] says whether it was created locally or
+    /// fetched from a peer.
     Attached(Source, u64, Attachment),
     /// A fetched snapshot was discarded, complete or not.
     Discarded(EntryId, Discarded),
 }
 
-/// Why a fetched snapshot was discarded.
+/// The reason that a fetched snapshot was discarded.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum Discarded {
     /// No more pieces arrived, and another snapshot was offered.
@@ -290,15 +293,15 @@ impl fmt::Display for Discarded {
 /// The result of executing an entry. It depends only on the log, so it is the same on all nodes.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub enum Fate<R> {
-    /// The entry has no request.
+    /// The entry isn't a client request, for example a new leader's no-op.
     Passed,
-    /// It opened a session.
+    /// The entry opened a session.
     Opened,
-    /// The state machine executed it, with this reply.
+    /// The state machine executed the entry and returned this reply.
     Done(R),
     /// The request is a duplicate. Holds the original reply, if any.
     Repeated(Option<R>),
-    /// It is no longer known whether its request was executed.
+    /// The request was skipped, because the session table can no longer tell whether it is a duplicate.
     Forgotten,
 }
 

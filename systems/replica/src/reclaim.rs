@@ -19,12 +19,12 @@ pub enum Reclaim {
     /// The state has shrunk. A snapshot of the larger state that is still being written is cancelled. The
     /// usual tail of the log stays, so that a node that was down briefly can catch up.
     Shrunk,
-    /// An operator has asked for all space. The log keeps only the entries that a connected follower still
-    /// needs.
+    /// An operator has asked to free as much space as possible. Of the entries that the snapshot covers, the
+    /// log keeps only those that a connected follower still needs.
     All,
 }
 
-/// The progress of the latest request.
+/// The progress of the latest [`Replica::reclaim`] request.
 #[derive(Debug, Default)]
 pub(crate) enum Reclaiming {
     #[default]
@@ -35,12 +35,13 @@ pub(crate) enum Reclaiming {
 }
 
 impl Reclaiming {
-    /// True if the snapshot with this index is too old for the request.
+    /// True if a reclaim request is waiting for a snapshot that is newer than index `latest`.
     pub(crate) fn needs_snapshot_after(&self, latest: Index) -> bool {
         matches!(self, Reclaiming::Waiting(wanted, _) if latest < *wanted)
     }
 
-    /// Ends the request, so that a full disk isn't retried in a loop.
+    /// Fails the pending reclaim request, if any. Otherwise, the replica would keep retrying the snapshot on
+    /// a full disk.
     pub(crate) fn fail(&mut self, failure: Failure) {
         if let Reclaiming::Waiting(..) = self {
             *self = Reclaiming::Done(Err(failure));
@@ -52,7 +53,8 @@ impl<M: StateMachine, D: Disk> Replica<M, D> {
     /// Starts to free space at the next [`flush`](Replica::flush). Overlapping requests are merged, and
     /// [`take_reclaimed`](Replica::take_reclaimed) returns one result for all of them.
     pub fn reclaim(&mut self, amount: Reclaim) {
-        // An operator's requests don't cancel anything, or a client that retries could prevent all snapshots.
+        // Cancel a snapshot in progress only if the state has shrunk. If `Reclaim::All` cancelled it too, a
+        // client that keeps retrying could prevent any snapshot from finishing.
         if amount == Reclaim::Shrunk {
             self.cancel_snapshot();
         }
@@ -78,8 +80,8 @@ impl<M: StateMachine, D: Disk> Replica<M, D> {
     /// Removes the old files if the requested snapshot is durable. No write of the log may be in progress.
     pub(crate) fn finish_reclaiming(&mut self) {
         let Reclaiming::Waiting(wanted, amount) = self.reclaiming else { return };
-        // A fetched snapshot can be ahead of the state. Until the core knows it, the core still offers the
-        // older one.
+        // Wait until the snapshot is recent enough and has been reported to the Raft core. Until then, the
+        // core still offers the older snapshot to followers, so that file must stay.
         let latest = self.wal.snapshot().map_or(Index(0), Checkpoint::index);
         if latest < wanted || latest != self.snapshots.reported {
             return;
@@ -89,9 +91,11 @@ impl<M: StateMachine, D: Disk> Replica<M, D> {
             self.raft.discard_tail();
         }
         self.raft.free_discarded_entries();
-        // A peer that is still fetching an older snapshot starts over with this one, which is smaller.
+        // Delete all older snapshots, even if a peer is fetching one. That peer restarts with the new
+        // snapshot.
         self.wal.drop_snapshots(|_| false);
-        // An idle node has no next write that would remove the segments.
+        // Remove the compacted segments now. This normally happens before the next write, which may never
+        // come on an idle node.
         self.forget_segments();
         self.reclaiming = Reclaiming::Done(Ok(()));
     }

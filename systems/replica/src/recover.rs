@@ -12,7 +12,7 @@
 //! indexes.
 //!
 //! ```text
-//! the old folder ──salvage──► state, sessions, last entry ──plant──► a blank folder: identity, one snapshot
+//! old directory ──salvage──► state, sessions, last entry ──plant──► new directory: identity, one snapshot
 //! ```
 //!
 //! The old directory is unchanged, apart from normal startup recovery, which truncates a torn tail. The new
@@ -32,11 +32,11 @@ use crate::snapshots::with_count;
 pub struct Salvaged<M: StateMachine> {
     /// The state machine.
     pub machine: M,
-    /// The last entry that it includes.
+    /// The last entry that was applied to `machine`.
     pub last: EntryId,
-    /// The timestamp of that entry.
+    /// The timestamp of entry `last`.
     pub stamp: Wall,
-    /// The members at that entry.
+    /// The membership as of entry `last`.
     pub members: Arc<Membership>,
     sessions: Sessions<M::Reply>,
 }
@@ -72,7 +72,9 @@ impl<M: StateMachine> Salvaged<M> {
         let mut effects = Effects::default();
         let mut replica = Replica::open(config, machine, disk, Now::default(), &mut effects)?;
         let log = replica.raft.log();
-        let (last, stamp, members) = (log.last(), log.last_stamp(), Arc::clone(log.membership()));
+        let last = log.last();
+        let stamp = log.last_stamp();
+        let members = Arc::clone(log.membership());
         let entries: Vec<Entry> = log.between(replica.applied, last.index).to_vec();
         for entry in &entries {
             replica.apply(entry, &mut effects);
@@ -125,7 +127,7 @@ impl<M: StateMachine> Salvaged<M> {
     }
 }
 
-/// Waits until everything that was added to the draft is written. Returns whether it has become a snapshot.
+/// Waits for the snapshot's queued writes. Returns true if the snapshot is now complete and durable.
 fn written<D: Disk>(wal: &mut Wal<D>) -> Result<bool, PlantError> {
     match wal.settle_draft(Source::Taken) {
         Some(Completion::Snapshot(..)) => Ok(true),

@@ -24,13 +24,14 @@ use crate::waiting::Waiting;
 /// The settings of a replica.
 #[derive(Clone, Debug)]
 pub struct Config {
-    /// The identity that the disk must have.
+    /// This node's identity. Opening fails if the data directory belongs to a different node.
     pub identity: Identity,
     /// The settings of the log.
     pub log: wal::Options,
     /// The cluster's initial membership. Empty for a node that is waiting to be added to a cluster.
     pub membership: Membership,
-    /// The id of this node's session: a random number for each start.
+    /// The ID of the session that this node uses for writes without a request ID. Use a new random number on
+    /// every start.
     pub boot: SessionId,
     /// The interval between a leader's heartbeats.
     pub heartbeat: Duration,
@@ -40,16 +41,16 @@ pub struct Config {
     pub patience: Duration,
     /// The maximum number of pending calls.
     pub calls: usize,
-    /// The capacity of the session table. It affects the results of entries, so it must be the same on all
-    /// members.
+    /// The capacity of the session table. It must be the same on all members, because evicting a session
+    /// changes which requests are executed.
     pub sessions: usize,
     /// The maximum size of a leader's uncommitted entries, in bytes. The leader rejects further proposals.
     pub uncommitted: usize,
-    /// The largest size of an append in bytes, and how much may be in flight to one follower.
+    /// The maximum size of an append message in bytes, and the limit on unacknowledged appends per follower.
     pub append: (usize, raft::Window),
-    /// When a snapshot is taken.
+    /// The thresholds that trigger a snapshot.
     pub snapshots: Rule,
-    /// The number of snapshotted entries to retain in the log.
+    /// The number of entries to keep in the log for slow followers, even though a snapshot covers them.
     pub tail: raft::Tail,
     /// The size limits for the retained entries, in bytes. See [`raft::Config::tail_bytes`].
     pub tail_bytes: raft::Tail,
@@ -58,14 +59,18 @@ pub struct Config {
     /// Whether a sole voter elects itself immediately. Ignored with leases, because the node must wait an
     /// election timeout for the lease of a removed leader to expire.
     pub leads_alone: bool,
-    /// The bugs to enable.
+    /// The deliberate bugs to enable for testing.
     pub bugs: Bugs,
 }
 
 impl Config {
-    /// The defaults: heartbeats every 50 ms, elections after 300 to 600 ms, 5 s for a call, 8,192 calls,
-    /// 10,000 sessions, 64 MiB uncommitted, appends of 256 KiB, of which 64 or 4 MiB may be in flight to a
-    /// follower, a snapshot every 10,000 entries or 64 MiB, with 5,000 entries kept before it, and no leases.
+    /// Creates a config with these defaults:
+    ///
+    /// - Heartbeats are sent every 50 ms, and the election timeout is 300 to 600 ms. Lease reads are off.
+    /// - Calls time out after 5 s. The limits are 8,192 pending calls, 10,000 sessions and 64 MiB of
+    ///   uncommitted entries.
+    /// - An append holds up to 256 KiB. Up to 64 appends or 4 MiB can be in flight to each follower.
+    /// - A snapshot is taken every 10,000 entries or 64 MiB, and the log keeps 5,000 entries before it.
     pub fn new(identity: Identity, membership: Membership, boot: SessionId) -> Config {
         Config {
             identity,
@@ -89,7 +94,7 @@ impl Config {
     }
 }
 
-/// Why a replica cannot start.
+/// An error that prevents a replica from starting.
 #[derive(Debug, thiserror::Error)]
 pub enum OpenError {
     /// The log cannot be opened.
@@ -105,7 +110,7 @@ pub enum OpenError {
 
 /// How often calls are checked for timeouts.
 const CHECK_CALLS: Duration = Duration::from_millis(100);
-/// After the disk has been idle for this long, the log's mark is moved to its end.
+/// How long the disk must be idle before the log records that it is fully synced. See [`wal::Wal::idle`].
 const IDLE: Duration = Duration::from_millis(10);
 
 /// The maximum number of messages that can wait for a stalled disk. Beyond that, the oldest are dropped, as
@@ -125,13 +130,15 @@ pub struct Replica<M: StateMachine, D: Disk> {
     waiting: Waiting<M::Query>,
     pub(crate) own: OwnSession,
     pub(crate) applied: Index,
-    /// The members, according to the executed part of the log.
+    /// The membership as of the last applied entry.
     pub(crate) members: Members,
-    /// The core's queued writes, and the ID of the last queued write.
+    /// The Raft core's write requests that haven't been submitted to the log yet, and the ID of the last
+    /// request.
     unwritten: (Group, PersistId),
     /// The ID of the last write in the group that is being written.
     writing: Option<PersistId>,
-    /// Held messages, each with the write that must be durable before it is sent.
+    /// Outgoing messages that are waiting for the disk, each with the write that must be durable before it is
+    /// sent.
     held: VecDeque<(PersistId, Envelope)>,
     /// The calls since the last flush, which are passed to the core as a batch.
     turn: Turn,
@@ -150,7 +157,7 @@ pub(crate) struct Journal<M: StateMachine> {
 
 /// Selects the events that a journal records in addition to applied entries, reads and responses.
 pub struct Wanted<M: StateMachine> {
-    /// Whether to add all inputs of the core.
+    /// Whether to record every input to the Raft core.
     pub inputs: bool,
     /// Computes a hash of the whole state.
     pub state: fn(&M, &Sessions<M::Reply>) -> u64,
@@ -209,7 +216,8 @@ impl<M: StateMachine, D: Disk> Replica<M, D> {
             }
             None => (Checkpoint::genesis(config.membership.clone()), Sessions::new(config.sessions)),
         };
-        let (applied, members) = (base.index(), Members { now: base.membership.clone(), since: base.since });
+        let applied = base.index();
+        let members = Members { now: base.membership.clone(), since: base.since };
         let suffix = Suffix::new(base.id, recovered.entries).ok_or(OpenError::Disorder)?;
         let log = Log::new(base, suffix).ok_or(OpenError::Disorder)?;
         let restored = Restored { hard: recovered.hard, log };
@@ -293,9 +301,11 @@ impl<M: StateMachine, D: Disk> Replica<M, D> {
         }
     }
 
-    /// Filters out membership changes that were already applied. A duplicate message can arrive long after
-    /// the original entry was compacted. No filtering is needed until this node knows the commit index,
-    /// because the core rejects all changes until then.
+    /// Drops forwarded membership changes that were already applied. This uses the session table, because a
+    /// duplicate can arrive after the original entry was compacted out of the log.
+    ///
+    /// No filtering is needed until this node knows the commit index, because the Raft core rejects all
+    /// changes until then.
     fn without_repeated_changes(&self, mut proposals: Vec<Proposal>) -> Vec<Proposal> {
         if self.raft.knows_commit() {
             proposals.retain(|proposal| {
@@ -315,7 +325,8 @@ impl<M: StateMachine, D: Disk> Replica<M, D> {
         let mut turn = std::mem::take(&mut self.turn);
         let waiting = &self.waiting;
         turn.proposals.retain(|proposal| {
-            // The result of an earlier attempt may have completed this write since it was queued.
+            // Drop writes that have completed since they were queued, which happens when the result of an
+            // earlier attempt arrives. A write that was reported as failed must not be proposed.
             matches!(proposal.wanted, raft::Wanted::Session) || waiting.is_unsent(proposal.request.id)
         });
         if !turn.proposals.is_empty() {
@@ -333,7 +344,7 @@ impl<M: StateMachine, D: Disk> Replica<M, D> {
         self.take_snapshot();
     }
 
-    /// Moves the log's mark to its end, and returns the disk. Call this on shutdown, after a flush.
+    /// Closes the log cleanly, and returns the disk. Call this on shutdown, after a flush.
     ///
     /// # Errors
     /// Fails on a disk error. Acknowledged writes remain durable.
@@ -396,7 +407,7 @@ impl<M: StateMachine, D: Disk> Replica<M, D> {
         self.journal.as_mut().map(|journal| std::mem::take(&mut journal.noted)).unwrap_or_default()
     }
 
-    /// The core, for tests that check it.
+    /// Returns the Raft core, so that callers such as tests can inspect its state.
     pub fn raft(&self) -> &Raft {
         &self.raft
     }
@@ -417,7 +428,8 @@ impl<M: StateMachine, D: Disk> Replica<M, D> {
             Call::Members => self.ask(id, None, deadline),
             Call::Write { request: Some(request), command } => {
                 if self.waiting.add_write(request, id, deadline) {
-                    // A client sends one request at a time, so all its earlier requests have completed.
+                    // Set `floor` to this request, so that the session can discard all earlier replies. This
+                    // is safe because a client sends one request at a time.
                     let request = Request { id: request, floor: request.seq };
                     self.turn.proposals.push(Proposal { request, wanted: raft::Wanted::Command(command) });
                 }
@@ -432,24 +444,26 @@ impl<M: StateMachine, D: Disk> Replica<M, D> {
         }
     }
 
-    /// Queues a read until the leader provides its read index.
+    /// Queues a linearizable read for the next flush. A `query` of `None` reads the membership.
     fn ask(&mut self, id: CallId, query: Option<M::Query>, deadline: Mono) {
         let request = self.own.mint();
         self.waiting.add_read(request, id, query, deadline);
         self.turn.reads.push(request);
     }
 
-    /// Queues a write without a client's request id until this node's session is open.
+    /// Assigns a write a request ID from this node's own session, and queues (*parks*) the write until that
+    /// session is open.
     fn park(&mut self, id: CallId, wanted: raft::Wanted, deadline: Mono) {
-        // The session may have been evicted since the last write.
+        // Check the session table first, because this node's session may have been evicted since the last
+        // write.
         self.own.update(self.sessions.knows(self.own.id));
         let request = self.own.mint();
         self.waiting.add_write(request, id, deadline);
         self.own.parked.push((request, wanted));
     }
 
-    /// Adds the parked writes to the batch if this node's session is open. Otherwise, asks the leader to open
-    /// it.
+    /// If this node's session is open, adds the writes that were waiting for it to the next batch of
+    /// proposals. Otherwise, asks the leader to open the session.
     fn open_own_session(&mut self, now: Now) {
         match self.own.state {
             Opening::Open => {
@@ -470,7 +484,7 @@ impl<M: StateMachine, D: Disk> Replica<M, D> {
         }
     }
 
-    /// Rejects the parked writes because there is no leader.
+    /// Rejects the writes that are waiting for this node's session to open. Called when there is no leader.
     fn refuse_parked(&mut self, effects: &mut Effects<M::Reply>) {
         for (id, _) in std::mem::take(&mut self.own.parked) {
             self.waiting.refused(id, Refusal::NoLeader, &mut effects.reply);
@@ -648,8 +662,8 @@ impl<M: StateMachine, D: Disk> Replica<M, D> {
         }
     }
 
-    /// `Bug::ExecuteBeforeCommit`: executes an entry of this node's log that may still be overwritten.
-    /// Because of the session table, it is not executed again when it is committed.
+    /// Implements `Bug::ExecuteBeforeCommit`: applies an uncommitted entry, which may still be overwritten.
+    /// The session table keeps the entry from being executed again when it commits.
     fn execute_early(&mut self, index: Index, effects: &mut Effects<M::Reply>) {
         if let Some(entry) = self.raft.log().get(index).cloned() {
             self.apply(&entry, effects);
@@ -668,7 +682,7 @@ impl<M: StateMachine, D: Disk> Replica<M, D> {
 
     // --- the disk -----------------------------------------------------------------------------
 
-    /// The last write of the core that is not on disk yet.
+    /// Returns the ID of the Raft core's latest write request, or `None` if all requests are durable.
     fn last_write(&self) -> Option<PersistId> {
         if self.unwritten.0.is_empty() { self.writing } else { Some(self.unwritten.1) }
     }
@@ -688,7 +702,8 @@ impl<M: StateMachine, D: Disk> Replica<M, D> {
         }
     }
 
-    /// Deletes segments that the core has compacted, but keeps the entry that precedes the next write.
+    /// Deletes the log segments that the Raft core has compacted. Keeps the entry just before the next queued
+    /// write, because the log checks that the write follows that entry.
     pub(crate) fn forget_segments(&mut self) {
         let base = self.raft.log().base().index();
         let continued = self.unwritten.0.after().map_or(base, |after| after.index);
@@ -767,8 +782,8 @@ impl OwnSession {
     /// lost.
     ///
     /// Duplicates are safe, but each adds a log entry, so frequent retries could keep a backlog from
-    /// draining. The backoff therefore doubles, up to a quarter of the call timeout. With that cap, a parked
-    /// write survives two lost requests.
+    /// draining. The backoff therefore doubles, up to a quarter of the call timeout. With that cap, two
+    /// requests can be lost before a write that is waiting for the session times out.
     fn requested(&mut self, now: Mono, patience: Duration) {
         self.state = Opening::Requested(now.after(self.pause));
         self.pause = (self.pause * 2).min(patience / 4).max(CHECK_CALLS);

@@ -106,7 +106,7 @@ impl<R: Clone> Sessions<R> {
         session.replies.insert(id.seq, reply);
     }
 
-    /// `Bug::ExecuteTwice`: forgets that a request was executed.
+    /// Forgets that a request was executed. Only used to implement `Bug::ExecuteTwice`.
     pub(crate) fn forget(&mut self, id: RequestId) {
         if let Some(session) = self.open.get_mut(&id.session) {
             session.replies.remove(&id.seq);
@@ -128,7 +128,8 @@ impl<R: Clone> Sessions<R> {
         self.open.is_empty()
     }
 
-    /// Encodes the table in pieces, each with complete sessions.
+    /// Serializes the table for a snapshot, in pieces of about 64 KiB. A session is never split across
+    /// pieces.
     pub fn pieces(&self, encode: impl Fn(&R, &mut Vec<u8>)) -> Vec<Bytes> {
         let mut pieces = Vec::new();
         let mut out = Vec::new();
@@ -154,7 +155,8 @@ impl<R: Clone> Sessions<R> {
         pieces
     }
 
-    /// Adds the sessions of an encoded piece.
+    /// Decodes one of the [`pieces`](Sessions::pieces) of a serialized table, and adds its sessions to this
+    /// table.
     ///
     /// # Errors
     /// The bytes are not a valid piece.

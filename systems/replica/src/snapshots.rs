@@ -17,9 +17,8 @@
 //! snapshot from memory, so that a follower doesn't keep fetching corrupt data. On startup there is no state
 //! in memory, so a node with a corrupt snapshot fails to start.
 //!
-//! # Full disks
-//! If a draft can't be written, the node abandons it and keeps running. It tries again after the usual number
-//! of entries, and the log grows until then.
+//! # Full disks If a snapshot can't be written, the node abandons it and keeps running. It tries again after
+//! the usual number of entries, and the log grows until then.
 //!
 //! # Limitations
 //! A snapshot is installed in one step, so a node serves no requests while it installs a large state.
@@ -37,7 +36,7 @@ use crate::interface::{Discarded, Effects, Halt, Members, Noted};
 use crate::replica::Replica;
 use crate::sessions::Sessions;
 
-/// When a snapshot is taken, and the size of the pieces in which it is sent.
+/// Settings that control when snapshots are taken and how they are sent.
 ///
 /// A snapshot writes the whole state, however little has changed. To limit write amplification, a large
 /// snapshot is delayed until the log has grown by the size of the previous snapshot. Data that has since
@@ -49,16 +48,18 @@ pub struct Rule {
     pub entries: u64,
     /// The number of applied bytes that triggers a snapshot, even with fewer entries.
     pub bytes: u64,
-    /// The maximum size of a state whose snapshots aren't delayed, in bytes.
+    /// The size in bytes up to which a snapshot counts as small. After a larger snapshot, the next snapshot
+    /// also waits until the log has grown by that snapshot's size.
     pub small: u64,
-    /// The maximum delay for a large state, in bytes of applied entries.
+    /// The cap on the log growth that is required after a large snapshot, in bytes. See `small`.
     pub large: u64,
     /// The size of the pieces that are sent to a peer, in bytes.
     pub piece: usize,
 }
 
 impl Default for Rule {
-    /// 10,000 entries, 64 MiB; small is 4 MiB, and large 256 MiB; pieces of 256 KiB.
+    /// Takes a snapshot every 10,000 entries or 64 MiB, and sends it in 256 KiB pieces. `small` is 4 MiB, and
+    /// `large` is 256 MiB.
     fn default() -> Rule {
         Rule { entries: 10_000, bytes: 64 << 20, small: 4 << 20, large: 256 << 20, piece: 256 << 10 }
     }
@@ -83,8 +84,8 @@ pub(crate) struct Snapshots<F> {
     since_last: u64,
     taking: Option<Taking<F>>,
     pub(crate) fetching: Option<Fetching>,
-    /// Whether an attachment was stored after index `since`, and how many bytes of the latest snapshot have
-    /// moved to attachments.
+    /// A flag that is true if an attachment was stored after index `since`, and the number of bytes of the
+    /// latest snapshot that attachments have made redundant.
     attached: (bool, u64),
     /// The snapshots that peers have requested since the latest snapshot was written.
     requested: BTreeSet<EntryId>,
@@ -127,8 +128,8 @@ impl<F> Snapshots<F> {
         self.since_last += weight as u64;
     }
 
-    /// Records a stored attachment. Bytes applied after the latest snapshot don't count, because they were
-    /// never in that snapshot.
+    /// Records that `length` bytes of state have moved to an attachment file, and estimates how much of the
+    /// latest snapshot is now redundant. The estimate excludes bytes that were applied after that snapshot.
     pub(crate) fn attached(&mut self, length: u64) {
         self.attached = (true, self.attached.1 + length.saturating_sub(self.since_last));
     }
@@ -153,12 +154,13 @@ pub(crate) fn with_count(sessions: Vec<Bytes>, attachments: &[Attachment]) -> Ve
     std::iter::once(Bytes::from(first)).chain(sessions).collect()
 }
 
-/// Decodes the attachments in the first piece of a snapshot.
+/// Decodes the list of attachments from a snapshot's header piece. See [`with_count`] for the format.
 pub(crate) fn attachments_of(mut first: Bytes) -> Result<Vec<Attachment>, TryGetError> {
     first.try_get_u64_le()?;
     let mut found = Vec::with_capacity(first.len() / 40);
     while !first.is_empty() {
-        let (length, mut hash) = (first.try_get_u64_le()?, [0; 32]);
+        let length = first.try_get_u64_le()?;
+        let mut hash = [0; 32];
         first.try_copy_to_slice(&mut hash)?;
         found.push(Attachment { length, hash });
     }
@@ -187,7 +189,8 @@ impl<M: StateMachine, D: Disk> Replica<M, D> {
     pub(crate) fn take_snapshot(&mut self) {
         let entries = self.applied.0.saturating_sub(self.snapshots.since.0);
         let damaged = self.wal.snapshot_rotten();
-        let (rule, last) = (self.config.snapshots, self.wal.snapshot_size());
+        let rule = self.config.snapshots;
+        let last = self.wal.snapshot_size();
         let (has_attached, attached) = self.snapshots.attached;
         let shrinks = has_attached && self.snapshots.since_last >= last.saturating_sub(attached);
         let is_requested = self.reclaiming.needs_snapshot_after(self.snapshots.reported);
@@ -206,7 +209,10 @@ impl<M: StateMachine, D: Disk> Replica<M, D> {
         let upto = self.claimed_index();
         let ahead = if damaged { upto.next() } else { upto };
         let newer = self.wal.snapshot().is_some_and(|latest| latest.index() >= ahead);
-        let Some(checkpoint) = self.raft.log().checkpoint(upto).filter(|_| !newer) else { return };
+        if newer {
+            return;
+        }
+        let Some(checkpoint) = self.raft.log().checkpoint(upto) else { return };
         self.snapshots.begin_counting(self.applied);
         if let Err(failure) = self.wal.begin_draft(Source::Taken, &checkpoint) {
             return self.reclaiming.fail(failure);
@@ -220,14 +226,14 @@ impl<M: StateMachine, D: Disk> Replica<M, D> {
         }
     }
 
-    /// The last entry that a new snapshot claims to cover: the last executed one, except with
-    /// `Bug::ExecuteTwice`.
+    /// Returns the index to record in a new snapshot. This is the applied index, but `Bug::ExecuteTwice`
+    /// makes it one too low.
     fn claimed_index(&self) -> Index {
         if self.config.bugs.has(Bug::ExecuteTwice) { self.applied.previous() } else { self.applied }
     }
 
-    /// The session table for a snapshot. It is complete, except with `Bug::SnapshotWithoutSessions` and
-    /// `Bug::ExecuteTwice`.
+    /// Returns the session table to store in a snapshot. `Bug::SnapshotWithoutSessions` empties the table,
+    /// and `Bug::ExecuteTwice` omits the last applied request.
     fn claimed_sessions(&self) -> Cow<'_, Sessions<M::Reply>> {
         let mut sessions = Cow::Borrowed(&self.sessions);
         if self.config.bugs.has(Bug::SnapshotWithoutSessions) {
@@ -240,7 +246,7 @@ impl<M: StateMachine, D: Disk> Replica<M, D> {
         sessions
     }
 
-    /// Continues with the next piece. Called when all queued pieces of a draft have been written.
+    /// Writes or fetches more of a snapshot. Called when all of its queued pieces have been written.
     pub(crate) fn on_draft_written(&mut self, source: Source, effects: &mut Effects<M::Reply>) {
         match source {
             Source::Taken => self.write_state(),
@@ -250,9 +256,9 @@ impl<M: StateMachine, D: Disk> Replica<M, D> {
 
     fn write_state(&mut self) {
         let Some(taking) = &mut self.snapshots.taking else { return };
-        // The disk alternates between the log and the snapshot, and a write to the log can be far larger than
-        // a piece. The log stays in memory until the snapshot is complete, so it only gets a limited head
-        // start.
+        // Write one piece, or more if the snapshot is falling behind the log. New entries stay in memory
+        // until the snapshot is complete, so the log's growth may exceed the bytes written by at most
+        // `Rule::bytes`.
         let min_written = self.snapshots.bytes.saturating_sub(self.config.snapshots.bytes);
         while let Some(piece) = taking.next() {
             self.wal.add_state(&piece);
@@ -262,7 +268,7 @@ impl<M: StateMachine, D: Disk> Replica<M, D> {
             }
         }
         self.snapshots.taking = None;
-        // This fails only for fetched snapshots.
+        // Ignore the result, because `finish_draft` only fails for snapshots fetched from a peer.
         let _ = self.wal.finish_draft(Source::Taken);
     }
 
@@ -273,7 +279,7 @@ impl<M: StateMachine, D: Disk> Replica<M, D> {
         }
     }
 
-    /// Abandons a draft that couldn't be written. The node keeps running.
+    /// Cleans up after a snapshot couldn't be written. The node keeps running.
     pub(crate) fn on_draft_given_up(&mut self, source: Source, failure: wal::Failure) {
         match source {
             Source::Taken => {
@@ -314,7 +320,8 @@ impl<M: StateMachine, D: Disk> Replica<M, D> {
             return;
         }
         self.snapshots.reported = latest;
-        // Entries that were executed while the snapshot was written are not in it.
+        // The entries that were applied while the snapshot was being written aren't in it, so count them
+        // toward the next snapshot.
         self.snapshots.since_last = self.snapshots.bytes;
         self.drive(now, Input::Snapshotted(latest), effects);
         let requested = std::mem::take(&mut self.snapshots.requested);
@@ -323,7 +330,8 @@ impl<M: StateMachine, D: Disk> Replica<M, D> {
 
     // --- sending ------------------------------------------------------------------------------
 
-    /// Sends a piece that a peer has requested.
+    /// Sends a peer the requested piece of snapshot `id`. An empty piece means that the snapshot is missing
+    /// or corrupt.
     pub(crate) fn give_piece(
         &mut self,
         to: NodeId,
@@ -341,7 +349,7 @@ impl<M: StateMachine, D: Disk> Replica<M, D> {
         }
     }
 
-    /// Sends a message that does not involve the core.
+    /// Sends a message directly to a peer, bypassing the Raft core.
     pub(crate) fn send_message(&self, to: NodeId, message: Message, effects: &mut Effects<M::Reply>) {
         let (from, term) = (self.raft.id(), self.raft.term());
         effects.send.push(Envelope { from, to, term, message });
@@ -360,7 +368,7 @@ impl<M: StateMachine, D: Disk> Replica<M, D> {
         self.members = Members { now: checkpoint.membership.clone(), since: checkpoint.since };
         self.snapshots.begin_counting(self.applied);
         self.snapshots.since_last = 0;
-        // A snapshot of an earlier state is no longer useful.
+        // Abandon any local snapshot or attachment in progress, because it comes from the replaced state.
         self.snapshots.taking = None;
         self.wal.give_up_draft(Source::Taken);
         self.stop_storing();

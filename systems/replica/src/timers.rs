@@ -1,4 +1,4 @@
-//! The durations of the core's timers.
+//! Chooses the durations of the Raft core's timers.
 
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use crate::interface::Wait;
 use crate::replica::Replica;
 
 impl<M: StateMachine, D: Disk> Replica<M, D> {
-    /// The duration of a timer.
+    /// Returns how long to wait before `timer` fires.
     pub(crate) fn wait_for(&self, timer: raft::Timer) -> Wait {
         match timer {
             raft::Timer::Heartbeat => Wait::Exactly(self.config.heartbeat),
@@ -24,7 +24,7 @@ impl<M: StateMachine, D: Disk> Replica<M, D> {
         }
     }
 
-    /// Whether this node is the only voter, and need not wait for another leader.
+    /// True if this node may elect itself immediately because it is the only voter.
     fn leads_alone(&self) -> bool {
         let members = self.raft.membership();
         self.config.leads_alone

@@ -7,9 +7,10 @@
 //! end      SHA-256 of the content (32), its length u64, crc32c of sums and end up to here
 //! ```
 //!
-//! An attachment is written as a draft, synced and renamed, and then the directory is synced. A file with its
-//! final name is therefore complete, unless it was corrupted later. Corruption is detected on read, and
-//! affects only that block, not the log. Attachments are opened lazily, so they don't slow down startup.
+//! An attachment is written under a temporary name (as a *draft*), synced and renamed, and then the directory
+//! is synced. A file with its final name is therefore complete, unless it was corrupted later. Corruption is
+//! detected on read, and affects only that block, not the log. Attachments are opened lazily, so they don't
+//! slow down startup.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -25,9 +26,9 @@ use crate::snapshot::{BLOCK, Source, Sum};
 
 /// The extension of an attachment's file. Only the event store has attachments.
 pub const SUFFIX: &str = ".events";
-/// The size of the data after the checksums.
+/// The size in bytes of the trailer after the block checksums: SHA-256, content length and CRC.
 const END: usize = 32 + 8 + 4;
-/// How many files are kept open for peers.
+/// The maximum number of attachment files that are kept open for reading.
 const OPEN: usize = 4;
 
 /// The name of an attachment's file.
@@ -78,7 +79,8 @@ impl Sums {
         if bytes.len() != END {
             return Err(short());
         }
-        let (mut hash, mut rest) = ([0; 32], bytes);
+        let mut hash = [0; 32];
+        let mut rest = bytes;
         rest.copy_to_slice(&mut hash);
         let attachment = Attachment { length: rest.get_u64_le(), hash };
         let count = attachment.length.div_ceil(BLOCK as u64);
@@ -95,15 +97,15 @@ impl Sums {
         Ok(Sums { attachment, blocks: (0..count).map(|_| sums.get_u32_le()).collect() })
     }
 
-    /// The attachment that the file contains.
+    /// Returns the length and hash of the file's content.
     pub fn attachment(&self) -> Attachment {
         self.attachment
     }
 
-    /// Reads a part of the content, and checks it.
+    /// Reads `length` bytes of content at `offset`, and verifies their block checksums.
     ///
     /// # Errors
-    /// The part cannot be read, is damaged, or goes beyond the end.
+    /// Fails if the range is unreadable, corrupt or out of bounds.
     pub fn part(
         &self,
         offset: u64,
@@ -115,8 +117,10 @@ impl Sums {
             return Err(damaged("the file is shorter than that"));
         }
         let block = BLOCK as u64;
-        let (first, behind) = (offset / block, end.div_ceil(block));
-        let (begin, upto) = (first * block, (behind * block).min(self.attachment.length));
+        let first = offset / block;
+        let behind = end.div_ceil(block);
+        let begin = first * block;
+        let upto = (behind * block).min(self.attachment.length);
         let place = |number: u64| usize::try_from(number).unwrap_or(usize::MAX);
         let bytes = Bytes::from(read(begin, place(upto - begin))?);
         let sums = &self.blocks[place(first)..place(behind).max(place(first))];
@@ -163,13 +167,13 @@ pub(crate) struct Writing {
 #[derive(Default)]
 pub(crate) struct Attachments {
     writing: BTreeMap<Source, Writing>,
-    /// Files that peers are fetching.
+    /// The files that are open for reading, oldest first: attachment number, handle and checksums.
     open: Vec<(u64, FileId, Sums)>,
     /// The names of all attachment files, cached on first use.
     names: Option<BTreeSet<String>>,
 }
 
-/// Drafts that were left by a crash.
+/// Returns the file names in `names` that are temporary attachment files left by a crash.
 pub(crate) fn useless(names: &[String]) -> impl Iterator<Item = String> {
     let drafts = [Source::Taken, Source::Fetched].map(draft);
     names.iter().filter(move |name| drafts.contains(&name.as_str())).cloned()
@@ -182,11 +186,11 @@ impl<D: Disk> Wal<D> {
         self.attachments.writing.contains_key(&source)
     }
 
-    /// Starts a draft. Each source can have only one draft at a time. [`Completion::Filed`] reports when more
-    /// data can be added.
+    /// Starts to write attachment `number` to a temporary file (a *draft*). Each source can have only one
+    /// draft at a time. [`Completion::Filed`] reports when more data can be added.
     ///
     /// # Errors
-    /// The file cannot be created.
+    /// Fails if the file can't be created.
     pub fn begin_attachment(&mut self, source: Source, number: u64) -> Result<(), Failure> {
         assert!(!self.files_attachment(source), "one draft of each kind at a time");
         let name = draft(source);
@@ -199,7 +203,7 @@ impl<D: Disk> Wal<D> {
         Ok(())
     }
 
-    /// Adds a part of the content. Returns the new length.
+    /// Appends `bytes` to the attachment that is being written, and returns its new length.
     pub fn add_to_attachment(&mut self, source: Source, bytes: Bytes) -> u64 {
         let draft_file = self.attachments.writing.get_mut(&source).expect("the draft was begun");
         let offset = draft_file.sum.length;
@@ -209,8 +213,10 @@ impl<D: Disk> Wal<D> {
         draft_file.sum.length
     }
 
-    /// Syncs the draft if enough unsynced data has accumulated. Call this once per batch, before waiting for
-    /// [`Completion::Filed`]. The log waits for the whole batch anyway, and one sync is faster than several.
+    /// Syncs the attachment's temporary file if enough unsynced data has accumulated.
+    ///
+    /// Call this after adding a batch of data, before waiting for [`Completion::Filed`]. Syncing within a
+    /// batch would only be slower, because log writes queue behind the whole batch anyway.
     pub fn sync_attachment(&mut self, source: Source) {
         let draft_file = self.attachments.writing.get_mut(&source).expect("the draft was begun");
         if draft_file.sum.length - draft_file.synced >= source.unsynced() {
@@ -219,7 +225,8 @@ impl<D: Disk> Wal<D> {
         }
     }
 
-    /// Completes a draft. It is synced and renamed, which [`Completion::Attached`] reports.
+    /// Finishes the attachment's temporary file (its *draft*). [`Completion::Attached`] reports when the file
+    /// has been synced and renamed.
     ///
     /// # Errors
     /// Fails and abandons the draft if its length or hash doesn't match `expected`.
@@ -250,7 +257,7 @@ impl<D: Disk> Wal<D> {
         Some((draft_file.number, draft_file.whole?))
     }
 
-    /// Abandons a draft, unless its rename is already queued.
+    /// Abandons the attachment that is being written, unless its final rename is already queued.
     pub fn give_up_attachment(&mut self, source: Source) {
         if self.names_attachment(source) {
             return;
@@ -285,7 +292,7 @@ impl<D: Disk> Wal<D> {
             return Ok(place);
         }
         let name = file_name(number);
-        // Opening a missing file would create it.
+        // Check that the file exists first, because `Disk::open` would create it.
         let names = match &mut self.attachments.names {
             Some(names) => names,
             names => {
@@ -313,7 +320,7 @@ impl<D: Disk> Wal<D> {
         Ok(self.attachments.open.len() - 1)
     }
 
-    /// The draft that this ticket belongs to.
+    /// If `ticket` identifies a pending disk operation on an attachment, returns that attachment's source.
     pub(crate) fn filing_of(&self, ticket: Ticket) -> Option<Source> {
         let mut writing = self.attachments.writing.iter();
         writing.find(|(_, draft_file)| draft_file.waiting.contains(&ticket)).map(|(source, _)| *source)

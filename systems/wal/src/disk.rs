@@ -6,11 +6,9 @@
 //! example through a callback or a simulator's event queue.
 //!
 //! This crate has three implementations:
-//! - [`FolderDisk`](crate::FolderDisk) uses a real directory.
-//! - [`LossyDisk`](crate::LossyDisk) uses a real directory, but loses unsynced changes when the process
-//!   exits.
-//! - [`MemoryDisk`](crate::MemoryDisk) keeps files in memory, and loses unsynced changes in a simulated power
-//!   failure.
+//! - [`crate::FolderDisk`] uses a real directory.
+//! - [`crate::LossyDisk`] uses a real directory, but loses unsynced changes when the process exits.
+//! - [`crate::MemoryDisk`] keeps files in memory, and loses unsynced changes in a simulated power failure.
 
 use std::io;
 

@@ -7,7 +7,7 @@ use raft::Index;
 
 use crate::identity::Identity;
 
-/// Why a log cannot be opened. The disk has not been changed.
+/// An error from opening a log. A log that is corrupt or belongs to another node is left unchanged.
 #[derive(Debug, thiserror::Error)]
 pub enum OpenError {
     /// The data directory belongs to another node.
@@ -26,16 +26,16 @@ pub enum OpenError {
     Disk(#[from] Failure),
 }
 
-/// Damage to data that may have been acknowledged. With such a log, the node must not vote or count towards a
-/// quorum, so it does not start.
+/// Corruption of data that the node may have acknowledged. The node fails to start, because voting or
+/// counting toward a quorum without that data could lose committed entries.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("corrupt: {file} at byte {offset}{}: {reason}", At(*.entry))]
 pub struct Corrupt {
-    /// The file.
+    /// The name of the corrupt file.
     pub file: String,
-    /// The position in the file.
+    /// The byte offset of the corruption.
     pub offset: u64,
-    /// The entry that should be there, if it is known.
+    /// The index of the entry that was expected at `offset`, if known.
     pub entry: Option<Index>,
     /// The kind of damage.
     pub reason: Reason,
@@ -76,7 +76,7 @@ pub enum Reason {
     /// The format version is unknown.
     #[error("the format has version {0}, which this build does not support")]
     Version(u16),
-    /// The segment does not continue the log before it.
+    /// The segment's first index or hash chain doesn't match the end of the previous segment.
     #[error("the segment does not continue the one before it")]
     DetachedSegment,
     /// The file does not exist.
@@ -91,7 +91,7 @@ pub enum Reason {
     /// Neither copy of the term and the vote is valid.
     #[error("there is no valid copy of the term and the vote")]
     HardState,
-    /// The log has an entry of a later term than the saved one.
+    /// The log has an entry whose term is greater than the persisted current term.
     #[error("the log is ahead of the term on disk: the term, and perhaps a vote, was lost")]
     TermBehindLog,
     /// The identity file is damaged.

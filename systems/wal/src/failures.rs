@@ -5,12 +5,12 @@ use std::io;
 
 use crate::disk::Ticket;
 
-/// A disk's failures. Once a change fails, all later changes fail with the same error. A failed change to a
-/// draft is the exception, and doesn't affect later changes.
+/// The errors of a disk's failed changes. Once a change fails, all later changes fail with the same error.
+/// The exception is a failed change to a draft (a temporary file), which doesn't affect later changes.
 #[derive(Debug, Default)]
 pub(crate) struct Failures {
     first: Option<(Ticket, Why)>,
-    /// Failures of drafts since the last one was opened.
+    /// The errors of changes to drafts. Cleared whenever a draft is opened.
     drafts: BTreeMap<Ticket, Why>,
 }
 

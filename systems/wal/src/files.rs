@@ -28,8 +28,8 @@ pub(crate) fn find_identity<D: Disk>(disk: &mut D) -> Result<Option<Identity>, O
     identity.map(Some).ok_or_else(|| corrupt(Identity::FILE, Reason::Identity).into())
 }
 
-/// Reads the `hard` file. Returns its handle, the newest state, and whether either slot alone is enough to
-/// recover safely.
+/// Reads the `hard` file, which stores the term and vote in two redundant slots. Returns the file's handle,
+/// the newest state, and true if either slot alone is enough to recover safely.
 pub(crate) fn read_hard<D: Disk>(disk: &mut D) -> Result<(FileId, Hard, bool), OpenError> {
     if !exists(disk, hard::FILE)? {
         return Err(corrupt(hard::FILE, Reason::Missing).into());
@@ -41,11 +41,11 @@ pub(crate) fn read_hard<D: Disk>(disk: &mut D) -> Result<(FileId, Hard, bool), O
     }
 }
 
-/// Creates a new log. The identity file is created last, by renaming a complete draft. A crash before that
-/// leaves at most the draft and an initial `hard` file, which the next start treats as an unused directory.
+/// Initializes an unused data directory. Returns the same values as [`read_hard`].
 ///
-/// Directory entries can reach the disk in any order, so the directory is synced both before and after the
-/// rename.
+/// The identity file is created last, by renaming a temporary file. If the process crashes before the rename,
+/// the next start still treats the directory as unused. Directory entries can reach the disk in any order, so
+/// the directory is synced both before and after the rename.
 pub(crate) fn create<D: Disk>(disk: &mut D, identity: &Identity) -> Result<(FileId, Hard, bool), OpenError> {
     let making = |error| Failure::new("creating the data directory", &error);
     let names = disk.list().map_err(making)?;

@@ -11,7 +11,7 @@
 //! The exception is a failed change to a temporary file (a *draft*). Nothing depends on a draft yet, so the
 //! disk stays usable and the draft can be rewritten from scratch.
 
-// This file and `lossy.rs` are the only files in this crate that do real I/O.
+// Unlike the log itself, this module uses real files, threads and clocks.
 #![expect(clippy::disallowed_types, clippy::disallowed_methods, reason = "this is a real disk")]
 
 use std::collections::BTreeMap;
@@ -152,7 +152,7 @@ impl FolderDisk {
         FolderDisk::open_on(folder, Hardware::default(), report)
     }
 
-    /// Opens the directory like [`open`](FolderDisk::open), but adds a delay to each sync. This is useful for
+    /// Opens the directory like [`open`](Self::open), but adds a delay to each sync. This is useful for
     /// benchmarks on machines with unusually fast disks.
     pub fn open_slow(
         folder: impl Into<PathBuf>,
@@ -162,8 +162,7 @@ impl FolderDisk {
         FolderDisk::open_on(folder, Hardware::slower(sync_delay), report)
     }
 
-    /// Opens the directory like [`open`](FolderDisk::open), with the delays and faults that `hardware`
-    /// injects.
+    /// Opens the directory like [`open`](Self::open), with the delays and faults that `hardware` injects.
     pub fn open_on(
         folder: impl Into<PathBuf>,
         hardware: Hardware,
@@ -434,7 +433,8 @@ mod tests {
         create(&inner, &mut sync).unwrap();
         let end = &synced[synced.len() - 2..];
         assert_eq!(end, [(top.path().to_owned(), true, false), (outer.clone(), true, true)]);
-        // The first process may have crashed before it synced anything.
+        // The parent is synced even if the directory exists, because its creator may have crashed before the
+        // sync.
         synced.clear();
         create(&inner, &mut |folder: &Path| {
             synced.push((folder.to_owned(), true, true));

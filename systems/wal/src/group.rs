@@ -1,20 +1,20 @@
-//! A group of changes that share one write and one sync.
+//! Group commit: merges several write requests so that they share one write and one sync.
 //!
-//! All changes that the core requests during a sync are merged into the next group. Entries that are replaced
-//! within a group are never written.
+//! All requests that the Raft core makes during a sync are merged into the next group. If a request replaces
+//! entries from an earlier request in the same group, those entries are never written.
 
 use raft::{Entry, EntryId, HardState, Persist, Suffix};
 
-/// Several [`Persist`]s, merged in order.
+/// Write requests ([`Persist`]) that have been merged so that they share one write and one sync.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Group {
-    /// The log starts over after this entry, before anything else is written.
+    /// If set, the existing log is discarded first, and a new log starts after this entry.
     pub(crate) base: Option<EntryId>,
     pub(crate) hard: Option<HardState>,
     pub(crate) run: Option<Run>,
 }
 
-/// Entries to write after `after`. Existing entries beyond it are dropped.
+/// Consecutive entries that replace everything in the log after the entry `after`.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Run {
     pub(crate) after: EntryId,
@@ -28,7 +28,8 @@ impl Run {
 }
 
 impl Group {
-    /// Adds a request. The caller remembers its id: when this group is durable, so are all requests in it.
+    /// Merges a write request into the group. The request's ID isn't stored, so the caller must track which
+    /// requests become durable with this group.
     pub fn add(&mut self, persist: Persist) {
         if let Some(base) = persist.base {
             self.base = Some(base.id);

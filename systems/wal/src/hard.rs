@@ -1,4 +1,5 @@
-//! The file `hard`: the term, the vote, and the mark.
+//! The `hard` file, which stores Raft's hard state (term and vote) and a *mark* that records how far the log
+//! has been synced.
 //!
 //! The file is rewritten in place, so a crash can tear it. It has two slots, each with a sequence number and
 //! a checksum, which are written alternately. While one is being written, the other holds the previous state.
@@ -14,8 +15,8 @@
 //! The [`Mark`] records two facts about the log:
 //!
 //! - Everything before its position was synced. Unreadable data there is corrupt, even if nothing follows it.
-//! - After its position, only groups with a greater number than the mark's are valid. Older groups are left
-//!   over from a truncation.
+//! - After its position, a record is valid only if it was written after the mark, as shown by a greater
+//!   [`GroupNumber`]. Older records are left over from a truncation.
 //!
 //! Truncation moves the mark back before it overwrites any data. A crash therefore leaves either the old log
 //! or the truncated log, and never brings back truncated entries.
@@ -31,7 +32,7 @@ use raft::{HardState, NodeId, Term};
 use crate::log::GroupNumber;
 use crate::segment::SegmentNumber;
 
-/// A position in the log's files, ordered as the log is.
+/// A byte position in the log's segment files. Positions compare in log order.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
 pub struct Position {
     /// The segment.
@@ -45,11 +46,12 @@ pub struct Position {
 pub struct Mark {
     /// Everything before this position was synced.
     pub synced: Position,
-    /// The last complete group when the mark was made. After `synced`, only later groups are valid.
+    /// The last group of writes that had completed when the mark was set. Records after `synced` are stale
+    /// unless they belong to a later group.
     pub group: GroupNumber,
 }
 
-/// The content of one slot.
+/// The state that is stored in each of the `hard` file's two slots.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Hard {
     /// The sequence number, which increases with each write.
@@ -60,9 +62,10 @@ pub struct Hard {
     pub mark: Mark,
 }
 
-/// The file's name.
+/// The name of the file that stores [`Hard`].
 pub const FILE: &str = "hard";
-/// The distance between the slots.
+/// The distance between the file's two slots, in bytes. They are a page apart so that a torn page can't
+/// damage both.
 const SLOT_DISTANCE: u64 = 4096;
 /// The length of the file, which does not change.
 pub const LENGTH: usize = 2 * 4096;
@@ -112,7 +115,7 @@ impl Hard {
         })
     }
 
-    /// True if either slot could be lost without losing any acknowledged state.
+    /// True if both slots of `file` are valid, and either could be lost without losing acknowledged state.
     pub fn is_held_twice(file: &[u8]) -> bool {
         match Hard::slots(file) {
             [Some(one), Some(other)] if one.sequence > other.sequence => !one.withdraws(&other),
@@ -121,7 +124,8 @@ impl Hard {
         }
     }
 
-    /// True if this state invalidates `before`, because the term or vote changed or the mark moved back.
+    /// True if falling back from this state to `before` would be unsafe, because the term or vote changed or
+    /// the log was truncated.
     pub(crate) fn withdraws(&self, before: &Hard) -> bool {
         self.state != before.state || self.mark.synced < before.mark.synced
     }
@@ -142,7 +146,7 @@ impl Hard {
     }
 }
 
-/// Both slots are damaged, or one is damaged and the other was never written.
+/// The error for a `hard` file that contains data, but has no valid slot.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct NoSoundSlot;
 

@@ -1,6 +1,6 @@
 //! Injects disk latency and faults for benchmarks and tests.
 
-// `folder.rs` and `lossy.rs` call this module from their worker threads.
+// Sleeping is allowed here, because it only blocks a disk's worker thread.
 #![expect(clippy::disallowed_methods, reason = "the thread of a slow disk sleeps")]
 
 use std::io;

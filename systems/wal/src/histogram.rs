@@ -6,7 +6,7 @@ use std::time::Duration;
 /// The number of buckets with an upper bound.
 const BOUNDED: usize = 14;
 
-/// Counts durations in etcd's buckets for syncs: up to 1 ms, 2 ms, 4 ms … 8.192 s, and longer.
+/// A histogram with the same buckets as etcd's fsync metrics: up to 1 ms, 2 ms, 4 ms … 8.192 s, and longer.
 #[derive(Debug, Default)]
 pub struct Histogram {
     buckets: [AtomicU64; BOUNDED + 1],
@@ -26,7 +26,7 @@ impl Histogram {
         self.nanoseconds.fetch_add(nanoseconds, Ordering::Relaxed);
     }
 
-    /// The upper bound of each bucket, and the number of durations in it. The last one has no bound.
+    /// Returns each bucket's upper bound and count. The last bucket is unbounded (`None`).
     pub fn buckets(&self) -> impl Iterator<Item = (Option<Duration>, u64)> {
         self.buckets.iter().enumerate().map(|(bucket, count)| (bound(bucket), count.load(Ordering::Relaxed)))
     }

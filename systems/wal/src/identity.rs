@@ -16,7 +16,8 @@ use std::path::Path;
 use raft::NodeId;
 use sha2::{Digest, Sha256};
 
-/// Separates the name of a cluster from the suffix that a recovery adds.
+/// Separates a cluster's name from the suffix that is added on recovery from quorum loss, as in
+/// `name#1-1f2e3d4c`.
 const RECOVERED: char = '#';
 
 /// The identity of a node.
@@ -27,14 +28,14 @@ pub struct Identity {
     pub cluster: String,
     /// The node's name in the member list.
     pub name: String,
-    /// The node's number.
+    /// The node's Raft ID.
     pub node: NodeId,
     /// All members in order, as listed at the first start. Empty if the node joined a running cluster.
     pub members: Vec<String>,
 }
 
 impl Identity {
-    /// The name of the file.
+    /// The name of the identity file in the data directory.
     pub const FILE: &'static str = "identity";
     /// The name of the file while it is being written.
     pub(crate) const DRAFT: &'static str = "identity.draft";
@@ -51,8 +52,9 @@ impl Identity {
         epoch.parse().unwrap_or(0)
     }
 
-    /// The cluster's name after one more recovery: `name#1-1f2e3d4c`. The last part is a random number,
-    /// because a cluster can be recovered twice from the same data, which yields two clusters.
+    /// Returns the name that the cluster gets when it is next recovered from quorum loss, such as
+    /// `name#1-1f2e3d4c`. The suffix is the new epoch followed by `random`, which distinguishes two clusters
+    /// recovered from the same data.
     pub fn recovered(&self, random: u32) -> String {
         format!("{}{RECOVERED}{}-{random:08x}", self.token(), self.epoch() + 1)
     }
@@ -78,7 +80,7 @@ impl Identity {
         Identity::from_text(&text).map(Some).ok_or_else(damaged)
     }
 
-    /// A hash of the cluster's name that fits into a header.
+    /// Returns the hash of the cluster's name that is stored in segment and snapshot headers.
     pub fn cluster_hash(&self) -> [u8; 16] {
         let digest = Sha256::digest(self.cluster.as_bytes());
         let mut short = [0; 16];
@@ -86,7 +88,7 @@ impl Identity {
         short
     }
 
-    /// The content of the file. Names are quoted as in Rust, so that any name fits on a line.
+    /// Encodes the identity file. Names are escaped like Rust strings, so that any name fits on one line.
     pub(crate) fn to_text(&self) -> String {
         let Identity { cluster, name, node, members } = self;
         let mut body = format!("cluster {cluster:?}\nname {name:?}\nnode {}\n", node.0);
@@ -96,7 +98,8 @@ impl Identity {
         format!("{body}crc32c {:08x}\n", crc32c::crc32c(body.as_bytes()))
     }
 
-    /// Parses the output of [`to_text`](Identity::to_text), and nothing else.
+    /// Parses an identity file. Returns `None` unless the text, including its checksum, is exactly what
+    /// [`to_text`](Identity::to_text) would produce.
     pub(crate) fn from_text(text: &str) -> Option<Identity> {
         let mut lines = text.lines();
         let cluster = unquote(lines.next()?.strip_prefix("cluster ")?)?;

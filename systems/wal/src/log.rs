@@ -1,7 +1,8 @@
 //! The write-ahead log. Each request is planned as a sequence of steps, and a step starts only when the
 //! previous step is durable.
 //!
-//! The order of the steps is the safety argument:
+//! A *group* is a batch of write requests, and the *mark* is a persisted position up to which the log is
+//! known to be synced. Crash safety depends on the order of the steps:
 //!
 //! 1. A new term or vote is synced before entries of that term are written, so that the log is never ahead of
 //!    the term.
@@ -37,12 +38,12 @@ use crate::recovery::{self, Before, Place, Recovered, Scan};
 use crate::segment::{Chain, Header, SegmentNumber};
 use crate::snapshot::{self, Draft, Source, Stored};
 
-/// The number of a group: one write and one sync. Numbers only grow, also across truncations and restarts.
+/// The sequence number of a [`Group`] of writes. Numbers keep increasing across truncations and restarts.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
 pub struct GroupNumber(pub u64);
 
-/// The number of bytes after which the mark advances even if the log is never idle. Startup rewrites
-/// everything after the mark, so this limits that work.
+/// The number of bytes by which the persisted sync position ([`Mark`]) may lag before it is advanced, even if
+/// the log is busy. Startup rewrites everything after the mark, so this limits startup time.
 const FAR: u64 = 4 << 20;
 
 impl GroupNumber {
@@ -60,12 +61,13 @@ impl fmt::Display for GroupNumber {
 /// Settings of the log. The segment size must be the same on all nodes of a cluster, and must never change.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Options {
-    /// The length of a segment. An entry that does not fit gets a longer segment of its own.
+    /// The size of a segment file in bytes. An entry that is too large for an empty segment gets a larger
+    /// segment of its own.
     pub segment_size: u64,
-    /// How many bytes of zeros are written ahead of the log, so that its blocks are already allocated when it
-    /// is synced (a quarter to a third faster on ext4). 0 to disable.
+    /// The number of zero bytes to write past the end of the log, or 0 to disable this. Preallocating the
+    /// blocks makes syncs a quarter to a third faster on ext4.
     pub zeros_ahead: u64,
-    /// The bugs to enable.
+    /// The deliberate bugs to enable for testing.
     pub bugs: Bugs,
 }
 
@@ -75,28 +77,28 @@ impl Default for Options {
     }
 }
 
-/// A result that the log reports.
+/// The result of asynchronous disk work, as returned by [`Wal::completed`].
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Completion {
     /// This group and all earlier ones are durable.
     Durable(GroupNumber),
-    /// The disk failed. What is on it is unknown, so the node has to stop.
+    /// A disk operation failed. The disk's contents are now unknown, so the node must stop.
     Failed(Failure),
-    /// Everything that was added to this draft is written; more can be added.
+    /// All queued data of the snapshot from this source has been written, so the caller can add more.
     Written(Source),
-    /// This draft couldn't be written and was abandoned. The log is not affected.
+    /// The snapshot from this source couldn't be written and was abandoned. The log is not affected.
     GivenUp(Source, Failure),
-    /// This snapshot is durable: entries up to it are no longer needed.
+    /// The snapshot is durable, so the log entries that it covers are no longer needed.
     Snapshot(Source, Checkpoint),
-    /// Everything that was added to this attachment is written; more can be added.
+    /// All queued data of the attachment from this source has been written, so the caller can add more.
     Filed(Source),
-    /// This attachment couldn't be written, and its draft was abandoned. The log is not affected.
+    /// The attachment from this source couldn't be written and was abandoned. The log is not affected.
     FilingGivenUp(Source, Failure),
     /// The attachment with this number is durable.
     Attached(Source, u64, Attachment),
 }
 
-/// A log on a disk.
+/// A write-ahead log, along with the snapshots and attachments in the same data directory.
 pub struct Wal<D: Disk> {
     pub(crate) disk: D,
     options: Options,
@@ -106,8 +108,8 @@ pub struct Wal<D: Disk> {
     pub(crate) drafts: BTreeMap<Source, Draft>,
     pub(crate) attachments: Attachments,
     hard_file: FileId,
-    /// The hard state. This field and the log layout below describe the state after all planned steps have
-    /// run.
+    /// The contents of the `hard` file. This field, `before`, `segments` and `places` can be ahead of the
+    /// disk: they already include the effects of all queued `steps`.
     hard: Hard,
     /// The entry before the first one in the log.
     before: Before,
@@ -123,12 +125,12 @@ pub struct Wal<D: Disk> {
 struct OpenSegment {
     number: SegmentNumber,
     first: Index,
-    /// Set when the segment's first step begins.
+    /// The open file, or `None` until the queued `Step::Create` has started.
     file: Option<FileId>,
     length: u64,
-    /// The end of written data or zeros.
+    /// The offset up to which the file has been filled with records or preallocated with zeros.
     zeroed: u64,
-    /// The end of the area that may contain leftovers, from a torn write or a truncation.
+    /// The offset up to which the file may contain stale records from a torn write or a truncation.
     leftovers: u64,
 }
 
@@ -150,8 +152,8 @@ enum Step {
 }
 
 impl<D: Disk> Wal<D> {
-    /// Opens the log of `identity`, and creates it if the disk is blank. Waits for the disk. On return,
-    /// everything in [`Recovered`] is durable. An error leaves the disk unchanged.
+    /// Opens the log of the node `identity`, or creates it if the disk is empty. Blocks until everything in
+    /// [`Recovered`] is durable. A log that is corrupt or belongs to another node is left unchanged.
     pub fn open(disk: D, identity: &Identity, options: Options) -> Result<(Wal<D>, Recovered), OpenError> {
         let mut disk = disk;
         let (hard_file, hard, is_held_twice) = match find_identity(&mut disk)? {
@@ -192,7 +194,8 @@ impl<D: Disk> Wal<D> {
         (hard_file, hard): (FileId, Hard),
         scan: Scan,
     ) -> Wal<D> {
-        // The last segment may contain leftovers after its end that are not visible now: see `rewrite_end`.
+        // Assume that the last segment has stale records up to its full length. After a failed sync, the page
+        // cache can hide data that is still on disk. See `rewrite_end`.
         let last = scan.files.last().map(|&(number, _)| number);
         let segments = scan
             .files
@@ -233,7 +236,8 @@ impl<D: Disk> Wal<D> {
     ) -> Result<(), Failure> {
         self.rewrite_end()?;
         if self.hard.state.term < base.term {
-            // The term was being written when the power failed, so nothing in it was acknowledged.
+            // The node crashed after saving a snapshot, but before saving the snapshot's term. Adopt that
+            // term without a vote, which is safe because the node can't have sent a vote in it.
             self.plan_hard(Hard { state: HardState { term: base.term, vote: None }, ..self.hard });
         }
         if self.id_at(base.index) == Some(base) {
@@ -253,16 +257,16 @@ impl<D: Disk> Wal<D> {
     ///
     /// A sync alone is not enough. After a failed sync, the kernel keeps the unwritten pages but marks them
     /// as clean. The next process can read them and its sync succeeds, but a power failure still loses them.
-    /// Only the data before the mark is known to be durable, so the rest of the log and the `hard` file are
-    /// rewritten.
+    /// Only the data before the persisted sync position ([`Mark`]) is known to be durable, so the rest of the
+    /// log and the `hard` file are rewritten.
     fn rewrite_end(&mut self) -> Result<(), Failure> {
         let failed = |error| Failure::new("rewriting the end of the log", &error);
         let mark = self.hard.mark.synced;
         let mut parts = vec![(self.hard_file, 0, hard::LENGTH as u64)];
         for segment in self.segments.iter().filter(|segment| segment.number >= mark.segment) {
             let places = self.places.partition_point(|place| place.end.segment <= segment.number);
-            let (end, file) =
-                (self.places[places - 1].end.offset, segment.file.expect("scanned segments are open"));
+            let end = self.places[places - 1].end.offset;
+            let file = segment.file.expect("scanned segments are open");
             let begin = if segment.number == mark.segment { mark.offset.min(end) } else { 0 };
             parts.push((file, begin, end));
         }
@@ -306,7 +310,7 @@ impl<D: Disk> Wal<D> {
         self.failed.clone().map_or(Ok(self.group), Err)
     }
 
-    /// True if a group is in flight.
+    /// True if a group of writes has been appended, but isn't durable yet.
     pub fn is_busy(&self) -> bool {
         self.under_way.is_some()
     }
@@ -331,8 +335,8 @@ impl<D: Disk> Wal<D> {
         if self.waiting.is_empty() { self.advance() } else { None }
     }
 
-    /// Moves the mark to the end of the log, so that corruption of the last group can be detected too. Call
-    /// this when the log has been idle for a while (10 ms). Does nothing if the mark is already at the end.
+    /// Records on disk that the whole log is synced, by advancing the [`Mark`]. Recovery can then tell
+    /// corruption of the last write from a torn write. Call this when the log has been idle for about 10 ms.
     pub fn idle(&mut self) {
         if self.under_way.is_some() || self.failed.is_some() {
             return;
@@ -353,12 +357,12 @@ impl<D: Disk> Wal<D> {
         completion
     }
 
-    /// The first ticket that the log waits for.
+    /// Returns the ticket of the log's oldest pending disk operation.
     pub(crate) fn first_waiting(&self) -> Option<Ticket> {
         self.waiting.first_key_value().map(|(&ticket, _)| ticket)
     }
 
-    /// Waits for the in-flight group, moves the mark to the end, and returns the disk.
+    /// Waits for pending writes, records that the whole log is synced, and returns the disk.
     pub fn close(mut self) -> Result<D, Failure> {
         self.settle();
         self.idle();
@@ -391,9 +395,10 @@ impl<D: Disk> Wal<D> {
     /// removed one by one from the front, so that a power failure leaves no gap. The last segment is kept.
     pub fn forget(&mut self, upto: Index) {
         let whole = self.segments.windows(2).take_while(|pair| pair[1].first <= upto.next()).count();
-        let Some(first) = self.segments.get(whole).filter(|_| whole > 0).map(|segment| segment.first) else {
+        if whole == 0 {
             return;
-        };
+        }
+        let first = self.segments[whole].first;
         let last = self.place(first.previous()).expect("the previous segment ends with an entry");
         self.before = Before { id: last.id, chain: last.chain };
         let gone: Vec<OpenSegment> = self.segments.drain(..whole).collect();
@@ -416,7 +421,7 @@ impl<D: Disk> Wal<D> {
         self.plan_steps([Step::Name { from, to }, Step::Named(source)]);
     }
 
-    /// Whether this draft is complete, and is about to be renamed.
+    /// True if the snapshot from `source` is fully written, and its final rename is queued or in progress.
     pub(crate) fn names_draft(&self, source: Source) -> bool {
         self.steps.iter().any(|step| matches!(step, Step::Named(other) if *other == source))
     }
@@ -425,7 +430,7 @@ impl<D: Disk> Wal<D> {
         self.plan_steps([Step::Name { from, to }, Step::Attached(source)]);
     }
 
-    /// Whether this attachment is complete, and is about to be renamed.
+    /// True if the attachment from `source` is fully written, and its final rename is queued or in progress.
     pub(crate) fn names_attachment(&self, source: Source) -> bool {
         self.steps.iter().any(|step| matches!(step, Step::Attached(other) if *other == source))
     }
@@ -438,7 +443,8 @@ impl<D: Disk> Wal<D> {
         }
     }
 
-    /// The position up to which damage is detected even if nothing follows.
+    /// Returns the position up to which the log is known to be synced. Recovery treats unreadable data before
+    /// it as corruption, not as a torn write.
     pub fn mark(&self) -> Mark {
         self.hard.mark
     }
@@ -448,7 +454,7 @@ impl<D: Disk> Wal<D> {
         &self.disk
     }
 
-    // --- planning: queues all steps up front, based on the log's future state ---
+    // --- Planning: these methods update the in-memory state and queue disk steps, but do no I/O. ---
 
     fn end(&self) -> Position {
         self.places.last().map_or(Position::default(), |place| place.end)
@@ -478,8 +484,9 @@ impl<D: Disk> Wal<D> {
         self.plan_entries(&entries, complete);
     }
 
-    /// Resets the log to start after `base`. Moves the mark back to invalidate all existing entries, and then
-    /// removes the segments. This is crash-safe because the snapshot at `base` is already durable.
+    /// Resets the log to start after `base`. Rewinds the persisted sync position ([`Mark`]) to invalidate all
+    /// existing entries, and then removes the segments. This is crash-safe because the snapshot at `base` is
+    /// already durable.
     fn plan_new_log(&mut self, base: EntryId) {
         self.plan_new_log_after(base, self.group);
     }
@@ -533,7 +540,8 @@ impl<D: Disk> Wal<D> {
         self.segments.drain(kept..).map(OpenSegment::into_file).collect()
     }
 
-    /// Plans a write of `next` to one slot, or to both slots if it invalidates the current state.
+    /// Queues a write of `next` to the `hard` file. Writes both of the file's slots if it would be unsafe for
+    /// recovery to fall back to the previous state, for example after a vote.
     fn plan_hard(&mut self, next: Hard) {
         let withdraws = next.withdraws(&self.hard);
         self.plan_hard_once(next);
@@ -586,8 +594,8 @@ impl<D: Disk> Wal<D> {
         self.plan_write(start, records);
     }
 
-    /// True if the next record fits in the last segment. This depends only on the entries, so all nodes get
-    /// the same segment boundaries. An existing segment has at least one entry.
+    /// True if a record of `size` bytes fits in the last segment. The result depends only on the log's
+    /// entries, so nodes with the same log get the same segment boundaries.
     fn fits(&self, size: u64) -> bool {
         !self.segments.is_empty() && self.end().offset + size <= self.options.segment_size
     }
@@ -595,8 +603,8 @@ impl<D: Disk> Wal<D> {
     fn plan_segment(&mut self, first: EntryId, size: u64, complete: GroupNumber) {
         let synced = self.end();
         if synced > self.hard.mark.synced {
-            // The old segment may contain part of the in-flight group, so only the previous group is
-            // complete.
+            // Record that the old segment is synced. Store the previous group's number, because recovery
+            // would otherwise treat the rest of the current group, in the new segment, as stale.
             self.plan_hard(Hard { mark: Mark { synced, group: complete }, ..self.hard });
         }
         self.plan_clear_leftovers(synced.offset);
@@ -617,11 +625,11 @@ impl<D: Disk> Wal<D> {
         self.steps.push_back(Step::Create { number, length, header });
     }
 
-    /// Zeroes stale data after the last record of a full segment. Once the mark moves on to a later segment,
-    /// it can no longer distinguish that data from live entries.
+    /// Zeroes any stale records after offset `end` of a full segment. Once the persisted sync position
+    /// ([`Mark`]) moves to a later segment, recovery could mistake them for live entries.
     ///
-    /// The mark must already be at the end of the segment's last record. If this step is interrupted, the
-    /// mark then shows that the earlier records are complete and that the rest is stale.
+    /// The mark must already be at `end`. If a crash interrupts the zeroing, recovery then still knows that
+    /// everything after `end` is stale.
     fn plan_clear_leftovers(&mut self, end: u64) {
         let Some(segment) = self.segments.last_mut().filter(|segment| segment.leftovers > end) else {
             return;
@@ -637,7 +645,10 @@ impl<D: Disk> Wal<D> {
     }
 
     fn plan_write(&mut self, offset: u64, records: Vec<u8>) {
-        let (false, Some(segment)) = (records.is_empty(), self.segments.last_mut()) else { return };
+        if records.is_empty() {
+            return;
+        }
+        let Some(segment) = self.segments.last_mut() else { return };
         let end = offset + records.len() as u64;
         segment.zeroed = segment.zeroed.max(end);
         let ahead = (end + self.options.zeros_ahead).min(segment.length);
@@ -655,9 +666,10 @@ impl<D: Disk> Wal<D> {
         });
     }
 
-    // --- executing: one step at a time -------------------------------------------------------------------
+    // --- Execution: these methods submit the queued steps to the disk, one at a time. ---
 
-    /// Begins steps until one has to wait for the disk.
+    /// Starts queued steps until a step has to wait for the disk. Returns the last resulting completion, if
+    /// any.
     fn advance(&mut self) -> Option<Completion> {
         let mut completion = None;
         while self.waiting.is_empty() && self.failed.is_none() {

@@ -13,15 +13,15 @@
 //!
 //! As on any disk, an interrupted sync may or may not take effect.
 //!
-//! # Evidence
-//! The number of bytes that are only in memory is also written to the small file [`COUNT`], without a sync.
-//! That file survives `kill -9` and shows how much was lost. It may overcount if a sync was in progress.
+//! # Measuring the loss The number of bytes that are only in memory is also written to the small file
+//! [`COUNT`], without a sync. That file survives `kill -9` and shows how much was lost. It may overcount if a
+//! sync was in progress.
 //!
 //! # Out of scope
 //! Each change is kept or lost as a whole. The simulator's disk models torn writes and partially synced
 //! directories. Machine crashes aren't covered either, and would lose the count too.
 
-// A real disk, like `folder.rs`.
+// Unlike the log itself, this module uses real files.
 #![expect(clippy::disallowed_types, reason = "a file counts the unsynced bytes")]
 
 use std::collections::BTreeMap;
@@ -42,7 +42,7 @@ use crate::failures::Failures;
 use crate::folder::{FolderDisk, FolderError, SyncTimes};
 use crate::hardware::Hardware;
 
-/// The file with the number of unsynced bytes, in decimal digits.
+/// The name of the file that holds the number of unsynced bytes, as decimal text.
 pub const COUNT: &str = ".unsynced";
 /// The prefix of the temporary name that a new file has until the directory is synced.
 const PRIVATE: &str = ".unnamed-";
@@ -157,7 +157,7 @@ impl LossyDisk {
         self.shared.lost_before
     }
 
-    /// How many bytes are unsynced. The value is updated as long as the disk exists.
+    /// Returns a live counter of the unsynced bytes.
     pub fn unsynced(&self) -> Arc<AtomicU64> {
         Arc::clone(&self.shared.unsynced)
     }
@@ -365,7 +365,7 @@ impl Edit {
         }
     }
 
-    /// Applies the change to a part of the file that begins at `offset`.
+    /// Applies this edit to `part`, a buffer that holds the file's bytes from `offset` onward.
     fn apply_to(&self, offset: u64, part: &mut [u8]) {
         let within =
             |place: u64| usize::try_from(place.saturating_sub(offset)).unwrap_or(usize::MAX).min(part.len());

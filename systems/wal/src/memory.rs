@@ -177,7 +177,8 @@ impl MemoryDisk {
     pub fn kill_and_repair(&self) {
         self.kill();
         let mut state = self.state();
-        (state.failing, state.failures) = (None, Failures::default());
+        state.failing = None;
+        state.failures = Failures::default();
     }
 
     /// Sets the capacity. A write fails if the total length of all files would exceed it.
@@ -226,7 +227,8 @@ impl MemoryDisk {
         state.names.get(path).map(|id| state.files[id].now.clone())
     }
 
-    /// All files, to check that nothing has changed.
+    /// Returns the contents of all files by name. Tests compare two images to check that the disk is
+    /// unchanged.
     pub fn image(&self) -> BTreeMap<String, Vec<u8>> {
         let state = self.state();
         state.names.iter().map(|(name, id)| (name.clone(), state.files[id].now.clone())).collect()

@@ -1,4 +1,5 @@
-//! Records: one entry each, with the data that recovery needs.
+//! The on-disk format of log records. A record holds one entry, and identifies the *group* (the batched
+//! write) that it was part of.
 //!
 //! ```text
 //!  0  crc32c of the record's offset and everything after this field
@@ -19,7 +20,7 @@ use raft::{Entry, codec};
 use crate::error::Reason;
 use crate::log::GroupNumber;
 
-/// The size of the data before the entry.
+/// The size of a record's header in bytes.
 pub const HEADER: usize = 24;
 /// The magic number that `search` looks for. Its last byte is the record type.
 const MAGIC: [u8; 4] = *b"rec\x01";
@@ -27,9 +28,9 @@ const MAGIC: [u8; 4] = *b"rec\x01";
 /// A record whose checksum is correct.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Record<'a> {
-    /// The group in which it was written.
+    /// The group (batched write) that the record was part of.
     pub group: GroupNumber,
-    /// The offset in this segment at which that group begins.
+    /// The offset of the group's first record in this segment.
     pub group_start: u64,
     /// The encoded entry.
     pub encoded: &'a [u8],
@@ -52,7 +53,8 @@ impl Record<'_> {
     }
 }
 
-/// Appends the record of the entry `encoded`, which will be at `offset` of its segment.
+/// Appends a record for the `encoded` entry to `out`. `offset` is the position that the record will have in
+/// its segment, which the checksum covers.
 pub fn put(encoded: &[u8], offset: u64, group: GroupNumber, group_start: u64, out: &mut Vec<u8>) {
     let begin = out.len();
     out.put_u32_le(0);
@@ -68,8 +70,8 @@ pub fn put(encoded: &[u8], offset: u64, group: GroupNumber, group_start: u64, ou
     out[begin..begin + 4].copy_from_slice(&checksum.to_le_bytes());
 }
 
-/// The record at the start of `bytes`, which begin at `offset` of the segment. `None` if there is no valid
-/// record.
+/// Decodes the record at the start of `bytes`, or returns `None` if it is invalid. `offset` is the position
+/// of `bytes` in the segment, which the checksum covers.
 pub fn read(bytes: &[u8], offset: u64) -> Option<Record<'_>> {
     let record = parse(bytes)?;
     let whole = &bytes[..record.size()];
@@ -110,7 +112,8 @@ pub fn search(bytes: &[u8], offset: u64) -> impl Iterator<Item = (u64, Record<'_
     })
 }
 
-/// The content of pages that were never written.
+/// Zeros for comparing with unwritten pages. The 7 extra bytes let `next_magic` cover a record header that
+/// crosses a page boundary.
 const BLANK: [u8; PAGE + 7] = [0; PAGE + 7];
 const PAGE: usize = 4096;
 

@@ -4,8 +4,8 @@
 //! the log or a hole caused by corruption:
 //!
 //! - It is a hole if it is before the [`Mark`]'s position, because all data before the mark was synced.
-//! - It is a hole if a valid record from a **later group** follows, because a group starts only after all
-//!   earlier data is synced.
+//! - It is a hole if a valid record from a **later group** (a later batched write) follows, because a group
+//!   starts only after all earlier data is synced.
 //! - Otherwise, the log ends there. Anything after it is a **torn** write, which was never acknowledged and
 //!   is truncated.
 //!
@@ -54,13 +54,14 @@ pub struct Recovered {
 /// The beginning of a torn write.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Cut {
-    /// The file.
+    /// The name of the segment file.
     pub file: String,
     /// The position in the file.
     pub offset: u64,
 }
 
-/// The position at which an entry ends, and the chain up to it.
+/// The location of a log entry: its ID, the position at which its record ends, and the log's running hash
+/// including the entry.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Place {
     pub(crate) id: EntryId,
@@ -68,7 +69,7 @@ pub(crate) struct Place {
     pub(crate) chain: Chain,
 }
 
-/// The entry before the first one in the log.
+/// The ID of the entry just before the log's first entry, and the log's running hash at that point.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Before {
     pub(crate) id: EntryId,
@@ -76,13 +77,13 @@ pub(crate) struct Before {
 }
 
 impl Before {
-    /// The beginning of a log that starts over after this entry.
+    /// Returns the starting point of a new log whose first entry follows `id`.
     pub(crate) fn starting_after(id: EntryId) -> Before {
         Before { id, chain: Chain::behind(id) }
     }
 }
 
-/// A valid log, with everything that is needed to continue it.
+/// The result of reading and validating the log on startup.
 pub(crate) struct Scan {
     /// The entry before the first one in the log. Its term is unknown if it is no longer on disk.
     pub(crate) before: Before,
@@ -90,11 +91,11 @@ pub(crate) struct Scan {
     pub(crate) places: Vec<Place>,
     /// The segments with valid entries.
     pub(crate) files: Vec<(SegmentNumber, FileId)>,
-    /// The segments after the end of the log.
+    /// The segments after the end of the log, which must be removed.
     pub(crate) useless: Vec<SegmentNumber>,
     /// The segments that were not read, because the snapshot covers all their entries.
     pub(crate) covered: Vec<SegmentNumber>,
-    /// The greatest group number of any record, valid or not.
+    /// The highest group number found on disk, including in stale records. New groups get higher numbers.
     pub(crate) group: GroupNumber,
     pub(crate) cut: Option<Cut>,
 }
@@ -162,8 +163,8 @@ pub(crate) fn scan<D: Disk>(
     Ok(Scan { covered, ..reader.into_scan(&tail) })
 }
 
-/// Counts the segments before the segment that holds the snapshot's last entry. Ignores segments after the
-/// mark, which may be left over from a truncation.
+/// Counts the leading segments that recovery can skip, because they precede the segment with the snapshot's
+/// last entry (`base`). Doesn't trust segments after `mark.synced`, which may be left over from a truncation.
 fn count_covered<D: Disk>(
     disk: &mut D,
     numbers: &[SegmentNumber],
@@ -197,7 +198,8 @@ impl Segment {
         Ok(Segment { number, file, bytes })
     }
 
-    /// The group of each valid record from `offset` on, with the offset at which the group begins.
+    /// Finds all valid records from `offset` onward. For each record, yields its group number and the offset
+    /// at which that group starts.
     fn groups_from(&self, offset: u64) -> impl Iterator<Item = (GroupNumber, u64)> {
         let start = usize::try_from(offset).unwrap_or(usize::MAX);
         record::search(self.bytes.get(start..).unwrap_or_default(), offset)
@@ -249,7 +251,8 @@ struct Reader {
 
 impl Reader {
     fn new(cluster: [u8; 16], mark: Mark, base: EntryId, bugs: Bugs) -> Reader {
-        let (group, before) = (GroupNumber::default(), Before::starting_after(base));
+        let group = GroupNumber::default();
+        let before = Before::starting_after(base);
         let (entries, places, files) = (Vec::new(), Vec::new(), Vec::new());
         Reader { cluster, mark, bugs, base, before, group, entries, places, files }
     }
@@ -266,8 +269,9 @@ impl Reader {
         self.places.last().map_or(Position::default(), |place| place.end)
     }
 
-    /// Checks that this segment continues the log read so far. Fails immediately if a valid header has a
-    /// different cluster or format version.
+    /// Checks that `segment` continues the log read so far. The inner error means that it doesn't, which may
+    /// just be the end of the log. The outer error is fatal: the header has a different cluster or format
+    /// version.
     fn enter(&mut self, segment: &Segment) -> Result<Result<(), Break>, Corrupt> {
         let stop = |segment, reason| Break { at: Position { segment, offset: 0 }, reason };
         let expected = self.last().index.next();
@@ -297,7 +301,7 @@ impl Reader {
         }
     }
 
-    /// Begins the log with this segment. Everything before it is in the snapshot.
+    /// Makes the segment with this header the start of the log. The snapshot covers all earlier entries.
     fn begin_with(&mut self, header: &Header) {
         let index = header.first.index.previous();
         let id = if index == self.base.index { self.base } else { EntryId { index, ..EntryId::default() } };
@@ -340,8 +344,8 @@ impl Reader {
         group < self.group || (at >= self.mark.synced && group <= self.mark.group)
     }
 
-    /// Decides whether reading stopped at a hole or at the end of the log. `tail` begins with the segment in
-    /// which the log ends.
+    /// Returns an error if reading stopped within data that had been synced, rather than at the true end of
+    /// the log. `tail` holds the segment with the last valid entry and all later segments.
     fn check_end(&self, stopped: Break, tail: &[Segment]) -> Result<(), Corrupt> {
         let expected = self.last().index.next();
         if self.is_followed(stopped.at, tail) {
@@ -353,7 +357,7 @@ impl Reader {
         Ok(())
     }
 
-    /// `Bug::KeepTornTail`: keeps the torn end, and continues the log after it.
+    /// Implements `Bug::KeepTornTail`: new records are appended after a torn write instead of overwriting it.
     fn keep_torn_tail(&mut self, tail: &[Segment]) {
         let Some(last) = self.places.last_mut() else { return };
         let Some(segment) = tail.iter().find(|segment| segment.number == last.end.segment) else { return };
@@ -361,9 +365,12 @@ impl Reader {
         last.end.offset = last.end.offset.max(written);
     }
 
-    /// True if a later valid record proves that the data at `stopped` was synced. A record from a later group
-    /// is proof. So is any current record after a damaged header or in a later segment, because a segment's
-    /// header and all earlier segments are synced before its records are written.
+    /// True if a record after `stopped` proves that the unreadable data there had been synced. Ignoring stale
+    /// records, two kinds of record are proof:
+    ///
+    /// - A record from a later group, because a group is written only after the previous group is synced.
+    /// - A record after a damaged header or in a later segment, because a segment's header and all earlier
+    ///   segments are synced before its records are written.
     fn is_followed(&self, stopped: Position, tail: &[Segment]) -> bool {
         let valid = |group| group >= self.group && group > self.mark.group;
         tail.iter().any(|segment| {
@@ -378,8 +385,8 @@ impl Reader {
         })
     }
 
-    /// Reports the next segment as missing if the log ends cleanly, the mark is in a later segment, and the
-    /// next segment doesn't exist. Otherwise, returns `stopped`.
+    /// Chooses the error for a log that ends before its synced position. Returns `Reason::Missing` if the
+    /// cause is a missing next segment, and `stopped` otherwise.
     fn or_missing(&self, stopped: Break) -> Break {
         let next = self.end().segment.next();
         let there = self.files.iter().any(|&(number, _)| number == next);

@@ -37,7 +37,7 @@ impl SegmentNumber {
         SegmentNumber(self.0 + 1)
     }
 
-    /// The name of its file.
+    /// Returns the segment's file name, such as `00000012.seg`.
     pub fn file_name(self) -> String {
         format!("{self}.seg")
     }
@@ -95,13 +95,13 @@ pub struct Header {
     pub cluster: [u8; 16],
     /// The first entry of the segment.
     pub first: EntryId,
-    /// The chain before that entry.
+    /// The running hash of all log entries before `first`.
     pub chain: Chain,
 }
 
 const MAGIC: [u8; 8] = *b"raft-log";
 const VERSION: u16 = 1;
-/// A segment of log entries. Other types may follow.
+/// The header's `kind` value for a segment of log entries, which is the only kind so far.
 const KIND_LOG: u16 = 1;
 
 impl Header {

@@ -4,8 +4,9 @@
 //! is sent unchanged to a peer that lacks the beginning of the log.
 //!
 //! ```text
-//! header   magic "raft-snp", version u16, length of the checkpoint u16, cluster (16), checkpoint, crc32c of all that
-//! pieces   length u32 (never 0), crc32c of the piece, the piece; as often as it takes
+//! header   magic "raft-snp", version u16, length of the checkpoint u16, cluster (16), checkpoint,
+//!          crc32c of the preceding fields
+//! pieces   length u32 (never 0), crc32c of the piece, the piece; repeated for each piece
 //! footer   0 u32, length of the whole file u64, crc32c of everything before
 //! ```
 //!
@@ -41,7 +42,8 @@ use crate::disk::{Disk, FileId, Ticket};
 use crate::error::{Corrupt, Failure, OpenError, Reason};
 use crate::log::{Completion, Wal};
 
-/// The origin of a snapshot or attachment. Each source can have one draft of each at a time.
+/// The origin of a snapshot or attachment. The log can write one snapshot and one attachment per source
+/// concurrently.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum Source {
     /// Taken from this node's own state.
@@ -58,8 +60,8 @@ impl Source {
         }
     }
 
-    /// The number of unsynced bytes that triggers a sync of a draft. A fetch waits for each sync before it
-    /// requests more data, so it uses a higher threshold.
+    /// Returns the number of unsynced bytes after which a file from this source is synced. The threshold is
+    /// higher for fetched files, because a fetch pauses during each sync.
     pub(crate) fn unsynced(self) -> u64 {
         match self {
             Source::Taken => 256 << 10,
@@ -70,17 +72,17 @@ impl Source {
 
 const MAGIC: [u8; 8] = *b"raft-snp";
 const VERSION: u16 = 1;
-/// The size of magic, version, length and cluster.
+/// The size in bytes of the header's fixed fields: magic, version, checkpoint length and cluster hash.
 const PREAMBLE: usize = 8 + 2 + 2 + 16;
 /// The size of length and checksum, which precede each piece.
 const PIECE_HEADER: u64 = 4 + 4;
 const FOOTER: u64 = 4 + 8 + 4;
 /// The size of each read when verifying a snapshot, in bytes.
 const READ: usize = 1 << 20;
-/// The size of the blocks that have a checksum in memory.
+/// The number of bytes that each block checksum covers, in snapshots and attachments.
 pub(crate) const BLOCK: usize = 16 << 10;
 
-/// A snapshot with its final name.
+/// A complete, durable snapshot file.
 pub(crate) struct Stored {
     pub(crate) checkpoint: Checkpoint,
     pub(crate) file: FileId,
@@ -94,7 +96,7 @@ pub(crate) struct Stored {
 pub(crate) struct Draft {
     checkpoint: Checkpoint,
     file: FileId,
-    /// The expected beginning of the file.
+    /// The header that the file must start with. A fetched snapshot is rejected if its header differs.
     header: Bytes,
     header_matches: bool,
     sum: Sum,
@@ -177,7 +179,7 @@ fn framed(piece: &[u8]) -> Bytes {
     Bytes::from(out)
 }
 
-/// Decodes a header: the cluster, the checkpoint, and the length of the header.
+/// Decodes a snapshot's header. Returns the cluster hash, the checkpoint, and the header's length in bytes.
 fn read_header(bytes: &[u8]) -> Result<([u8; 16], Checkpoint, u64), Reason> {
     let mut rest = bytes.get(..PREAMBLE).ok_or(Reason::Header)?;
     let mut magic = [0; 8];
@@ -203,7 +205,8 @@ pub(crate) struct Found {
     pub(crate) useless: Vec<String>,
 }
 
-/// Looks for snapshots, and checks the latest one completely. Changes nothing on disk.
+/// Finds the snapshot files, and verifies the header and checksum of the latest snapshot. Doesn't modify the
+/// disk.
 pub(crate) fn find<D: Disk>(disk: &mut D, cluster: [u8; 16]) -> Result<Found, OpenError> {
     let names = disk.list().map_err(|error| Failure::new("listing the data directory", &error))?;
     let drafts = [Source::Taken, Source::Fetched].map(Source::draft);
@@ -262,13 +265,13 @@ impl<D: Disk> Wal<D> {
         self.snapshots.last().is_some_and(|stored| stored.damaged)
     }
 
-    /// The checkpoint of the draft from this source, if one is being written.
+    /// Returns the checkpoint of the snapshot that is being written from `source`, if any.
     pub fn draft(&self, source: Source) -> Option<&Checkpoint> {
         self.drafts.get(&source).map(|draft| &draft.checkpoint)
     }
 
-    /// Starts a draft. Each source can have only one draft at a time. [`Completion::Written`] reports when
-    /// more data can be added.
+    /// Starts to write a snapshot to a temporary file (a *draft*). Each source can have only one draft at a
+    /// time. [`Completion::Written`] reports when more data can be added.
     ///
     /// # Errors
     /// The file cannot be created.
@@ -295,19 +298,20 @@ impl<D: Disk> Wal<D> {
         Ok(())
     }
 
-    /// Adds a piece of the state to the draft of this node's snapshot.
+    /// Appends a piece of serialized state to the snapshot that this node is taking.
     pub fn add_state(&mut self, piece: &[u8]) {
         assert!(!piece.is_empty(), "an empty piece would end the file");
         self.put_into_draft(Source::Taken, framed(piece));
     }
 
-    /// Adds bytes to the draft of a fetched snapshot. Returns its new length.
+    /// Appends bytes from a peer to the snapshot that is being fetched, and returns the file's new length.
     pub fn add_bytes(&mut self, bytes: Bytes) -> u64 {
         self.put_into_draft(Source::Fetched, bytes);
         self.drafts[&Source::Fetched].sum.length
     }
 
-    /// Reads a draft's first piece. Returns `None` if it isn't written yet or is invalid.
+    /// Reads the first piece of state from the snapshot that is being written. Returns `None` if the piece
+    /// isn't written yet or is corrupt.
     pub fn first_piece(&self, source: Source) -> Option<Bytes> {
         let draft = self.drafts.get(&source)?;
         let begin = draft.header.len() as u64;
@@ -321,7 +325,8 @@ impl<D: Disk> Wal<D> {
         (crc32c::crc32c(&bytes) == sum).then(|| bytes.into())
     }
 
-    /// Completes a draft. It is synced and renamed, which [`Completion::Snapshot`] reports.
+    /// Finishes the snapshot's temporary file (its *draft*). [`Completion::Snapshot`] reports when the file
+    /// has been synced and renamed.
     ///
     /// # Errors
     /// Fails and abandons the draft if a fetched file has the wrong header or checksum.
@@ -359,7 +364,7 @@ impl<D: Disk> Wal<D> {
         }
     }
 
-    /// Abandons a draft, unless its rename is already queued.
+    /// Abandons the snapshot that is being written, unless its final rename is already queued.
     pub fn give_up_draft(&mut self, source: Source) {
         if self.names_draft(source) {
             return;
@@ -442,7 +447,7 @@ impl<D: Disk> Wal<D> {
         }
     }
 
-    /// The draft that this ticket belongs to.
+    /// If `ticket` identifies a pending disk operation on a snapshot, returns that snapshot's source.
     pub(crate) fn draft_of(&self, ticket: Ticket) -> Option<Source> {
         self.drafts.iter().find(|(_, draft)| draft.waiting.contains(&ticket)).map(|(source, _)| *source)
     }
@@ -472,7 +477,7 @@ impl<D: Disk> Wal<D> {
         None
     }
 
-    /// Turns a draft that has been renamed into a snapshot.
+    /// Registers a new snapshot after its temporary file has been renamed.
     pub(crate) fn draft_named(&mut self, source: Source) -> Completion {
         let draft = self.drafts.remove(&source).expect("a renamed draft exists");
         let Draft { checkpoint, file, sum, .. } = draft;

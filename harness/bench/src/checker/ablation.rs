@@ -1,5 +1,5 @@
-//! Measures the benefit of each frontier search reduction by checking the same histories with one reduction
-//! disabled at a time.
+//! Measures the benefit of each optimization (*reduction*) in the checker's frontier search, by checking the
+//! same histories with one optimization disabled at a time.
 
 use std::fmt;
 
@@ -15,7 +15,8 @@ pub(super) struct Variant {
     pub setup: Setup,
 }
 
-/// All variants. The others are compared with the second, the frontier search with all reductions.
+/// Returns the checker configurations to measure. The baseline is `frontier`, which has all search
+/// optimizations enabled.
 pub(super) fn variants() -> Vec<Variant> {
     let by = |name, engine, reductions| {
         let mut setup = Setup::default();
@@ -37,34 +38,34 @@ pub(super) fn variants() -> Vec<Variant> {
     ]
 }
 
-/// The variant that the others are compared with.
+/// The index of the baseline configuration in `variants()`.
 const BASE: usize = 1;
 
-/// The results of one row, by variant.
+/// The results of one benchmark case under each checker configuration.
 #[derive(Clone, Debug, Serialize)]
 pub(super) struct Ablated {
     pub name: String,
-    /// `None` where nothing could be measured.
+    /// One result per configuration, or `None` if that measurement failed.
     pub cells: Vec<Option<Cell>>,
 }
 
-/// The result of one row with one variant.
+/// The result of one benchmark case under one checker configuration.
 #[derive(Clone, Debug, Serialize)]
 pub(super) struct Cell {
     pub ms: f64,
-    /// How many histories reached a limit.
+    /// The number of histories whose check ran out of time or memory.
     pub unknown: usize,
 }
 
-/// All rows.
+/// The ablation results, with one row per benchmark case and one column per checker configuration.
 #[derive(Clone, Debug, Serialize)]
 pub(super) struct Table {
     pub variants: Vec<&'static str>,
     pub rows: Vec<Ablated>,
 }
 
-/// Prints times in milliseconds, and below them the ratio to the search with all reductions. `>` marks a
-/// check that reached a limit, so it would have taken longer.
+/// Prints each case's times in milliseconds, and below them the ratios to the baseline. `>` marks a lower
+/// bound, where a check ran out of time or memory.
 impl fmt::Display for Table {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{:<16}", "ms")?;

@@ -1,4 +1,4 @@
-//! Measures a row in a process of its own, so that rows do not share memory.
+//! Runs each benchmark case in a child process, so that earlier cases don't affect its memory measurements.
 
 use std::io::{self, Read as _};
 use std::process::{Command, Stdio};
@@ -6,13 +6,14 @@ use std::thread;
 
 use super::report::RowReport;
 
-/// Starts this program with these arguments to measure a row. Returns an error message if that fails.
+/// Runs `harness bench checker` with `arguments` in a child process, and parses the report that it prints.
 pub(super) fn measure(arguments: &[String]) -> Result<RowReport, String> {
     // Use `/proc/self/exe`, because another build may replace the binary in the meantime.
     let child = Command::new("/proc/self/exe")
         .args(["bench", "checker"])
         .args(arguments)
-        // The pipe stays open as long as this process runs. See `exit_with_parent`.
+        // Give the child a pipe that closes when this process exits, so that the child can exit too. See
+        // `exit_with_parent`.
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
         .spawn()
@@ -24,7 +25,8 @@ pub(super) fn measure(arguments: &[String]) -> Result<RowReport, String> {
     serde_json::from_slice(&output.stdout).map_err(|error| format!("printed an invalid result: {error}"))
 }
 
-/// `wait_with_output` would close the child's input.
+/// Waits for the child's output while keeping its stdin open. `wait_with_output` alone would close stdin,
+/// which makes the child exit.
 fn wait(mut child: std::process::Child) -> io::Result<std::process::Output> {
     let input = child.stdin.take();
     let output = child.wait_with_output();
@@ -32,7 +34,7 @@ fn wait(mut child: std::process::Child) -> io::Result<std::process::Output> {
     output
 }
 
-/// Ends this process when its parent ends, for whatever reason.
+/// Spawns a thread that exits this process when stdin is closed, which happens when the parent dies.
 pub(super) fn exit_with_parent() {
     thread::spawn(|| {
         let _ = io::stdin().read_to_end(&mut Vec::new());

@@ -2,7 +2,7 @@
 //!
 //! The first line of the index names the columns. Each other line is one history: file, format, data type,
 //! number of ops, and the expected verdict (`linearizable` or `not-linearizable`; anything else is not
-//! compared). More columns may follow. The files in each directory form one row.
+//! compared). More columns may follow. The files in each directory form one row of the benchmark results.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -22,14 +22,14 @@ use super::typed_history::TypedHistory;
 pub(super) struct Folder {
     pub name: String,
     pub files: Vec<Known>,
-    /// How many files have ops that cannot be checked.
+    /// The number of files that were skipped because their data type has no benchmark.
     unjudged: usize,
 }
 
 /// A history and its expected verdict.
 #[derive(Debug)]
 pub(super) struct Known {
-    /// The path relative to the index.
+    /// The history's path, relative to the directory of `INDEX.tsv`.
     pub file: String,
     pub history: TypedHistory,
     pub expected: Option<Verdict>,
@@ -89,7 +89,9 @@ const TARGETS: [Target; 2] = [
 /// Checks every history in a directory.
 pub(super) fn measure(folder: &Folder, options: &Options) -> RowReport {
     let mut report = RowReport::new(&folder.name, "recorded histories with expected verdicts");
-    let (mut times, mut with_evidence, mut agree) = (Vec::new(), 0.0, 0_usize);
+    let mut times = Vec::new();
+    let mut with_evidence = 0.0;
+    let mut agree = 0_usize;
     for known in &folder.files {
         let checked = TimedCheck::of(&known.history, &options.bare());
         let verdict = Verdict::from(&checked.verdict);

@@ -1,4 +1,4 @@
-//! Measures one row in this process.
+//! Measures the checker's time and memory for one benchmark case, in the current process.
 
 use std::time::{Duration, Instant};
 
@@ -10,7 +10,7 @@ use super::report::{RowReport, maximum};
 use super::rows::{self, Checks, Row, Targets, What};
 use super::typed_history::TypedHistory;
 
-/// How to check, and how often.
+/// The checker's configuration and limits, and the number of times to repeat each check.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Options {
     pub setup: Setup,
@@ -21,7 +21,8 @@ pub(super) struct Options {
 }
 
 impl Options {
-    /// Returns these options with the search for evidence disabled.
+    /// Returns a copy of these options that only computes the verdict, without searching for evidence to
+    /// explain it.
     pub(super) fn bare(&self) -> Options {
         let mut options = *self;
         options.setup.bare = true;
@@ -33,7 +34,7 @@ impl Options {
 #[derive(Clone, Debug)]
 pub(super) struct TimedCheck {
     pub verdict: Verdict,
-    /// Milliseconds, the median of all runs.
+    /// The median wall-clock time of the runs, in milliseconds.
     pub ms: f64,
     /// CPU time in milliseconds, which excludes time spent waiting on a busy machine.
     pub processor_ms: f64,
@@ -64,7 +65,7 @@ impl TimedCheck {
     }
 }
 
-/// Checks once. Dropping the result is not timed.
+/// Checks the history once, and returns the verdict and the elapsed milliseconds.
 fn once(history: &TypedHistory, options: &Options) -> (Verdict, f64) {
     let started = Instant::now();
     let verdict = history.check(options.setup, &options.budget);
@@ -75,7 +76,7 @@ pub(super) fn milliseconds(time: Duration) -> f64 {
     time.as_secs_f64() * 1e3
 }
 
-/// Adds the engines that decided.
+/// Adds the checking algorithms that produced `verdict` to `into`, which stays sorted and free of duplicates.
 pub(super) fn add_engines(verdict: &Verdict, into: &mut Vec<By>) {
     match verdict {
         Verdict::Valid { linearization } => {
@@ -88,7 +89,7 @@ pub(super) fn add_engines(verdict: &Verdict, into: &mut Vec<By>) {
     into.dedup();
 }
 
-/// Measures a row.
+/// Runs one benchmark case and returns its results.
 pub(super) fn row(row: &Row, options: &Options) -> RowReport {
     let mut report = RowReport::new(row.name, row.description);
     match &row.what {
@@ -147,7 +148,8 @@ fn measure(checks: &Checks, options: &Options, report: &mut RowReport) {
     }
 }
 
-/// The memory that one check needs, with its result, in bytes.
+/// Returns the peak growth of the process's memory during one check, in bytes, or `None` if it can't be
+/// measured.
 fn growth(history: &TypedHistory, options: &Options) -> Option<u64> {
     let mark = Mark::set()?;
     let verdict = history.check(options.bare().setup, &options.budget);
@@ -156,12 +158,14 @@ fn growth(history: &TypedHistory, options: &Options) -> Option<u64> {
     grown
 }
 
-/// Below this, processor time is not reported: the kernel updates it every few milliseconds.
+/// The minimum CPU time to report. Shorter times are too imprecise, because the kernel only updates its
+/// counter every few milliseconds.
 const MIN_PROCESSOR_MS: f64 = 50.0;
 
-/// Returns the smallest power-of-two memory budget, in MiB, with which the search reaches a verdict. This
-/// excludes the ops and the linearization, which grow with any history. Only the frontier search is measured,
-/// since the rules reserve memory in advance.
+/// Returns the smallest power-of-two memory budget, in MiB, with which the frontier search reaches a verdict.
+/// The budget covers the search state, but not the ops or the linearization.
+///
+/// This forces the frontier search, because the specialized algorithms reserve their memory in advance.
 fn search_memory(history: &TypedHistory, options: &Options) -> Option<f64> {
     let mut setup = options.bare().setup;
     setup.engine = Choice::Frontier;
@@ -172,9 +176,12 @@ fn search_memory(history: &TypedHistory, options: &Options) -> Option<f64> {
     })
 }
 
-/// Measures how small the evidence is, and what it costs in addition to the verdict.
+/// Generates histories with planted defects. Measures the size of the checker's counterexamples, and the
+/// extra time needed to find them.
 fn evidence(histories: u64, ops: usize, options: &Options, report: &mut RowReport) {
-    let (mut sizes, mut minimal, mut late) = (Vec::new(), 0_usize, 0_usize);
+    let mut sizes = Vec::new();
+    let mut minimal = 0_usize;
+    let mut late = 0_usize;
     let (mut bare_ms, mut evidence_ms) = (0.0, Vec::new());
     for seed in 0..histories {
         let (data_type, plan) = rows::broken(seed, ops);

@@ -1,6 +1,6 @@
-//! Compares with another checker.
+//! Compares our checker with an external checker, the *peer*.
 //!
-//! It can be any program. It is called as
+//! The peer can be any program. It is called as
 //!
 //! ```text
 //! PEER MODEL HISTORY.jsonl HISTORY.json
@@ -33,7 +33,7 @@ use serde::Deserialize;
 use super::measure::{Options, TimedCheck};
 use super::typed_history::TypedHistory;
 
-/// The other checker.
+/// An external checker to compare with, parsed from `--against NAME=BINARY`.
 #[derive(Clone, Debug)]
 pub(super) struct Peer {
     pub name: String,
@@ -60,7 +60,7 @@ struct Answer {
     ms: f64,
 }
 
-/// One history, checked by both.
+/// The verdicts and times of our checker and the external checker for one history.
 #[derive(Clone, Debug)]
 pub(super) struct Compared {
     pub ours: Verdict,
@@ -71,7 +71,7 @@ pub(super) struct Compared {
     pub ratio: f64,
 }
 
-/// A history in both formats.
+/// The input files for the external checker: the same history as JSON Lines and in Porcupine's format.
 #[derive(Debug)]
 pub(super) struct Files {
     lines: PathBuf,
@@ -128,14 +128,14 @@ impl Peer {
         }
         let of = |figure: &dyn Fn(&TimedCheck, &Answer) -> f64| {
             let figures: Vec<f64> = ours.iter().zip(&theirs).map(|(our, their)| figure(our, their)).collect();
-            median(figures).expect("there was a turn")
+            median(figures).expect("at least one run")
         };
         Ok(Compared {
             our_ms: of(&|our, _| our.ms),
             peer_ms: of(&|_, their| their.ms),
             ratio: of(&|our, their| their.ms / our.ms),
-            ours: Verdict::from(&ours.last().expect("there was a turn").verdict),
-            theirs: theirs.pop().expect("there was a turn").verdict,
+            ours: Verdict::from(&ours.last().expect("at least one run").verdict),
+            theirs: theirs.pop().expect("at least one run").verdict,
         })
     }
 

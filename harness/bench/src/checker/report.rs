@@ -1,4 +1,4 @@
-//! Results, as text and JSON.
+//! The results of the checker benchmark, and their text and JSON formats.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -7,11 +7,11 @@ use checker::By;
 use engine::Verdict;
 use serde::{Deserialize, Serialize};
 
-/// The results of one row.
+/// The results of one benchmark case.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub(super) struct RowReport {
     pub name: String,
-    /// A description of its histories.
+    /// A description of the case's histories.
     #[serde(rename = "story")]
     pub description: String,
     pub histories: usize,
@@ -19,12 +19,12 @@ pub(super) struct RowReport {
     pub ops: usize,
     /// The number of histories by verdict.
     pub verdicts: BTreeMap<String, usize>,
-    /// Certainly wrong verdicts, by file or seed.
+    /// One message for each verdict that contradicts the expected verdict.
     pub wrong: Vec<String>,
-    /// The engines that decided, and why they were chosen.
+    /// The checking algorithms that produced the verdicts, each with the reason that it was chosen.
     pub by: Vec<By>,
     pub figures: Vec<Figure>,
-    /// Remarks.
+    /// Extra lines to print after the metrics, such as the name of the slowest file.
     pub notes: Vec<String>,
 }
 
@@ -43,7 +43,7 @@ impl RowReport {
         }
     }
 
-    /// Adds a history.
+    /// Counts a checked history that has `ops` operations and the verdict `word`.
     pub(super) fn add(&mut self, ops: usize, word: &str) {
         self.histories += 1;
         self.ops += ops;
@@ -65,13 +65,13 @@ impl RowReport {
         });
     }
 
-    /// The value of a figure.
+    /// Returns the value of the metric with this name, if it was measured.
     pub(super) fn value(&self, name: &str) -> Option<f64> {
         self.figures.iter().find(|figure| figure.name == name).map(|figure| figure.value)
     }
 }
 
-/// A measured value, and its upper limit.
+/// A measured metric. If it has a `target`, `holds` is true when the value doesn't exceed that target.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub(super) struct Figure {
     pub name: String,
@@ -103,7 +103,8 @@ impl fmt::Display for RowReport {
 }
 
 impl RowReport {
-    /// Summarizes the row, as in `1000 ops, valid, by zones, since every value is written once`.
+    /// Summarizes the op count, the verdicts, and which algorithm was used and why. For example: `1000 ops,
+    /// valid, by zones, since every value is written once`.
     fn found_and_by(&self) -> String {
         let together = if self.histories == 1 { "" } else { " together" };
         let by = match self.by.as_slice() {
@@ -139,7 +140,7 @@ impl fmt::Display for Figure {
     }
 }
 
-/// Three significant digits.
+/// Formats a number with about three significant digits. The integer part is never shortened.
 pub(super) fn number(value: f64) -> String {
     match value {
         value if value >= 100.0 || value.fract() == 0.0 => format!("{value:.0}"),

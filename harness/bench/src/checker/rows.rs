@@ -1,4 +1,5 @@
-//! The generated histories, their true verdicts, and the targets for time and memory.
+//! Defines the benchmark cases: the histories to generate, their expected verdicts, and the time and memory
+//! targets.
 
 use checker::Why;
 use checker::generate::{Plan, Planted, Values, WrongValue};
@@ -6,24 +7,24 @@ use engine::Verdict;
 
 use super::typed_history::DataType;
 
-/// A row of the table: histories of one kind.
+/// A benchmark case, which produces one row of the results.
 #[derive(Clone, Debug)]
 pub(super) struct Row {
     pub name: &'static str,
-    /// A description of its histories.
+    /// A description of the case's histories, for the report.
     pub description: &'static str,
     pub what: What,
 }
 
 #[derive(Clone, Debug)]
 pub(super) enum What {
-    /// Histories of one plan, checked one by one.
+    /// Measures the time and memory needed to reach a verdict.
     Checks(Checks),
-    /// Broken histories of many kinds, to measure the evidence.
+    /// Measures the size and cost of counterexamples, on histories with various planted defects.
     Evidence { histories: u64, ops: usize },
 }
 
-/// Histories of one plan.
+/// A set of histories that are generated with the same settings, one per seed.
 #[derive(Clone, Debug)]
 pub(super) struct Checks {
     pub data_type: DataType,
@@ -54,7 +55,7 @@ impl Expected {
     }
 }
 
-/// Upper limits.
+/// Performance targets, as upper limits on the check's time and memory.
 #[derive(Clone, Copy, PartialEq, Debug, Default)]
 pub(super) struct Targets {
     pub check_ms: Option<f64>,
@@ -62,7 +63,7 @@ pub(super) struct Targets {
     pub search_mib: Option<f64>,
 }
 
-/// All rows. The quick ones have the same names and verdicts, about a thousandth of the ops, and no targets.
+/// Returns all benchmark cases. With `quick`, the histories are much shorter and have no performance targets.
 pub(super) fn rows(quick: bool) -> Vec<Row> {
     let mut rows = full_rows();
     if quick {
@@ -176,11 +177,12 @@ fn full_rows() -> Vec<Row> {
     ]
 }
 
-/// The maximum ops per history in a peer comparison or an ablation. Longer histories would take gigabytes on
-/// disk, and our rules for long histories are not the subject of the comparison.
+/// The maximum number of ops per history for `--against` and `--ablation`. Longer histories would take
+/// gigabytes on disk, and only exercise specialized algorithms that these modes aren't meant to compare.
 pub(super) const MOST_COMPARED: usize = 1_000_000;
 
-/// A broken history. The seed decides the data type and the defect.
+/// Returns the generator settings for a history with a planted defect. The seed selects the data type and the
+/// defect.
 pub(super) fn broken(seed: u64, ops: usize) -> (DataType, Plan) {
     let plan = |planted| Plan { ops, seed, planted, ..Plan::default() };
     let at = 0.5;

@@ -19,7 +19,7 @@ pub(super) enum DataType {
 }
 
 impl DataType {
-    /// Generates the history of a plan.
+    /// Generates a history of this data type with the settings in `plan`.
     pub(super) fn generate(self, plan: &Plan) -> TypedHistory {
         match self {
             DataType::Register => TypedHistory::Register(plan.register()),
@@ -47,13 +47,12 @@ impl TypedHistory {
         Ok(match source.ops(Model::Auto)? {
             Model::Kv => Some(TypedHistory::Kv(source.read(Model::Auto)?)),
             Model::Lock | Model::Mutex => Some(TypedHistory::Mutex(source.read(Model::Auto)?)),
-            // These have no benchmark.
             Model::Transactions | Model::Set | Model::Counter | Model::UniqueIds | Model::Bank => None,
             _ => Some(TypedHistory::CasRegister(source.read(Model::Auto)?)),
         })
     }
 
-    /// The name of the data type, as peers get it.
+    /// Returns the name of the data type, which an external checker receives as its `MODEL` argument.
     pub(super) fn model(&self) -> &'static str {
         match self {
             TypedHistory::Register(_) => "register",
@@ -119,7 +118,7 @@ impl TypedHistory {
     }
 }
 
-/// Writes the lines of a history, without those of the nemesis.
+/// Writes a history's invocations and completions as JSON Lines. Nemesis events are omitted.
 fn lines<O: Operation>(history: &History<O, O::Ret>, out: impl Write) -> io::Result<()> {
     let mut events: Vec<(u64, usize, bool)> = Vec::new();
     for (number, attempt) in history.attempts.iter().enumerate() {
@@ -149,7 +148,8 @@ fn unwritable(process: Process, error: WriteError) -> io::Error {
     }
 }
 
-/// The history writer flushes each line, in case the process is killed. Here, one flush at the end is enough.
+/// A buffered writer that ignores `flush`, and only flushes when it is full or dropped. `history::Writer`
+/// flushes after every line to survive a kill, which the benchmark doesn't need.
 struct Unflushed<W: Write>(BufWriter<W>);
 
 impl<W: Write> Write for Unflushed<W> {

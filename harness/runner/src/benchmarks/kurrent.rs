@@ -34,7 +34,7 @@ use crate::settings::plan::Plan;
 
 /// The size of an event's data, in bytes.
 const DATA: usize = 256;
-/// The number of streams.
+/// The number of event streams that the appends are spread over.
 const STREAMS: u64 = 1000;
 
 /// The settings of the benchmark.
@@ -44,9 +44,9 @@ pub struct Bench {
     pub nodes: u16,
     /// Whether Redis is measured too.
     pub with_redis: bool,
-    /// The length of a turn.
+    /// The duration of each append measurement.
     pub turn: Duration,
-    /// The number of turns for a row.
+    /// The number of measurements per system for each row of the results.
     pub rounds: usize,
     /// The directory for the nodes' data.
     pub out: PathBuf,
@@ -64,13 +64,13 @@ pub struct Table {
 /// The medians for one load, in events per second.
 #[derive(Clone, PartialEq, Debug, Serialize)]
 pub struct Row {
-    /// The load.
+    /// A description of the load, such as `reading all events`.
     pub load: String,
-    /// The result of the event store.
+    /// The event store's throughput.
     pub event_store: f64,
-    /// The result of Redis, if it was measured.
+    /// Redis's throughput, if it was measured.
     pub redis: Option<f64>,
-    /// The median ratio of event store to Redis throughput in adjacent turns.
+    /// The event store's throughput divided by Redis's, as the median over back-to-back measurements.
     pub ratio: Option<f64>,
 }
 
@@ -197,8 +197,8 @@ fn request(load: Load, first: u64, data: &Bytes) -> BatchAppendReq {
     }
 }
 
-/// Appends over a single streaming call for one turn, and returns the acknowledged events per second. `first`
-/// is the ID of the next event.
+/// Appends over a single streaming call for the duration `turn`, and returns the acknowledged events per
+/// second. `first` is the ID of the next event.
 async fn append(address: SocketAddr, load: Load, turn: Duration, first: &mut u64) -> Result<f64, String> {
     let data = Bytes::from(vec![b'1'; DATA]);
     let (requests, sent) = mpsc::channel(load.open);
@@ -233,7 +233,9 @@ async fn add(address: SocketAddr, load: Load, turn: Duration) -> std::io::Result
     let clients = (0..load.open).map(async |client| {
         let mut stream = TcpStream::connect(address).await?;
         stream.set_nodelay(true)?;
-        let (key, mut read, mut done) = (Bytes::from(format!("s{client}")), BytesMut::new(), 0_u32);
+        let key = Bytes::from(format!("s{client}"));
+        let mut read = BytesMut::new();
+        let mut done = 0_u32;
         let words = [Bytes::from("XADD"), key, Bytes::from("*"), Bytes::from("data"), data.clone()];
         let mut commands = BytesMut::new();
         (0..load.events).for_each(|_| resp::encode(&words, &mut commands));

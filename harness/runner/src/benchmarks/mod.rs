@@ -1,6 +1,6 @@
 //! Benchmarks that compare our servers with third-party servers, measuring them in alternating turns.
 //!
-//! To minimize client overhead, each benchmark uses its protocol's connections directly. No history is
+//! To keep client overhead low, each benchmark uses its protocol's connections directly. No history is
 //! recorded or checked.
 
 pub mod etcd;
@@ -15,11 +15,11 @@ use crate::error::Error;
 use crate::folder::Folder;
 use crate::settings::plan::Plan;
 
-/// A progress callback. The benchmark entry points are generic over it, so they are compiled only where they
-/// are used and don't slow down the build for a user's first run.
+/// A callback that reports progress. The public benchmark functions take a generic callback instead, so that
+/// they are only compiled into binaries that call them, which keeps other builds fast.
 type Tell<'a> = &'a (dyn Fn(&str) + Send + Sync);
 
-/// Starts the cluster of a plan.
+/// Validates `plan`, creates its run directory, and starts its cluster.
 async fn start(plan: &Plan) -> Result<Cluster, Error> {
     let system = plan.check()?;
     let folder = Folder::create(plan, &*system, SystemTime::now())?;

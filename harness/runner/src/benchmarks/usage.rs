@@ -14,7 +14,7 @@ pub(crate) struct Usage {
     pub(crate) memory: u64,
 }
 
-/// A clock tick of `/proc`: 100 per second on all common builds of Linux.
+/// The unit of CPU times in `/proc`. All common Linux builds use 100 ticks per second.
 const TICK: Duration = Duration::from_millis(10);
 
 impl Usage {
@@ -33,7 +33,8 @@ fn read<T>(pid: u32, file: &str, figure: impl Fn(&str) -> Option<T>) -> io::Resu
     let path = format!("/proc/{pid}/{file}");
     let error = |source: io::Error| io::Error::new(source.kind(), format!("{path}: {source}"));
     let text = fs::read_to_string(&path).map_err(error)?;
-    // A zombie process still has the file, but with fewer fields.
+    // Report a missing field as an error. This happens for a zombie process, whose file exists but has fewer
+    // fields.
     figure(&text).ok_or_else(|| error(io::ErrorKind::UnexpectedEof.into()))
 }
 

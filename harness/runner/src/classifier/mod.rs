@@ -1,9 +1,9 @@
-//! Decides what is secret, for every output of the harness.
+//! Finds passwords and other secrets, so that the harness can redact them from all its output.
 //!
-//! A secret is recognized by its name in one place, such as `requirepass` in a template. The caller then
-//! replaces it everywhere, such as in a log. A missed secret is a leak. A wrong guess makes a log harder to
-//! read, and a bug report harder to reproduce. So the vaguer a name is, the more its value must look like a
-//! credential.
+//! A secret is recognized by the name that it is assigned to, such as `requirepass` in a config template. The
+//! caller then redacts that value everywhere, including in logs. A missed secret is a leak, but a false
+//! positive makes logs harder to read and bug reports harder to reproduce. So for an ambiguous name such as
+//! `key`, the value must also look like a credential.
 
 mod lists;
 mod rules;
@@ -30,7 +30,8 @@ pub struct Classifier {
     pub(crate) found: Vec<(String, String)>,
     /// The values that are almost certainly secret.
     certain: BTreeSet<String>,
-    /// The names of users, databases and services.
+    /// The names of users, databases and services. `distinctive` omits a secret that equals one of these
+    /// names.
     pub(crate) public: BTreeSet<String>,
 }
 
@@ -40,9 +41,9 @@ impl Classifier {
         Classifier { declared, ..Classifier::default() }
     }
 
-    /// True if a file's name or content shows that it holds keys, passwords or an environment.
+    /// True if a file's name or content shows that it holds credentials, as with `id_rsa` or `.env`.
     pub fn is_credentials_file(path: &Path, text: &str) -> bool {
-        // A link can give a key file a harmless name.
+        // Check the resolved path too, because a symlink with a harmless name can point to a key file.
         let has_name = |path: &Path| rules::is_credentials_file_name(path);
         has_name(path)
             || path.canonicalize().is_ok_and(|path| has_name(&path))
@@ -62,7 +63,8 @@ impl Classifier {
         if rules::is_account(name, value) {
             self.public.insert(value.to_owned());
         }
-        // The value may be a flag, a URL or a connection string, with parts such as `password=…`.
+        // Classify each `name=value` pair inside the value too, because a flag, URL or connection string can
+        // embed `password=…`.
         for (name, part) in value.split([' ', '\n', ';', '?', '&']).filter_map(|part| part.split_once('=')) {
             let part = part.trim_end_matches(['"', '\'', ',']);
             if !part.starts_with(['"', '\'', '{']) && !rules::is_reference(part, false) {
@@ -73,7 +75,7 @@ impl Classifier {
         self.found.len() > known
     }
 
-    /// Scans the words of a command.
+    /// Scans a command's arguments for secrets, such as the value after `--password`.
     pub(crate) fn scan_command(&mut self, words: &[String]) {
         visit_scalars(&mut words.to_vec().into(), &mut Vec::new(), &BTreeSet::new(), &mut |name, word| {
             self.scan_value(name, word.as_str().unwrap_or_default());
@@ -90,7 +92,8 @@ impl Classifier {
     /// Scans a configuration file, a script or a file of credentials.
     pub fn scan_file(&mut self, path: &Path, text: &str) {
         self.scan_text(text, if is_code(path, text) { Syntax::Code } else { Syntax::Configuration });
-        // In a list, a flag and its value may be unquoted or on separate lines.
+        // Also scan each YAML or JSON list as a command. The line-based scan above misses a flag and its
+        // value if they are unquoted list items or on separate lines.
         if path.extension().is_some_and(|ending| ["yaml", "yml", "json"].iter().any(|known| ending == *known))
         {
             for mut words in lists::in_yaml(text) {
@@ -98,7 +101,8 @@ impl Classifier {
                 self.scan_command(&words);
             }
         }
-        // The file may have nothing but a password. Base64 can end in `=`.
+        // If a credentials file holds a single word that isn't a `name=value` pair, treat that word as a
+        // password. A trailing `=` is allowed, because it may be Base64 padding.
         if let Ok(word) = text.split_whitespace().exactly_one()
             && !word.trim_end_matches('=').contains('=')
             && Classifier::is_credentials_file(path, text)
@@ -109,15 +113,16 @@ impl Classifier {
 
     /// Returns the name and value of each secret, in the order in which they were found.
     ///
-    /// A trivial password such as `1` or `postgres` is left out. Replacing it everywhere would damage the
-    /// output, and the damage would give it away.
+    /// A trivial password such as `1` or `postgres` is left out. Redacting it everywhere would garble
+    /// unrelated text, and readers could infer the password from the gaps.
     pub fn secrets(&self) -> Vec<(String, String)> {
         let secrets =
             self.found.iter().filter(|(_, value)| self.certain.contains(value) && !rules::is_trivial(value));
         secrets.unique_by(|(_, value)| value.clone()).cloned().collect()
     }
 
-    /// Returns the values that are distinctive enough to be searched for in a log, with the longest first.
+    /// Returns the secrets that are distinctive enough to search for in a log, longest first. With
+    /// `includes_suspects`, also returns values that are only possibly secret.
     pub(crate) fn distinctive(&self, includes_suspects: bool) -> Vec<String> {
         let mut values = self.found.iter().map(|(_, value)| value.clone()).unique().collect_vec();
         values.retain(|value| includes_suspects || self.certain.contains(value));
@@ -126,7 +131,8 @@ impl Classifier {
         values
     }
 
-    /// True if the whole value may be secret.
+    /// True if `name` suggests that `value` as a whole is a secret. Doesn't look for secrets embedded in the
+    /// value.
     pub(crate) fn is_suspect(&self, name: &str, value: &str) -> bool {
         !rules::is_reference(value, true) && (self.is_declared(name) || rules::is_suspect(name, value))
     }
@@ -145,7 +151,7 @@ impl Classifier {
     }
 
     fn is_declared(&self, name: &str) -> bool {
-        // A setting can be for one node, as in `n1:pin`.
+        // Strip a node prefix and leading dashes, so that `n1:pin` and `--pin` both match a declared `pin`.
         self.declared.contains(name.rsplit(':').next().unwrap_or(name).trim_start_matches('-'))
     }
 
@@ -156,15 +162,15 @@ impl Classifier {
     }
 }
 
-/// Returns a scalar without quotes.
+/// Converts a TOML value to a string, without adding quotes if it already is a string.
 pub(crate) fn text_of(value: &Value) -> String {
     value.as_str().map_or_else(|| value.to_string(), str::to_owned)
 }
 
 type Visitor<'a> = dyn FnMut(&str, &mut Value) + 'a;
 
-/// Calls `visit` for each scalar of a system file, with the name that says what it holds. That name may be
-/// empty.
+/// Calls `visit(name, value)` for each scalar in a parsed `system.toml`. `name` is usually the scalar's key,
+/// or the preceding flag in a command. It is empty if the key shouldn't be used to detect secrets.
 pub(crate) fn for_each_named_value(file: &mut Table, declared: &BTreeSet<String>, visit: &mut Visitor<'_>) {
     for (key, value) in file {
         visit_scalars(value, &mut vec![key], declared, visit);
@@ -186,7 +192,8 @@ fn visit_scalars<'a>(
             }
         }
         Value::Array(values) => {
-            // In a command, the word after a flag belongs to that flag.
+            // Treat the array as a command line, and name each value after its flag. For example,
+            // `["--password", "x"]` visits `x` with the name `--password`.
             let mut command = String::new();
             let mut previous = String::new();
             for value in values {
@@ -212,7 +219,8 @@ fn name_at<'a>(keys: &[&'a str], declared: &BTreeSet<String>) -> &'a str {
         return name;
     }
     match keys {
-        // These values are the names of fields and arguments, or the keys of a workload.
+        // Return no name for keys that only look secret. `secrets` and `take.*` hold the names of arguments
+        // and response fields, and `key` holds a workload's key.
         [] | ["secrets"] | [.., "take", _] | [.., "key"] | [.., "key", "one-of"] => "",
         [.., name, "default" | "one-of"] | [.., name] => name,
     }

@@ -1,26 +1,29 @@
-//! The names and values that indicate a secret. Names are compared by their letters, so `DB_PASS_2` ends in
-//! `pass`.
+//! Heuristics for names and values that indicate a secret. Matching ignores case and all characters except
+//! letters, so `DB_PASS_2` ends in `pass`.
 
 use std::path::Path;
 
 use super::syntax::MYSQL_PASSWORD;
 
 pub(super) const MIN_TOKEN_LENGTH: usize = 8;
-/// A name with one of these endings holds a secret wherever it occurs.
+/// Name suffixes that indicate a secret even if the value doesn't look random.
 const PASSWORD_ENDINGS: &str = "password passwd passphrase pass pwd rootpw bindpw secret secretkey secretkeybase \
     masterauth cliauth erlangcookie";
-/// These endings are also common in code and prose, where the value must look random.
+/// Name suffixes that indicate a token. They are also common in code and prose, so a value found in free text
+/// must look random too.
 const TOKEN_ENDINGS: &str =
     "token authorization accesskey apikey encryptionkey masterkey privatekey signingkey";
-/// These endings often name something else, as in `auth=ldap`, so the value must always look random.
+/// Ambiguous name suffixes, as in `auth=ldap`. The value is only a definite secret if it looks random.
 const VAGUE_ENDINGS: &str = "auth bearer cookie credential credentials jwt key salt session sessionid sid";
-/// These endings override the others, as in `password_file` and `primary_key`.
+/// Name suffixes that rule out a secret even if the name matches another list, as in `password_file` and
+/// `primary_key`.
 const PUBLIC_ENDINGS: &str = "file path dir name length timeout ttl encryption iterations method policy type bypass \
     askpass proxypass gipass grpcpass clustertoken primarykey foreignkey partitionkey routingkey sortkey publickey";
 const ACCOUNT_ENDINGS: &str = "user username db database";
 const SWITCHES: &str =
     "on off yes no true false none null unique trust md5 scram-sha-256 simple required disabled";
-/// These passwords hide nothing, and they also occur as the names of programs and users.
+/// Well-known default passwords. They aren't worth redacting, and also appear in output as program and user
+/// names.
 const DEFAULT_PASSWORDS: &str = "admin default example guest mariadb mongo mysql pass password postgres rabbitmq redis root secret test user";
 const CODE_EXTENSIONS: &str = "py js mjs cjs ts rb pl lua php go rs java";
 const KEY_EXTENSIONS: &str = "env key pem p8 p12 pfx jks keystore keytab kdbx gpg htpasswd";
@@ -57,7 +60,8 @@ pub(super) fn is_suspect(name: &str, value: &str) -> bool {
     has_name && !ends_in(&name, PUBLIC_ENDINGS) && !is_listed(value, SWITCHES) && !is_path(value)
 }
 
-/// True if a suspect value is almost certainly secret. `is_exact` is false if it was picked out of free text.
+/// True if a value that passed [`is_suspect`] is almost certainly secret. `is_exact` is true if the value
+/// comes from a parsed setting, and false if it was extracted from free text.
 pub(super) fn is_certain(name: &str, value: &str, is_exact: bool) -> bool {
     let name = letters(name);
     let is_token =
@@ -69,7 +73,8 @@ pub(super) fn is_certain(name: &str, value: &str, is_exact: bool) -> bool {
     if ends_in(&name, PASSWORD_ENDINGS) { is_exact || !is_url } else { is_token && !is_file && !is_url }
 }
 
-/// True for the name of a user or database. Some services use their API token as the user name too.
+/// True if `value` is the name of a user or database. Random-looking values don't count, because some
+/// services use an API token as the user name.
 pub(super) fn is_account(name: &str, value: &str) -> bool {
     ends_in(&letters(name), ACCOUNT_ENDINGS) && !looks_random(value)
 }
@@ -79,7 +84,8 @@ pub(super) fn is_trivial(value: &str) -> bool {
     is_small_number || is_listed(value, SWITCHES) || is_listed(value, DEFAULT_PASSWORDS)
 }
 
-/// Returns the secret without its scheme, and the password within `user:password` or `session=password`.
+/// Returns the strings to redact for a secret value. The first is the value without a prefix such as
+/// `Bearer`. For credentials or cookies such as `user:password`, the second is the part after the separator.
 pub(super) fn secret_parts<'a>(name: &str, value: &'a str) -> impl Iterator<Item = &'a str> {
     let secret = if name == MYSQL_PASSWORD { value.strip_prefix("-p") } else { None };
     let secret = secret.unwrap_or(without_scheme(value));
@@ -94,7 +100,8 @@ pub(super) fn without_scheme(value: &str) -> &str {
 
 /// True if the value only says where a secret comes from, as `$PASSWORD` and `Bearer {login.token}` do.
 pub(super) fn is_reference(value: &str, is_exact: bool) -> bool {
-    // Only a script has variables. As a setting, `$esame` is a password.
+    // Treat `$name` as a variable only in free text such as a script. Parsed settings aren't expanded, so
+    // there it could be a real password.
     let is_variable = !is_exact
         && value.strip_prefix('$').is_some_and(|name| {
             consists_of(name, char::is_ascii_uppercase, "_0123456789")
@@ -110,7 +117,8 @@ pub(super) fn is_reference(value: &str, is_exact: bool) -> bool {
     value.is_empty() || is_variable || has_placeholder || has_prefix
 }
 
-/// A random password can start with a slash too.
+/// True if the value looks like a file path. A random password can also start with `/`, so an absolute path
+/// must either exist or contain only typical path characters.
 fn is_path(value: &str) -> bool {
     let is_plausible =
         || consists_of(value, char::is_ascii_lowercase, "/._-0123456789") || Path::new(value).exists();
@@ -127,7 +135,7 @@ fn consists_of(text: &str, is_allowed: fn(&char) -> bool, others: &str) -> bool 
     text.chars().all(|letter| is_allowed(&letter) || others.contains(letter))
 }
 
-/// True for a program other than a shell script.
+/// True if the file's extension or shebang marks it as source code. Shell scripts don't count.
 pub(crate) fn is_code(path: &Path, text: &str) -> bool {
     let first_line = text.lines().next().unwrap_or_default();
     let is_shell = first_line.split(' ').any(|word| word.ends_with("sh"));

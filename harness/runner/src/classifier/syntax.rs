@@ -2,9 +2,9 @@
 
 use super::rules::without_scheme;
 
-/// The name for a word such as `-psesame` in a command of MySQL.
+/// The synthetic flag name for a password that is attached to MySQL's `-p` flag, as in `mysql -psesame`.
 pub(super) const MYSQL_PASSWORD: &str = "-mysql-password";
-/// A value without quotes that starts like this is code.
+/// Prefixes that mark an unquoted word as syntax rather than a literal value.
 const CODE_STARTS: [&str; 10] = ["{", "[", "(", ")", "<", ">", ",", "%s", "--", "="];
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -20,7 +20,7 @@ pub(super) enum Syntax {
 /// Returns each name in the line that has a literal value, with that value.
 pub(super) fn named_values(line: &str, syntax: Syntax) -> Vec<(&str, &str)> {
     let mut values: Vec<_> = line.split([' ', '"', '\'']).flat_map(logins).collect();
-    // An ACL rule of Redis, such as `user ann on >sesame`.
+    // Extract passwords from Redis ACL rules, where they follow `>`, as in `user ann on >sesame`.
     if line.starts_with("user ") || line.contains("SETUSER") {
         values.extend(line.split(' ').filter_map(|word| Some(("password", word.strip_prefix('>')?))));
     }
@@ -34,7 +34,8 @@ pub(super) fn named_values(line: &str, syntax: Syntax) -> Vec<(&str, &str)> {
         if let Some(password) = attached_password(before, from_name) {
             values.push(("password", quoted_literal(password).unwrap_or(bare_word(password))));
         } else if !name.is_empty() && !before.ends_with("take.") {
-            // In `take.token = "access_token"`, the value is the name of a field.
+            // The condition above skips system file lines such as `take.token = "access_token"`, whose value
+            // names a response field and isn't a secret.
             let name = long_name(before, name);
             values.extend(value_after(before, name, rest, syntax).map(|value| (name, value)));
         }
@@ -48,7 +49,7 @@ fn logins(word: &str) -> Vec<(&str, &str)> {
         return Vec::new();
     }
     let is_dsn = !word.contains("://") && (word.contains("@tcp(") || word.contains("@unix("));
-    // A password may contain an unescaped `@` or `/`.
+    // Split each URL at its last `@`, because the password may contain an unescaped `@` or `/`.
     let logins = word.split("://").skip(usize::from(!is_dsn)).filter_map(|url| url.rsplit_once('@'));
     let credentials = logins.filter_map(|(login, _)| match login.split_once(':') {
         Some((_, password)) => Some(("password", password)),
@@ -58,13 +59,15 @@ fn logins(word: &str) -> Vec<(&str, &str)> {
         {
             Some(("password", login))
         }
-        // Git hosts and error trackers take a token in place of the user.
+        // Treat a user name without a password as a possible token, because Git hosts and error trackers use
+        // `https://TOKEN@host`.
         None => (word.contains("http") && !login.contains('/')).then_some(("--token", login)),
     });
     credentials.collect()
 }
 
-/// Returns the meaning of a short flag or keyword, which depends on the text `before` it.
+/// Expands a short flag or keyword that introduces a password, based on the text `before` it. For example,
+/// `-a` after `redis-cli` becomes `--password`. Other names are returned unchanged.
 pub(super) fn long_name<'a>(before: &str, name: &'a str) -> &'a str {
     match name {
         "-a" if before.contains("-cli") => "--password",
@@ -83,10 +86,12 @@ pub(super) fn attached_password<'a>(before: &str, text: &'a str) -> Option<&'a s
     before.split([' ', '/', '"', '\'']).any(|word| clients.contains(&word)).then_some(password)
 }
 
-/// Returns the literal that is assigned to a name. `before` and `rest` are the other parts of its line.
+/// Returns the literal value that is assigned to `name`, if any. `before` and `rest` are the parts of the
+/// line before and after the name.
 fn value_after<'a>(before: &str, name: &str, rest: &'a str, syntax: Syntax) -> Option<&'a str> {
     let is_flag = name.starts_with("--");
-    // A URL's query has no quotes, even in a program.
+    // In source code, an unquoted value is an expression, so accept it only in a URL query such as
+    // `?password=sesame`.
     let has_bare_values = syntax != Syntax::Code || before.ends_with(['?', '&']);
     if before.ends_with('<') {
         return Some(rest.strip_prefix('>')?.split_once("</")?.0);
@@ -96,7 +101,7 @@ fn value_after<'a>(before: &str, name: &str, rest: &'a str, syntax: Syntax) -> O
     }
     let assigned = after_assignment(rest);
     let value = assigned.or(rest.strip_prefix([' ', '\t']))?.trim_start();
-    // A variable's default, as in `${PASSWORD:-sesame}`.
+    // Inside `${…}`, the only literal is the variable's default, as in `${PASSWORD:-sesame}`.
     let value = if before.ends_with("${") {
         rest.strip_prefix(":-").or(rest.strip_prefix(":="))?
     } else {
@@ -107,13 +112,15 @@ fn value_after<'a>(before: &str, name: &str, rest: &'a str, syntax: Syntax) -> O
     }
 
     let is_directive = syntax == Syntax::Configuration && before.trim().is_empty();
-    // In a configuration file, only white space ends a value.
+    // The value of a config directive extends to the next whitespace, so it can contain punctuation, as in
+    // `requirepass ab&cd`.
     let up_to_space = value.split_whitespace().next().unwrap_or_default().trim_end_matches([';', ',']);
     let word = if is_directive && !is_flag { up_to_space } else { bare_word(value) };
     if !is_flag && !(has_bare_values && (assigned.is_some() || is_directive)) {
         return None;
     }
-    // In a comment or a message, an ordinary word may follow the name, as in "needs --password and a user".
+    // Accept a purely alphabetic word only if the line looks like a setting. In prose such as "needs
+    // --password and a user", the word after the name isn't a value.
     let is_comment = before.trim_start().starts_with(['#', ';', '/']);
     let is_setting = has_bare_values
         && !is_comment
@@ -128,7 +135,8 @@ fn value_after_quoted_name<'a>(name: &str, rest: &'a str, has_bare_values: bool)
         return quoted_literal(value)
             .or(has_bare_values.then(|| bare_word(value)).filter(|word| !is_code(word)));
     }
-    // A comma separates a flag from its value, and an environment variable from its default.
+    // Accept a value after a comma only if the name is a flag or an uppercase variable, as in
+    // `"--password", "x"` or `getenv("PASSWORD", "x")`. This excludes lists such as `"password", "email"`.
     if !name.starts_with("--") && name.contains(char::is_lowercase) {
         return None;
     }
@@ -146,9 +154,9 @@ fn bare_word(text: &str) -> &str {
     text.split(|letter: char| letter.is_whitespace() || "\"',;&}".contains(letter)).next().unwrap_or(text)
 }
 
-/// Returns the content of the string that the text starts with.
+/// If `text` starts with a quoted string literal, returns the literal's contents.
 fn quoted_literal(text: &str) -> Option<&str> {
-    // A string of Python may have a prefix, and a string inside a string has escaped quotes.
+    // Skip a Python string prefix, as in `b"…"`, or the backslash of an escaped quote in a nested string.
     let unprefixed = text.strip_prefix(['b', 'r', 'f', '\\']).unwrap_or(text);
     let quote = unprefixed.chars().next().filter(|letter| "\"'".contains(*letter))?;
     let inside = &unprefixed[1..];
@@ -156,7 +164,8 @@ fn quoted_literal(text: &str) -> Option<&str> {
     let is_end = |end: &usize| is_nested || !inside[..*end].ends_with('\\');
     let end = inside.match_indices(quote).map(|(end, _)| end).find(is_end)?;
     let literal = without_scheme(inside[..end].trim_end_matches('\\'));
-    // In `"password=" + value + "&"`, the quote ends a string.
+    // Reject code between two literals. In `"password=" + value + "&"`, the quote after `=` closes a string,
+    // so `+ value +` isn't a password.
     let is_between_strings = literal.trim() != literal
         || literal.starts_with([',', ')'])
         || (literal.starts_with('+') && literal.ends_with('+'));

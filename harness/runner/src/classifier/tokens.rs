@@ -1,7 +1,7 @@
-//! Guesses which parts of a login response are tokens.
+//! Guesses which parts of a login response are tokens, so that they can be redacted.
 //!
-//! A wrong guess only makes the history harder to read, since invariants see the real values. A missed token
-//! is a leak.
+//! A missed token is a leak. A false positive only makes the recorded history harder to read, because
+//! invariants are checked on the unredacted values.
 
 use super::rules::{MIN_TOKEN_LENGTH, is_credential_name};
 
@@ -17,7 +17,8 @@ pub(crate) fn find_tokens(text: &str) -> Vec<&str> {
     let mut tokens = Vec::new();
     let mut previous = "";
     for word in words {
-        // In all these formats, the name of a value is the word before it.
+        // Treat the previous word as this word's field name, as in `token=abc` or `"token": "abc"`. After a
+        // credential's name, a word needs less evidence to count as a token.
         let is_long = word.len() >= TOKEN_LENGTH;
         let is_token = if is_credential_name(previous) {
             is_long || (word.len() >= MIN_TOKEN_LENGTH && looks_random(word))
@@ -26,7 +27,7 @@ pub(crate) fn find_tokens(text: &str) -> Vec<&str> {
         };
         if is_token {
             tokens.push(word);
-            // The word may be a path that ends in the token.
+            // If the word is a URL path, the token may be just one segment, so add each long segment too.
             tokens.extend(word.split('/').filter(|part| part.len() >= TOKEN_LENGTH && *part != word));
         }
         previous = word;
@@ -34,7 +35,8 @@ pub(crate) fn find_tokens(text: &str) -> Vec<&str> {
     tokens
 }
 
-/// False for words and error codes, such as `invalid_grant` or `NotAuthorizedException`.
+/// True if the word contains a digit, or is mixed-case with at least a quarter in capitals. This excludes
+/// error codes such as `invalid_grant` and `NotAuthorizedException`.
 fn looks_random(word: &str) -> bool {
     let capitals = word.bytes().filter(u8::is_ascii_uppercase).count();
     let has_mixed_case = capitals * 4 >= word.len() && word.bytes().any(|byte| byte.is_ascii_lowercase());
@@ -47,7 +49,7 @@ pub(crate) fn is_ordinary_data(text: &str) -> bool {
     is_timestamp(text) || is_email_address(text)
 }
 
-/// Recognizes RFC 3339, also with a space before the time.
+/// True for an RFC 3339 timestamp. A space may replace the `T`.
 fn is_timestamp(text: &str) -> bool {
     let shape = text.replace(|letter: char| letter.is_ascii_digit(), "0").replace(' ', "T");
     let rest = shape.strip_prefix("0000-00-00T00:00:00");

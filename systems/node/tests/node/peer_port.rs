@@ -1,9 +1,10 @@
-//! The TLS settings that keep clients off a peer port.
+//! Tests the check that the TLS settings keep clients from connecting to a node's peer port.
 
 use node::tls::{Callers, File, Settings, Tls};
 use node::{Password, Security};
 
-/// Two self-signed certificates. No handshake takes place, so their keys were discarded.
+/// `CLIENT_CA` and `PEER_CA` are self-signed certificates. The test makes no handshake, so it doesn't need
+/// their private keys.
 const CLIENT_CA: &str = "\
 -----BEGIN CERTIFICATE-----
 MIIBMjCB5aADAgECAhQY/dGeYbSxXRcG8vA2WPy2w+gnkzAFBgMrZXAwDjEMMAoG
@@ -49,7 +50,8 @@ fn peer_port_is_open_if_it_accepts_the_certificates_of_clients() {
     let error = check(&both, &clients, Password::NONE).unwrap_err();
     assert!(error.to_string().contains("accepts the certificates of clients"), "{error}");
 
-    // Each of these changes protects the port.
+    // Any one of these keeps clients out: a separate CA for peers, a password, an allowlist of common names,
+    // or not using client certificates.
     check(&trusting("peers.crt", &[PEER_CA]), &clients, Password::NONE).unwrap();
     check(&both, &clients, Password::new("secret")).unwrap();
     let mut only_nodes = both.clone();

@@ -1,4 +1,5 @@
-//! Nodes of two versions in one cluster. The later version has a made-up kind of command.
+//! Tests rolling upgrades with a mixed-version cluster. The later version supports a command that the earlier
+//! version doesn't.
 #![expect(clippy::unwrap_used, reason = "a test may panic")]
 
 use std::collections::BTreeMap;
@@ -18,14 +19,14 @@ use crate::fixtures::wait::eventually;
 
 const MEMBERS: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
 const SET_TO_ONE: Command = Bytes::from_static(b"set to 1");
-/// The command of the later version.
+/// A command that `Version::Earlier` doesn't support.
 const SET_TO_TWO: Command = Bytes::from_static(b"set to 2");
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Version {
     Earlier,
     Later,
-    /// A later version that forwards its new command without regard to the other members.
+    /// Like `Later`, but forwards the new command to the leader without checking that all members support it.
     Careless,
 }
 
@@ -139,10 +140,11 @@ async fn new_command_is_rejected_until_all_members_support_it() {
     let mut cluster = Cluster::of([Version::Later, Version::Later, Version::Earlier]).await;
     cluster.set(first, SET_TO_ONE).await;
     for node in cluster.nodes.values() {
-        // Until a node has published its level, the rejection may name that node instead.
+        // Retry until the rejection names the outdated member. At first, it may name an upgraded member that
+        // hasn't announced which commands it supports yet.
         let names_the_earlier = async || match node.write(SET_TO_TWO, None).await {
             Outcome::Failed(Failed::Refused(why)) => why == refusal(third),
-            other => panic!("not refused: {other:?}"),
+            other => panic!("not rejected: {other:?}"),
         };
         until(names_the_earlier).await;
     }
@@ -155,7 +157,8 @@ async fn new_command_is_rejected_until_all_members_support_it() {
     cluster.set(first, SET_TO_TWO).await;
     cluster.has(second, 2).await;
 
-    // A member's level is known while it is down, even to a node that has since restarted.
+    // The new command still works while the third member is down. The second member remembers that the third
+    // was upgraded, even across its own restart.
     cluster.nodes.remove(&third).unwrap().stop().await;
     cluster.restart(second, Version::Later).await;
     cluster.set(second, SET_TO_TWO).await;

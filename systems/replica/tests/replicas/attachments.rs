@@ -8,7 +8,7 @@ use replica::{Event, Timer};
 
 use crate::cluster::{Cluster, HEARTBEAT, N1, N2, N3, NODES};
 
-/// A cluster with an attachment for every ten lines, and snapshots every ten entries.
+/// Creates a cluster that stores an attachment for every ten writes, and takes a snapshot every ten entries.
 fn cluster() -> Cluster {
     let mut cluster = Cluster::with_snapshots(10);
     cluster.attachment_lines = 10;
@@ -25,12 +25,13 @@ fn attachment_files(cluster: &Cluster, id: NodeId) -> Vec<(String, Vec<u8>)> {
     cluster.disks[&id].image().into_iter().filter(|(name, _)| name.ends_with(".events")).collect()
 }
 
-/// If the latest snapshot of a node survives a crash, so must its attachments.
+/// Asserts that a node's disk has at least as many attachment files as its latest snapshot refers to.
 fn check_snapshot(cluster: &Cluster, id: NodeId) {
     let disk = cluster.disks[&id].copy();
     let Some(snapshot) = disk.image().into_iter().rfind(|(name, _)| name.contains(".snap")) else { return };
     let files = disk.image().into_keys().filter(|name| name.ends_with(".events")).count();
-    // Counts the attachments in the state: see `Journal::freeze`. Each has 41 bytes, preceded by the length.
+    // Find the snapshot's references to attachments. `Journal::freeze` encodes each as a 41-byte piece that
+    // starts with `@`, and the file precedes each piece with its length and checksum.
     let wanted =
         snapshot.1.windows(9).filter(|window| window[..4] == 41_u32.to_le_bytes() && window[8] == b'@');
     assert!(wanted.count() <= files, "{id}: {} depends on more than {files} files", snapshot.0);
@@ -57,7 +58,8 @@ fn attachments_are_stored_alike_on_all_nodes() {
 
 #[test]
 fn attachments_are_fetched_before_the_snapshot() {
-    // The first run completes the fetch uninterrupted, to count the disk operations.
+    // Cut N3's power after `cut_after` disk operations. The first iteration runs uninterrupted to count the
+    // operations, and later iterations try every smaller number.
     let mut cut_after = usize::MAX;
     loop {
         let mut cluster = cluster();
@@ -127,7 +129,8 @@ fn damaged_attachment_is_fetched_from_another_member() {
         cluster.expire(N1, HEARTBEAT);
         cluster.expire(N3, Timer::Fetch);
         while let Some(envelope) = cluster.mail.pop_front() {
-            // Repeat the leader's offer just before each response from the other member arrives.
+            // Repeat the leader's snapshot offer before each piece from N2 arrives. The offer must not switch
+            // the fetch back to the leader, whose files are damaged.
             match &envelope.message {
                 Message::Snapshot { .. } => offer = Some(envelope.clone()),
                 Message::AttachmentPiece { .. } if envelope.from == N2 => {

@@ -43,7 +43,7 @@ const DETECTED: [(Bug, u64); 23] = [
     (Bug::ExecuteTwice, 55),
 ];
 
-/// The bugs that these runs rarely detect. The simulator and the `raft` crate's invariants and scripts cover
+/// The bugs that this file's random runs rarely detect. The simulator and the `raft` crate's tests cover
 /// them.
 const RARE: [Bug; 6] = [
     Bug::ForgetVote,

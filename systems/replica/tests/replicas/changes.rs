@@ -6,8 +6,8 @@ use replica::{Call, Event, Unknown};
 use crate::cluster::{Cluster, N1, N2, N3, Outcome};
 use crate::sessions::request;
 
-/// n2 asks the leader n1 to add a learner, and the change is committed. Returns the message that the network
-/// may repeat.
+/// Adds a learner through the follower n2. Returns the request that n2 forwarded to the leader, so that the
+/// test can deliver a duplicate.
 fn add_learner(cluster: &mut Cluster) -> Envelope {
     let call = cluster.call(N2, Call::Change(vec![Change::AddLearner { context: "n4".into() }]));
     cluster.reply(call);

@@ -16,19 +16,20 @@ use crate::cluster::{Cluster, NODES, Outcome, numbers};
 
 pub(crate) struct Clients {
     pub(crate) cluster: Cluster,
-    /// Clients with request ids. Other writes get theirs from the node.
+    /// The clients that assign their own request IDs. For all other writes, the node assigns the ID.
     sessions: [Session; 3],
     lines: u64,
-    /// Calls without an outcome.
+    /// The calls that are still waiting for an outcome.
     open: BTreeMap<CallId, Asked>,
     done: BTreeSet<CallId>,
     /// All lines in order, as reported by the first node to apply each line.
     expected: Vec<Bytes>,
-    /// How many lines of each node have been compared with the expected ones.
+    /// For each node, the number of journal lines that have been checked against `expected`.
     compared: BTreeMap<NodeId, usize>,
     /// The acknowledged lines, with their positions, counted from 1.
     acknowledged: BTreeMap<Bytes, usize>,
-    /// For each line, the number of requests that have not failed. At 0, the line must not be executed.
+    /// For each line, the number of attempts to write it that haven't been reported as failed. If the count
+    /// is 0, the line must never be applied.
     pending: BTreeMap<Bytes, usize>,
     /// The length of the longest journal that any client has seen.
     known: usize,
@@ -44,7 +45,8 @@ struct Session {
     is_waiting: bool,
 }
 
-/// A call, and how many lines were known to clients when it was made.
+/// A pending call. `known` is the length of the longest journal that any client had seen when the call
+/// started.
 struct Asked {
     node: NodeId,
     /// The line to write; `None` for a read.
@@ -56,7 +58,8 @@ struct Asked {
 
 impl Clients {
     pub(crate) fn new(mut config: Config) -> Clients {
-        // A new segment takes several steps of the disk. With fewer segments, a run executes more calls.
+        // Use larger segments than the other tests. Creating a segment takes several disk operations, which
+        // would use up steps that the run could spend on calls.
         (config.log.segment_size, config.log.zeros_ahead) = (2048, 256);
         Clients {
             cluster: Cluster::with(config),
@@ -72,7 +75,8 @@ impl Clients {
         }
     }
 
-    /// Executes the step that a random number selects.
+    /// Executes one action, such as a message delivery, client call or crash, and checks the results. The
+    /// random `number` selects the action.
     pub(crate) fn step(&mut self, number: u64) {
         let [a, b, c, d, ..] = number.to_be_bytes();
         let (any, one, other) = (usize::from(u16::from_be_bytes([a, b])), usize::from(c), usize::from(d));
@@ -115,7 +119,7 @@ impl Clients {
             let calls = NODES.map(|id| [self.write(id), self.read(id)]);
             self.run(1);
             if calls.as_flattened().iter().all(|call| self.done.contains(call)) {
-                // All earlier calls must have timed out by now.
+                // Run past the 5-second call timeout, so that every earlier call must have an outcome.
                 self.run(6);
                 assert!(self.open.is_empty(), "{} calls have no outcome", self.open.len());
                 // Forget old messages, so that later duplicates are mostly recent.
@@ -147,7 +151,9 @@ impl Clients {
         let session = &mut self.sessions[client];
         if !session.is_waiting {
             self.lines += 1;
-            (session.seq, session.line, session.is_waiting) = (session.seq + 1, self.lines.to_string(), true);
+            session.seq += 1;
+            session.line = self.lines.to_string();
+            session.is_waiting = true;
         }
         let name = SessionId(session.earlier * 10 + client as u64 + 1);
         let request = RequestId { session: name, seq: session.seq };

@@ -1,11 +1,11 @@
-//! Three replicas in one process, with disks in memory. The test is their network and their clock: messages
-//! and disks make progress only in [`Cluster::settle`] and the functions that call it, or one at a time.
+//! A test cluster of three replicas with in-memory disks. The test controls the network, the disks and the
+//! clock. [`Cluster::settle`] runs all pending messages and disk operations, and other methods run one at a
+//! time.
 //!
-//! A scenario decides which timers expire: [`Cluster::elect`], [`Cluster::expire`]. A random run lets time
-//! pass instead, and all timers expire when they are due: [`Cluster::run`].
+//! Scenario tests fire specific timers with [`Cluster::elect`] and [`Cluster::expire`]. Random tests use
+//! [`Cluster::run_timer`], which fires timers in deadline order.
 //!
-//! After each step, the cores are checked against the invariants of Raft. Tests that break a rule on purpose
-//! switch that off.
+//! Raft's invariants are checked after each step. Tests that deliberately violate them disable the check.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
@@ -29,7 +29,7 @@ pub(crate) const HEARTBEAT: Timer = Timer::Raft(raft::Timer::Heartbeat);
 
 pub(crate) type Outcome = replica::Outcome<Vec<Bytes>>;
 
-/// The lines with these numbers.
+/// Returns the strings `line N` for each `N` in `from..to`.
 pub(crate) fn lines(from: usize, to: usize) -> Vec<String> {
     (from..to).map(|line| format!("line {line}")).collect()
 }
@@ -57,24 +57,24 @@ pub(crate) fn open(config: Config, disk: MemoryDisk) -> (Replica<Journal, Memory
 }
 
 pub(crate) struct Cluster {
-    /// The settings of nodes that start from now on, except for their identities and sessions.
+    /// The config that a node gets when it next starts. `start` overrides the identity and session ID.
     pub(crate) config: Config,
-    /// How many lines are stored as one attachment; 0 for no attachments.
+    /// The number of journal lines per attachment file, or 0 to disable attachments.
     pub(crate) attachment_lines: usize,
     nodes: BTreeMap<NodeId, Node>,
     pub(crate) disks: BTreeMap<NodeId, MemoryDisk>,
-    /// Disks that make no progress.
+    /// The nodes whose disks are stalled.
     pub(crate) stuck: BTreeSet<NodeId>,
     /// In-flight messages.
     pub(crate) mail: VecDeque<Envelope>,
     /// All messages that were ever sent, delivered or not.
     pub(crate) sent: Vec<Envelope>,
-    /// Links that lose all messages, each in one direction.
+    /// The `(from, to)` links that drop all messages.
     pub(crate) cut: BTreeSet<(NodeId, NodeId)>,
     pub(crate) outcomes: BTreeMap<CallId, Outcome>,
     pub(crate) halts: Vec<(NodeId, Halt)>,
     pub(crate) invariants: Option<Invariants>,
-    /// A timer that is never armed.
+    /// A timer that never fires by itself, to simulate a replica that forgets to arm it.
     pub(crate) unarmed: Option<Timer>,
     pub(crate) now: Now,
     calls: u64,
@@ -85,7 +85,7 @@ pub(crate) struct Cluster {
 struct Node {
     replica: Replica<Journal, MemoryDisk>,
     timers: BTreeMap<Timer, Mono>,
-    /// The effects of a turn with several events, which has not been flushed.
+    /// The effects of the events since the last flush, or `None` if no batch of events is in progress.
     turn: Option<Effects<Vec<Bytes>>>,
 }
 
@@ -176,8 +176,8 @@ impl Cluster {
         self.disks[&id].image().into_keys().filter(|name| name.contains(kind)).collect()
     }
 
-    /// Passes an event to a node, if it is running. Flushes the replica afterward, unless a turn is in
-    /// progress.
+    /// Passes an event to a node, if it is running. Flushes the replica afterward, unless `begin_turn` has
+    /// started a batch.
     pub(crate) fn step(&mut self, id: NodeId, event: Event<()>) {
         let Some(node) = self.nodes.get_mut(&id) else { return };
         let is_turn = node.turn.is_some();
@@ -201,12 +201,13 @@ impl Cluster {
         self.nodes.get_mut(&id).unwrap().replica.take_reclaimed()
     }
 
-    /// Starts a turn, which batches events until `end_turn` flushes them.
+    /// Starts a batch of events for a node. The replica isn't flushed until `end_turn` is called.
     pub(crate) fn begin_turn(&mut self, id: NodeId) {
         self.nodes.get_mut(&id).unwrap().turn = Some(Effects::default());
     }
 
-    /// Ends a turn. Returns false if none had begun.
+    /// Ends a batch of events by flushing the replica and executing its effects. Returns false if no batch
+    /// was in progress.
     pub(crate) fn end_turn(&mut self, id: NodeId) -> bool {
         let node = self.nodes.get_mut(&id).unwrap();
         let Some(mut effects) = node.turn.take() else { return false };
@@ -259,7 +260,7 @@ impl Cluster {
         true
     }
 
-    /// Executes the oldest queued change of a disk. Returns false if there is none.
+    /// Executes the oldest queued operation on a node's disk. Returns false if the disk is idle or stalled.
     pub(crate) fn run_disk(&mut self, id: NodeId) -> bool {
         let changed = if self.stuck.contains(&id) { None } else { self.disks[&id].run_one() };
         let Some((ticket, result)) = changed else { return false };
@@ -323,8 +324,8 @@ impl Cluster {
         timers.map(|(timer, at)| (*at, *timer)).min()
     }
 
-    /// Settles, and lets the next timer expire; if there is none before `end`, advances to `end` and returns
-    /// false.
+    /// Runs all pending messages and disk operations, and then fires the earliest timer. If no timer is due
+    /// before `end`, advances the clock to `end` and returns false.
     pub(crate) fn run_timer(&mut self, end: Mono) -> bool {
         self.settle();
         let due = NODES.into_iter().filter_map(|id| Some((self.next_timer(id)?.0, id))).min();
@@ -382,7 +383,7 @@ impl Cluster {
         self.call(id, Call::Write { request: None, command: Bytes::copy_from_slice(line.as_bytes()) })
     }
 
-    /// Writes with the request id of a client.
+    /// Starts a write with a client-assigned request ID.
     pub(crate) fn write_as(&mut self, id: NodeId, request: RequestId, line: &str) -> CallId {
         let command = Bytes::copy_from_slice(line.as_bytes());
         self.call(id, Call::Write { request: Some(request), command })
@@ -409,7 +410,7 @@ impl Cluster {
         }
     }
 
-    /// Writes the [`lines`] with these numbers, one after the other.
+    /// Commits `line N` through node `id` for each `N` in `from..to`, one at a time.
     pub(crate) fn write_lines(&mut self, id: NodeId, from: usize, to: usize) {
         for line in lines(from, to) {
             self.commit(id, &line);

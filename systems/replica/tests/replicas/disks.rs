@@ -26,8 +26,8 @@ fn ask_for_vote(cluster: &mut Cluster, candidate: NodeId, last: EntryId) -> Opti
     })
 }
 
-/// n3 learns the term before it votes, so the write changes only the vote. After either slot of the `hard`
-/// file is corrupted, n3 must still reject a second candidate in that term.
+/// n3 first rejects a candidate in term 9, so its later vote is persisted without a term change. The `hard`
+/// file stores the vote twice. If either copy is corrupted, n3 must still not vote again in that term.
 #[test]
 fn vote_in_known_term_survives_damage_to_either_slot() {
     const SLOTS: [usize; 2] = [0, 4096];
@@ -50,8 +50,8 @@ fn entry(index: u64, term: u64, length: usize) -> Entry {
     Entry { id: EntryId::new(index, term), stamp: Wall(index), request: None, payload }
 }
 
-/// Small entries at the end of a full segment are replaced by one that does not fit there. It begins the next
-/// segment, and the truncated entries stay on the disk.
+/// A new leader replaces two small entries with an entry that is too large for their segment. The new entry
+/// starts a new segment instead of overwriting them, but they must not reappear after a restart.
 #[test]
 fn truncated_entries_in_full_segment_stay_invalid() {
     let mut cluster = Cluster::new();
@@ -61,7 +61,7 @@ fn truncated_entries_in_full_segment_stay_invalid() {
     let first = vec![entry(1, 1, 300), entry(2, 1, 1), entry(3, 1, 1)];
     deliver(&mut cluster, N1, 1, append(EntryId::default(), first));
     deliver(&mut cluster, N2, 2, append(EntryId::new(1, 1), vec![entry(2, 2, 400)]));
-    // Moves the mark on to the new segment.
+    // The idle timer makes the log record that it is synced up to the end of the new segment.
     cluster.expire(N3, Timer::Idle);
     cluster.settle();
     assert_eq!(cluster.files(N3, ".seg").len(), 2);

@@ -11,7 +11,7 @@ use raft::{Command, Entry, Membership, StateMachine};
 #[derive(Default)]
 pub(crate) struct Journal {
     pub(crate) lines: Vec<Bytes>,
-    /// How many lines are stored as one attachment; 0 for no attachments.
+    /// The number of lines per attachment file, or 0 to disable attachments.
     pub(crate) attachment_lines: usize,
     /// The stored attachments.
     pub(crate) attachments: Vec<Attachment>,
@@ -39,7 +39,8 @@ impl StateMachine for Journal {
         self.lines.clone()
     }
 
-    /// The first byte of a piece tells attachments from lines.
+    /// Serializes the state. A piece starts with `@` if it describes an attachment, or with `-` if it holds
+    /// lines.
     fn freeze(&self) -> std::vec::IntoIter<Bytes> {
         let attachment = |of: &Attachment| [b"@", &of.length.to_le_bytes()[..], &of.hash].concat();
         let lines = |lines: &[Bytes]| {

@@ -1,5 +1,5 @@
-//! States of many megabytes, on links with latency and limited bandwidth. Time is simulated, so the counts
-//! are exact.
+//! Tests snapshots of many megabytes on links with latency and limited bandwidth. Time is simulated, so the
+//! measured durations and message counts are deterministic.
 
 use std::time::Duration;
 
@@ -133,10 +133,11 @@ fn snapshot_keeps_up_with_large_writes() {
     config.log.segment_size = 16 << 20;
     config.snapshots = Rule { bytes: 100_000, ..config.snapshots };
     let mut cluster = Cluster::with(config).led_by(N1);
-    // These lines make 50 small pieces.
+    // Build a state whose snapshot has 50 small pieces, at ten lines per piece.
     cluster.write_lines(N1, 0, 500);
 
-    // The followers commit one large write each time the leader's disk has worked through its queue.
+    // Alternate between committing a large write and draining the leader's disk queue. If the leader wrote
+    // only one snapshot piece per iteration, it would need at least 50 iterations.
     let mut writes = 0;
     while cluster.replica(N1).status().snapshot == Index(0) {
         cluster.stuck.insert(N1);

@@ -1,4 +1,4 @@
-//! Reclaiming space on request, without a snapshot being due.
+//! Tests `Replica::reclaim`, which frees disk space on request even if no snapshot is due.
 
 use raft::Index;
 use replica::Reclaim;
@@ -70,7 +70,7 @@ fn full_disk_fails_the_request_but_not_the_node() {
 fn shrinking_cancels_the_snapshot_of_the_old_state() {
     let mut cluster = Cluster::with_snapshots(20).led_by(N1);
     cluster.write_lines(N1, 0, 15);
-    // N2 applies entries and starts a snapshot, but writes none of it.
+    // Stall N2's disk, so that it starts a snapshot but can't write it.
     cluster.stuck.insert(N2);
     cluster.write_lines(N1, 15, 25);
     cluster.heartbeat(N1);

@@ -12,8 +12,8 @@ pub(crate) fn request(session: u64, seq: u64) -> RequestId {
     RequestId { session: SessionId(session), seq }
 }
 
-/// A cluster in which n2 receives messages of its leader n1, but not vice versa. So n2 has no session, and
-/// its writes wait.
+/// Creates a cluster that drops messages from n2 to the leader n1. n2 knows the leader but can't open its
+/// session, so writes through n2 stay queued.
 fn without_session() -> Cluster {
     let mut cluster = Cluster::new();
     cluster.cut.insert((N2, N1));
@@ -27,7 +27,7 @@ fn time_out(cluster: &mut Cluster, id: NodeId) {
     }
 }
 
-/// Whether a command was in a message, or is in the log of a node.
+/// True if the command `line` appears in any sent message or in any node's log.
 fn was_sent(cluster: &Cluster, line: &str) -> bool {
     let command = format!("{:?}", Bytes::copy_from_slice(line.as_bytes()));
     let log = |id| format!("{:?}", cluster.replica(id).raft().log());
@@ -52,7 +52,7 @@ fn not_sent_is_reported_only_for_writes_never_sent() {
     time_out(&mut cluster, N2);
     assert_eq!(cluster.outcome(forwarded), Some(&TIMEOUT));
     assert!(was_sent(&cluster, "forwarded"));
-    // A write in the leader's own log does not count as unsent either.
+    // A write that an isolated leader has appended to its log may still commit, so its outcome is unknown.
     cluster.isolate(N1);
     let own = cluster.write_as(N1, request(78, 1), "own");
     time_out(&mut cluster, N1);
@@ -63,7 +63,7 @@ fn not_sent_is_reported_only_for_writes_never_sent() {
     cluster.cut.clear();
     cluster.heartbeat(N1);
     let later = cluster.write(N2, "later");
-    cluster.expire(N2, Timer::Calls); // requests its session again
+    cluster.expire(N2, Timer::Calls); // Makes N2 retry opening its session.
     assert_eq!(cluster.reply(later), ["own", "forwarded", "later"]);
     assert!(!was_sent(&cluster, "waited"), "a write that was reported as not sent must not appear later");
 }
@@ -107,8 +107,8 @@ fn write_rejected_in_its_turn_is_not_proposed() {
     assert!(cluster.journal(N1).is_empty());
 }
 
-/// The old leader has restarted as a follower, which n2 does not know yet. n2 must not request its session in
-/// an endless loop.
+/// n1 has restarted as a follower, but n2 still considers it the leader. When n1 rejects n2's request to open
+/// a session, n2 must not retry in a tight loop.
 #[test]
 fn rejected_session_is_not_requested_in_a_loop() {
     let mut cluster = without_session();
@@ -123,8 +123,8 @@ fn rejected_session_is_not_requested_in_a_loop() {
     assert_eq!(cluster.commit(N2, "later"), ["later"]);
 }
 
-/// A leader briefly rejects all proposals during a transfer. Rejected requests don't grow its log, so retries
-/// need no growing backoff.
+/// A leader rejects requests to open a session during a leadership transfer. Rejected requests don't grow the
+/// log, so n2 must keep retrying without increasing its backoff.
 #[test]
 fn rejected_session_is_requested_at_the_same_rate() {
     let mut cluster = without_session();

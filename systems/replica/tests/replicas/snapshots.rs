@@ -1,5 +1,4 @@
-//! Snapshots: bounded logs, followers behind the compacted log, full and damaged disks, and a new cluster
-//! from the data of a lost one.
+//! Tests snapshots: log compaction, lagging followers, full and corrupt disks, and recovery from quorum loss.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -153,13 +152,14 @@ fn damaged_snapshot_of_running_leader_is_replaced() {
     assert!(behind.contains(&0), "in one case, the new snapshot must have the name of the old one");
 }
 
-/// The node with the newest snapshot is lost while it sends it. The next leader has an older one.
+/// The leader crashes while a follower is fetching its snapshot. The follower must switch to the new leader's
+/// snapshot, even though that snapshot is older.
 #[test]
 fn stuck_fetch_gives_way_to_an_older_snapshot() {
     let mut cluster = Cluster::with_snapshots(10).led_by(N1);
     cluster.isolate(N3);
     cluster.write_lines(N1, 0, 80);
-    // From now on, N2 takes snapshots rarely.
+    // Restart N2 with a higher snapshot threshold, so that its snapshot stays older than N1's.
     cluster.crash(N2);
     cluster.config.snapshots.entries = 1000;
     cluster.start(N2);
@@ -167,7 +167,7 @@ fn stuck_fetch_gives_way_to_an_older_snapshot() {
     cluster.write_lines(N1, 80, 95);
     let newest = |id| cluster.replica(id).status().snapshot;
     assert!(newest(N2) < newest(N1) && newest(N2) > Index(50));
-    // N3 has received one piece of N1's snapshot when N1 fails.
+    // Crash N1 as soon as it has sent the first piece of its snapshot to N3.
     cluster.cut.clear();
     cluster.expire(N1, HEARTBEAT);
     let has_piece =
@@ -187,7 +187,8 @@ fn stuck_fetch_gives_way_to_an_older_snapshot() {
 fn new_cluster_has_the_whole_state_of_a_survivor() {
     let mut cluster = Cluster::with_snapshots(4).led_by(N1);
     cluster.write_lines(N1, 0, 9);
-    // One more entry that no other node receives. A survivor cannot know whether it was acknowledged.
+    // Append an entry that no other node receives. Recovery must apply it anyway, because a survivor can't
+    // tell whether its last entries were committed.
     cluster.cut.extend([(N1, N2), (N1, N3)]);
     cluster.write(N1, "alone");
     cluster.settle();

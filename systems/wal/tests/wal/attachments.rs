@@ -1,5 +1,5 @@
-//! Attachments: an attachment with its final name is complete, whenever the power fails, and damage affects
-//! only the damaged part.
+//! Tests attachment files. After a power failure, an attachment must be either complete or absent, and
+//! corruption of one block must leave the other blocks readable.
 #![expect(clippy::unwrap_used, reason = "a test may panic")]
 
 use crate::common::{extend, open};
@@ -11,7 +11,7 @@ use wal::{Completion, MemoryDisk, Operation, Source, Wal};
 
 const BLOCK: usize = 16 << 10;
 
-/// Two full blocks and a part of a third.
+/// Returns test data that fills two checksum blocks and part of a third.
 fn content() -> Vec<u8> {
     (0..=250).cycle().take(2 * BLOCK + 100).collect()
 }

@@ -1,4 +1,4 @@
-//! The effects of the log's bugs. Each scenario runs with and without the bug.
+//! Tests the deliberate bugs that can be enabled in the log. Each scenario runs with and without its bug.
 #![cfg(feature = "bugs")]
 #![expect(clippy::unwrap_used, reason = "a test may panic")]
 
@@ -13,7 +13,7 @@ fn open(disk: &MemoryDisk, bug: Option<Bug>) -> Result<(Wal<MemoryDisk>, Recover
     Wal::open(disk.clone(), &identity(), Options { bugs, ..options() })
 }
 
-/// A log with these groups of entries, all of them durable.
+/// Creates a durable log. Each element of `groups` lists the sizes of the entries in one write.
 fn log(groups: &[&[usize]], bug: Option<Bug>) -> (MemoryDisk, Wal<MemoryDisk>) {
     let disk = MemoryDisk::new();
     let (mut wal, _) = open(&disk, bug).unwrap();

@@ -15,7 +15,7 @@ pub fn identity() -> Identity {
     }
 }
 
-/// Small segments, so that a short log has several.
+/// Returns options with small segments, so that even a short log spans several files.
 pub fn options() -> Options {
     Options { segment_size: 600, zeros_ahead: 64, ..Options::default() }
 }
@@ -54,7 +54,7 @@ pub fn write(wal: &mut Wal<MemoryDisk>, group: Group) {
     assert_eq!(wal.settle(), Some(Completion::Durable(number)));
 }
 
-/// Appends entries to the log, in a group of their own.
+/// Appends one entry of each size as a single group, and waits until it is durable.
 pub fn extend(wal: &mut Wal<MemoryDisk>, term: u64, sizes: &[usize]) {
     write(wal, group(wal.last(), term, sizes));
 }

@@ -22,7 +22,7 @@ fn folder_in_use_is_refused() {
 fn error_names_directory_that_cannot_be_created() {
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("file");
-    std::fs::write(&file, b"not a folder").unwrap();
+    std::fs::write(&file, b"not a directory").unwrap();
     let error = FolderDisk::open(&file, |_, _| {}).err().unwrap();
     assert!(error.to_string().contains(file.to_str().unwrap()), "{error}");
 }
@@ -32,7 +32,7 @@ fn log_on_a_real_disk_is_recovered() {
     let folder = tempfile::tempdir().unwrap();
     let (report, reports) = channel();
     let disk = FolderDisk::open(folder.path(), move |ticket, result| {
-        // The receiver is gone when the test is over.
+        // Ignore send errors, because the receiver is dropped at the end of the test.
         let _ = report.send((ticket, result));
     })
     .unwrap();

@@ -14,7 +14,7 @@ use wal::{Completion, Disk, FolderDisk, Hardware, LossyDisk, Ticket, Wal};
 
 type Reports = Receiver<(Ticket, io::Result<()>)>;
 
-/// A machine whose disk can fail.
+/// A fixture that opens a `FolderDisk` or `LossyDisk` in a temporary directory, and injects faults into it.
 struct Machine {
     folder: TempDir,
     is_lossy: bool,
@@ -159,7 +159,7 @@ fn slow_disk_delays_each_sync() {
 fn error_names_unusable_faults_directory() {
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("file");
-    std::fs::write(&file, b"not a folder").unwrap();
+    std::fs::write(&file, b"not a directory").unwrap();
     let error = Hardware::new(Duration::ZERO, Some(&file)).unwrap_err();
     assert!(error.to_string().contains(file.to_str().unwrap()), "{error}");
 }

@@ -163,7 +163,7 @@ fn lossy_disk_behaves_like_the_disk_in_memory() {
     }
 }
 
-/// The test above can fail: it detects a disk that does not sync.
+/// Checks that `random_run` can fail, by skipping the file syncs on the `LossyDisk`.
 #[test]
 fn disk_that_does_not_sync_is_detected() {
     let caught = (0..20).filter(|&seed| random_run(seed, true).is_err()).count();
@@ -201,8 +201,8 @@ fn log_that_never_syncs_is_detected_on_a_lossy_disk_only() {
     }
 }
 
-/// Opens a log, returns its length, and appends two entries, which are acknowledged before the disk is
-/// dropped.
+/// Opens a log and appends two entries, waiting until they are reported as durable. Returns the number of
+/// entries that the log had before.
 #[cfg(feature = "bugs")]
 fn open_and_append(disk: impl Disk, options: wal::Options) -> usize {
     let (mut wal, recovered) = Wal::open(disk, &identity(), options).unwrap();

@@ -6,10 +6,11 @@ use crate::common::{entry, extend, group, identity, names, open, options, write}
 use raft::{EntryId, HardState, Index, NodeId, Persist, PersistId, Suffix, Term};
 use wal::{Completion, Group, Identity, MemoryDisk, OpenError, Operation, Options, Reason, Recovered, Wal};
 
-/// The size of the record of an entry with 20 bytes.
+/// The on-disk size of an entry with a 20-byte command.
 const RECORD: usize = 75;
 
-/// A log of three groups. Its mark is at the beginning.
+/// Creates a log with four entries in three writes. The persisted sync position (the mark) is still at the
+/// start of the log.
 fn three_groups() -> (MemoryDisk, Wal<MemoryDisk>) {
     let disk = MemoryDisk::new();
     let (mut wal, _) = open(&disk).unwrap();
@@ -26,7 +27,7 @@ fn refused(disk: &MemoryDisk) -> wal::Corrupt {
         Err(other) => panic!("unexpected error: {other}"),
         Ok((_, recovered)) => panic!("opened with {}", names(&recovered)),
     };
-    assert_eq!(disk.image(), before, "a refused log must not be changed");
+    assert_eq!(disk.image(), before, "a rejected log must not be changed");
     error
 }
 
@@ -51,7 +52,8 @@ fn tail_torn_at_any_byte_is_cut() {
     let after = disk.contents("00000001.seg").unwrap();
     let differs: Vec<usize> = (0..after.len()).filter(|&at| before[at] != after[at]).collect();
     for at in differs[0]..=*differs.last().unwrap() {
-        // The disk has kept the beginning of the write, or its end.
+        // Tear the write at byte `at` in both ways: keep only the bytes before it, or only the bytes from
+        // there on.
         let beginning = [&after[..at], &before[at..]].concat();
         let end = [&before[..at], &after[at..]].concat();
         for torn in [beginning, end] {
@@ -62,7 +64,7 @@ fn tail_torn_at_any_byte_is_cut() {
             assert!((4..=6).contains(&kept), "torn at {at}: {}", names(&recovered));
             let whole = torn == before || torn == after;
             assert!(!whole || recovered.cut.is_none(), "torn at {at}: there is nothing to cut");
-            // The torn part stays invalid, whatever is written in its place.
+            // Append over the torn write. The next recovery must not bring back any of the discarded entries.
             extend(&mut wal, 2, &[3]);
             let (_, again) = open(&disk).unwrap();
             assert_eq!(again.entries.len(), kept + 1, "torn at {at}");
@@ -102,8 +104,8 @@ fn damage_to_last_group_is_detected_by_the_mark() {
     assert_eq!(refused(&blanked).reason, Reason::Blank);
 }
 
-/// The last group extends into the next segment, and the mark is before it. The header of the new segment was
-/// synced before anything was written after it.
+/// The last write continues into a new segment, whose header is then corrupted. This can't be a torn write,
+/// because a header is synced before any records are written after it.
 #[test]
 fn damaged_header_before_part_of_last_group_is_rejected() {
     let (disk, mut wal) = three_groups();
@@ -431,8 +433,8 @@ fn unsynced_writes_of_killed_process_are_made_durable() {
     assert_eq!(names(&open(&disk).unwrap().1), "1@t1 2@t1 3@t1 4@t1 5@t1");
 }
 
-/// The log that is recovered after a failed sync must survive a power failure, although the cache shows more
-/// than the disk has.
+/// After a failed sync, recovery can read data that is only in the page cache. It must make that data
+/// durable, so that the recovered log survives a later power failure.
 #[test]
 fn recovered_log_is_durable_after_any_failed_sync() {
     let mut failures = 0;
@@ -440,7 +442,8 @@ fn recovered_log_is_durable_after_any_failed_sync() {
         let disk = MemoryDisk::new();
         let (mut wal, _) = open(&disk).unwrap();
         disk.fail(Operation::Sync, successes, std::io::ErrorKind::Other);
-        // New terms, several segments, and a truncation.
+        // Each step is `((previous index, previous term), term, entry sizes)`. Together, they cover term
+        // changes, new segments and a truncation.
         let steps: [((u64, u64), u64, &[usize]); 6] = [
             ((0, 0), 1, &[20]),
             ((1, 1), 1, &[20, 200]),

@@ -24,8 +24,8 @@ impl Expected {
         }
     }
 
-    /// True if `found` is the acknowledged log, or a prefix of the next log that includes all entries common
-    /// to both.
+    /// True if `found` is a legal log after a crash. It must be either the acknowledged log, or a partial
+    /// result of the in-flight write that has lost only entries which that write replaces.
     fn allows(&self, found: &[EntryId]) -> bool {
         if found == self.acknowledged {
             return true;
@@ -50,7 +50,8 @@ fn append(wal: &mut Wal<MemoryDisk>, expected: &mut Expected, rng: &mut ChaCha8R
     expected.next = Some((number, log));
 }
 
-/// Executes a random run. An error describes the step that failed.
+/// Runs random appends and crashes, and returns an error if recovery loses acknowledged data. If `lies` is
+/// true, the disk ignores syncs.
 fn run(seed: u64, lies: bool) -> Result<(), String> {
     let mut rng = ChaCha8Rng::seed_from_u64(seed);
     let disk = MemoryDisk::new();

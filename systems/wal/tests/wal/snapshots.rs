@@ -12,7 +12,7 @@ fn checkpoint(index: u64, term: u64) -> Checkpoint {
     Checkpoint { id: EntryId::new(index, term), stamp: Wall(index), membership, since: Index(0) }
 }
 
-/// The state at an entry: two pieces.
+/// Returns the two pieces of dummy state for a snapshot at `index`.
 fn state(index: u64) -> [Vec<u8>; 2] {
     [vec![1; 40], index.to_le_bytes().to_vec()]
 }
@@ -49,7 +49,7 @@ fn restart_log(base: &Checkpoint, term: u64) -> Group {
     group
 }
 
-/// Six groups of two entries, in several segments.
+/// Creates a log with twelve entries that spans several segments.
 fn twelve() -> (MemoryDisk, Wal<MemoryDisk>) {
     let disk = MemoryDisk::new();
     let (mut wal, _) = open(&disk).unwrap();
@@ -201,7 +201,7 @@ impl Scenario {
     }
 }
 
-/// The file of a snapshot, as a peer sends it.
+/// Returns the bytes of a snapshot file for the checkpoint `at`, as a peer would send them.
 fn file_of(at: &Checkpoint) -> Vec<u8> {
     let disk = MemoryDisk::new();
     let (mut wal, _) = open(&disk).unwrap();
@@ -297,7 +297,9 @@ fn snapshot_of_another_cluster_is_rejected() {
     drop(Wal::open(other_disk.clone(), &other, options()).unwrap());
     let name = "00000000000000000005-1.snap";
     other_disk.put(name, disk.contents(name).as_deref());
-    let Err(OpenError::Corrupt(corrupt)) = Wal::open(other_disk, &other, options()) else { panic!("taken") };
+    let Err(OpenError::Corrupt(corrupt)) = Wal::open(other_disk, &other, options()) else {
+        panic!("the snapshot was not rejected")
+    };
     assert_eq!(corrupt.reason, Reason::ForeignSnapshot);
 }
 

@@ -20,7 +20,7 @@ const PREFIX: usize = 5;
 /// The HTTP/2 connection flow-control window, in bytes.
 const WINDOW: u32 = 4 << 20;
 
-/// A connection for calls of one method. Clones share it.
+/// An HTTP/2 connection that calls a single gRPC method. Clones share the connection.
 #[derive(Clone)]
 pub(super) struct Connection {
     sender: SendRequest<Bytes>,
@@ -59,7 +59,8 @@ impl Connection {
             body.flow_control().release_capacity(length).map_err(broken)?;
             received += length;
         }
-        // A trailers-only error response carries its status in the headers.
+        // Fall back to the headers if there are no trailers, because gRPC puts the status of an immediate
+        // error there.
         let trailers = body.trailers().await.map_err(broken)?;
         check(&trailers.unwrap_or(head.headers), received)
     }

@@ -43,7 +43,7 @@ const PEACE: Duration = Duration::from_millis(500);
 /// The settings of the benchmark.
 #[derive(Clone, Debug)]
 pub struct Failover {
-    /// The systems.
+    /// The systems to measure.
     pub systems: Vec<Contender>,
     /// The number of nodes per system.
     pub nodes: u16,
@@ -63,7 +63,7 @@ pub struct Outages {
 /// The outages of one system.
 #[derive(Clone, Debug, Serialize)]
 pub struct Outage {
-    /// The system.
+    /// The system that was measured.
     pub system: Contender,
     /// Each outage in milliseconds, in the order of the kills.
     pub millis: Vec<f64>,

@@ -43,7 +43,7 @@ impl fmt::Display for Kind {
     }
 }
 
-/// A load on one node.
+/// The settings for sending requests to one node during one measurement.
 pub(super) struct Load {
     pub(super) address: SocketAddr,
     pub(super) kind: Kind,
@@ -58,7 +58,7 @@ pub(super) struct Load {
     pub(super) drain: Duration,
 }
 
-/// The measurements from one turn.
+/// The results of one measurement window.
 ///
 /// A request counts toward throughput if it completed in the window, and toward latency if it started in the
 /// window. A stall at the end of the window therefore still shows in the tail latency. A request that spans
@@ -83,7 +83,8 @@ impl Done {
         self.first_error.get_or_insert_with(|| first_error.to_owned());
     }
 
-    /// Adds a request that began and ended in these stages.
+    /// Records a finished request. `begun` and `ended` are the stages (`WARMING`, `COUNTING` or `OVER`) in
+    /// which it started and finished.
     fn count(&mut self, begun: u8, ended: u8, took: Duration, answer: Result<(), Status>) {
         let of_the_window = begun == COUNTING || ended == OVER;
         match answer {
@@ -106,7 +107,7 @@ impl Done {
     }
 }
 
-/// The stages of a turn: before, in and after the window.
+/// The stages of a measurement: before, during and after the measured window.
 const WARMING: u8 = 0;
 const COUNTING: u8 = 1;
 const OVER: u8 = 2;
@@ -193,7 +194,8 @@ impl Client {
             }
             let answer = self.ask().await;
             if answer.is_err() {
-                // Calls on a broken connection fail immediately. Yield so that the turn's timer can fire.
+                // Calls on a broken connection fail immediately. Yield so that this loop can't starve the
+                // timer that ends the measurement.
                 tokio::task::yield_now().await;
             }
             done.count(begun, stage.load(Ordering::Relaxed), began.elapsed(), answer);
@@ -225,7 +227,7 @@ pub(super) async fn fill(address: SocketAddr, keys: u64, value: usize) -> Result
         let node = channel.clone();
         let value = bytes::Bytes::from(vec![b'x'; value]);
         tokio::spawn(async move {
-            for number in (writer..keys).step_by(usize::try_from(WRITERS).expect("a handful")) {
+            for number in (writer..keys).step_by(usize::try_from(WRITERS).expect("`WRITERS` is small")) {
                 let request = PutRequest { key: key(number), value: value.clone(), ..PutRequest::default() };
                 PUT.call(&node, request).await.map_err(|status| status.message().to_owned())?;
             }

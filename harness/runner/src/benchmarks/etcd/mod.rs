@@ -47,17 +47,17 @@ use crate::settings::plan::Plan;
 /// The settings of the benchmark.
 #[derive(Clone, Debug)]
 pub struct Bench {
-    /// A system, and the one to compare it with, if any.
+    /// The system to measure, optionally followed by a system to compare it with.
     pub systems: Vec<Contender>,
     /// The number of nodes per system.
     pub nodes: u16,
-    /// The numbers of clients; one row for each.
+    /// The numbers of concurrent clients to measure. Each number is combined with each of `kinds`.
     pub clients: Vec<usize>,
-    /// The kinds of request; one row for each.
+    /// The kinds of request to measure.
     pub kinds: Vec<Kind>,
-    /// The length of a turn.
+    /// The duration of a *turn*, which is one measurement of one system.
     pub turn: Duration,
-    /// The number of turns of each system for a row.
+    /// The number of measurements per system for each row of the results.
     pub rounds: usize,
     /// The number of keys.
     pub keys: u64,
@@ -74,22 +74,24 @@ pub struct Contender {
     pub system: String,
     /// A server binary to use instead of the default.
     pub bin: Option<PathBuf>,
-    /// Server settings, applied on top of the common timers.
+    /// Server settings. The throughput benchmark adds default heartbeat and election timeouts, which these
+    /// override.
     pub settings: BTreeMap<String, String>,
 }
 
-/// The size of values in bytes, as in other benchmarks of such stores.
+/// The size of each written value, in bytes.
 const VALUE: usize = 256;
-/// The warm-up time for connections and caches before each turn is measured.
+/// The time for connections and caches to warm up before each measurement.
 const WARM: Duration = Duration::from_millis(300);
-/// The maximum number of attempts per turn.
+/// The maximum number of attempts at a measurement that is disturbed, for example by a leader change.
 const ATTEMPTS: usize = 3;
 /// How long an election may take.
 const ELECTION: Duration = Duration::from_secs(20);
 /// The polling interval while waiting for a leader.
 const POLL: Duration = Duration::from_millis(100);
 
-/// The default timers of etcd, for all systems. Runs use shorter ones, so that elections fit between faults.
+/// etcd's default timers in milliseconds, which the benchmark applies to every system. Fault-injection runs
+/// use shorter timers, so that elections finish between faults.
 const TIMERS: [(&str, &str); 2] = [("heartbeat-interval", "100"), ("election-timeout", "1000")];
 
 /// A system and its settings.
@@ -185,7 +187,8 @@ impl Subject {
         Ok(subject)
     }
 
-    /// Attempts a turn up to `ATTEMPTS` times. Calls `note` with the reason for each discarded attempt.
+    /// Takes one measurement, with up to `ATTEMPTS` attempts. Calls `note` with the reason for each discarded
+    /// attempt, and returns `None` if all were discarded.
     async fn counted_turn(
         &mut self,
         kind: Kind,
@@ -202,8 +205,8 @@ impl Subject {
         Ok(None)
     }
 
-    /// Loads the leader for one turn and measures the resource usage of all nodes. The inner error is the
-    /// reason for discarding the turn.
+    /// Sends requests to the leader for `bench.turn`, and measures throughput, latency and resource usage.
+    /// The inner error is the reason to discard this measurement.
     async fn turn(
         &mut self,
         kind: Kind,
@@ -255,7 +258,8 @@ fn all_alive(cluster: &mut Cluster, system: &str) -> Result<(), Error> {
     }
 }
 
-/// Returns the reason to discard a turn, or `None` if the turn is valid.
+/// Returns the reason to discard a measurement, or `None` if it is valid. `before` and `after` are the
+/// leaders at its start and end.
 fn why_discarded(before: TermLeader, after: TermLeader, done: &Done) -> Option<String> {
     if before != after {
         return Some(format!("leadership changed from {before} to {after}"));

@@ -1,4 +1,5 @@
-//! The results of a benchmark: medians and ratios of turns.
+//! Summarizes and prints the benchmark's results. A *turn* is one measurement of one system, and each system
+//! gets one turn per *round*.
 
 use std::fmt;
 use std::time::Duration;
@@ -8,7 +9,7 @@ use serde::Serialize;
 use super::{Contender, Kind};
 use crate::report::figures::{count, median};
 
-/// The measurements from one turn of one system.
+/// The metrics from one measurement (*turn*) of one system.
 #[derive(Clone, Copy, PartialEq, Debug, Serialize)]
 pub struct Sample {
     /// The throughput during the measurement window.
@@ -31,14 +32,14 @@ fn micros<S: serde::Serializer>(duration: &Duration, to: S) -> Result<S::Ok, S::
     to.serialize_f64(duration.as_secs_f64() * 1e6)
 }
 
-/// A turn that was excluded from the results.
+/// A measurement that was excluded from the results, for example because the leader changed.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
 pub struct DiscardedTurn {
-    /// The system.
+    /// The name of the measured system.
     pub system: String,
-    /// The round, from 1.
+    /// The round in which the measurement was taken, counting from 1.
     pub round: usize,
-    /// The reason.
+    /// The reason that the measurement was discarded.
     pub why: String,
 }
 
@@ -49,9 +50,10 @@ pub struct Row {
     pub kind: Kind,
     /// The number of clients.
     pub clients: usize,
-    /// The median of each metric per system, or `None` if all its turns were discarded.
+    /// The median of each metric per system, or `None` if all of the system's measurements were discarded.
     pub medians: Vec<Option<Sample>>,
-    /// The first system relative to the second, as median ratios of adjacent turns.
+    /// The first system's metrics divided by the second's, as the median over all rounds. `None` if there is
+    /// only one system.
     pub ratio: Option<Ratio>,
     /// The samples by system and round. `None` means that every attempt was discarded.
     pub turns: Vec<Vec<Option<Sample>>>,
@@ -125,14 +127,14 @@ fn median_sample(turns: &[Option<Sample>]) -> Option<Sample> {
 /// The results of a benchmark.
 #[derive(Clone, Debug, Serialize)]
 pub struct Table {
-    /// The systems, in the order of the columns, with all their settings.
+    /// The measured systems and their settings, in the same order as [`Row::medians`].
     pub systems: Vec<Contender>,
-    /// The length of a turn.
+    /// The duration of each measurement.
     #[serde(rename = "turn_seconds", serialize_with = "crate::benchmarks::as_seconds")]
     pub turn: Duration,
-    /// The number of turns of each system for a row.
+    /// The number of measurements per system for each row.
     pub rounds: usize,
-    /// The rows.
+    /// One row for each combination of request kind and client count.
     pub rows: Vec<Row>,
 }
 
@@ -225,7 +227,8 @@ mod tests {
 
     #[test]
     fn ratios_compare_neighbouring_turns() {
-        // The machine gets slower by half: every pair still has the ratio 2.
+        // Both systems run at half speed in the last round, as on a busy machine. The ratio is still 2 in
+        // every round.
         let one = [200.0, 200.0, 100.0].map(|ops| Some(sample(ops)));
         let other = [100.0, 100.0, 50.0].map(|ops| Some(sample(ops)));
         let row = row(one.into(), other.into());

@@ -28,7 +28,7 @@ use crate::error::Error;
 use crate::execution::latency::Latencies;
 use crate::report::figures::median;
 
-/// Watches share streams, and streams share connections.
+/// The number of watches per gRPC stream, and the number of streams per connection.
 const PER_STREAM: u32 = 100;
 const PER_CONNECTION: usize = 10;
 /// The numbers of idle watches and clients in the put throughput comparison.
@@ -90,7 +90,8 @@ impl fmt::Display for WatchFigures {
     }
 }
 
-/// Measures each system, one after the other. Events are counted for `turn` times `rounds`.
+/// Runs the watch benchmark on one system at a time. Each scenario measures event latency for
+/// `bench.turn * bench.rounds`.
 pub fn watches<'a>(
     bench: &'a Bench,
     tell: impl Fn(&str) + Send + Sync + 'a,
@@ -174,7 +175,8 @@ async fn deliver(
     scenario: Scenario,
     bench: &Bench,
 ) -> Result<Delivery, Status> {
-    let (began, gap) = (Instant::now(), Duration::from_secs(1) / scenario.changes_per_second);
+    let began = Instant::now();
+    let gap = Duration::from_secs(1) / scenario.changes_per_second;
     let length = bench.turn.saturating_mul(bench.rounds.try_into().unwrap_or(u32::MAX));
     let changes = u32::try_from(length.as_nanos() / gap.as_nanos()).unwrap_or(u32::MAX);
     let writer = tokio::spawn(async move {
@@ -189,8 +191,9 @@ async fn deliver(
     });
     let mut responses =
         stream::select_all(streams).take_until(Box::pin(sleep_until(began + length + bench.patience)));
-    let (expected, mut received, mut delays) =
-        (changes.saturating_mul(scenario.watches / scenario.keys), 0, Latencies::default());
+    let expected = changes.saturating_mul(scenario.watches / scenario.keys);
+    let mut received = 0;
+    let mut delays = Latencies::default();
     while received < expected
         && let Some(response) = responses.next().await
     {

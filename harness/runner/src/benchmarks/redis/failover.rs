@@ -61,9 +61,9 @@ pub struct Failover {
 pub struct Outages {
     /// The number of kills.
     pub kills: usize,
-    /// Keys that the killed node served.
+    /// The outages of keys whose primary was the killed node.
     pub killed: Outage,
-    /// Keys that other nodes served.
+    /// The outages of keys whose primary was another node.
     pub others: Outage,
 }
 

@@ -27,7 +27,7 @@ const LONGEST: Duration = Duration::from_secs(10);
 /// The settings of the benchmark.
 #[derive(Clone, Debug)]
 pub struct Invalidations {
-    /// How many changes are made.
+    /// The number of writes to measure. Each write causes one invalidation.
     pub changes: usize,
     /// The directory for the nodes' data.
     pub out: PathBuf,
@@ -36,7 +36,7 @@ pub struct Invalidations {
 /// Latencies, measured from when each write was sent.
 #[derive(Clone, PartialEq, Debug, Serialize)]
 pub struct Delays {
-    /// The number of changes.
+    /// The number of writes that were measured.
     pub changes: usize,
     /// The time until the reader received the invalidation.
     pub invalidation: Delay,
@@ -83,7 +83,7 @@ pub fn invalidations<'a>(
                         return Ok((words, reader, writer));
                     }
                 }
-                Err(std::io::Error::other("it serves no key"))
+                Err(std::io::Error::other("the node serves no keys"))
             };
             pairs.push(open.await.map_err(lost)?);
         }

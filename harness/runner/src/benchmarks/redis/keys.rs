@@ -24,9 +24,11 @@ pub(super) fn key(number: u32) -> String {
     format!("key:{number:012}")
 }
 
-/// Writes the first `count` keys, beginning at this address, and follows redirections.
+/// Writes keys `0..count` with values of `value` bytes. Sends each key to `address` first and follows `MOVED`
+/// redirections. Returns the keys that each node accepted.
 pub(super) async fn fill(address: SocketAddr, count: u32, value: usize) -> io::Result<Routes> {
-    let (mut routes, mut left) = (Routes::new(), Routes::from([(address, (0..count).collect())]));
+    let mut routes = Routes::new();
+    let mut left = Routes::from([(address, (0..count).collect())]);
     for _ in 0..REDIRECTIONS {
         let mut redirected = Routes::new();
         for (address, keys) in left {

@@ -27,7 +27,7 @@ use crate::execution::latency::Latencies;
 
 /// The time before the measurement, in which connections and caches warm up.
 const WARM: Duration = Duration::from_millis(100);
-/// The time to wait for outstanding replies after the turn.
+/// The time to wait for outstanding replies after the measurement.
 const SILENCE: Duration = Duration::from_secs(10);
 /// The time to wait for the rest of an error message.
 const REST: Duration = Duration::from_secs(1);
@@ -68,7 +68,7 @@ struct Expected {
     length: usize,
 }
 
-/// The load of a turn.
+/// The client settings for one measurement, which lasts for `turn`.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Load {
     pub(super) command: Command,
@@ -125,7 +125,7 @@ struct Shared {
     stopped: AtomicBool,
 }
 
-/// A snapshot of the counters during a turn.
+/// The request and CPU counters at the start or end of a measurement.
 struct Moment {
     at: Instant,
     answered: u64,
@@ -141,11 +141,13 @@ impl Moment {
 }
 
 impl Load {
-    /// Loads the nodes for one turn, blocking until it ends. An error reply aborts the turn immediately.
+    /// Runs the clients for one measurement, blocking until it ends. An error reply aborts the measurement
+    /// immediately.
     pub(super) fn run(&self, routes: &Routes, pids: &[u32]) -> io::Result<Sample> {
         let nodes = routes.iter().filter(|(_, keys)| !keys.is_empty());
         let nodes: Vec<Requests> = nodes.map(|(address, keys)| Requests::new(self, *address, keys)).collect();
-        let (shared, threads) = (Shared::default(), self.cores.count().min(MAX_THREADS).min(self.clients));
+        let shared = Shared::default();
+        let threads = self.cores.count().min(MAX_THREADS).min(self.clients);
         let (failures, failure) = mpsc::channel();
         thread::scope(|scope| {
             let load = |thread: usize| {
@@ -196,7 +198,8 @@ impl Load {
         let mut running: FuturesUnordered<_> = clients
             .map(|client| {
                 let requests = &nodes[client % nodes.len()];
-                // Clients of a node begin at different keys.
+                // Start each client at a different batch, so that clients don't access the same keys in
+                // lockstep.
                 let first = client * requests.batches.len() / self.clients;
                 self.client(requests, first, shared, &latencies)
             })
@@ -293,7 +296,8 @@ impl Connection {
         Ok(())
     }
 
-    /// An error with the first line of this reply.
+    /// Builds an error that quotes the first line of an unexpected reply. `seen` holds the bytes of the reply
+    /// received so far.
     async fn unexpected(&mut self, mut seen: Vec<u8>) -> io::Error {
         let rest = async {
             while !seen.contains(&b'\n') && self.stream.read_buf(&mut seen).await.is_ok_and(|more| more > 0) {

@@ -25,19 +25,19 @@ pub struct Memory {
     pub out: PathBuf,
 }
 
-/// The memory of all systems.
+/// The results of the memory benchmark.
 #[derive(Clone, PartialEq, Debug, Serialize)]
 pub struct Memories {
     /// The number of keys.
     pub keys: u32,
-    /// `cache-server`, and then Redis.
+    /// The results for `cache-server` and Redis, in that order.
     pub systems: Vec<Resident>,
 }
 
-/// The memory of one system.
+/// One system's memory usage before and after the keys were written.
 #[derive(Clone, PartialEq, Debug, Serialize)]
 pub struct Resident {
-    /// The system.
+    /// The name of the system.
     pub system: &'static str,
     /// Anonymous resident memory of the empty server.
     pub before_bytes: u64,

@@ -43,9 +43,9 @@ pub struct Bench {
     pub pipelines: Vec<usize>,
     /// The number of keys.
     pub keys: u32,
-    /// The length of a turn.
+    /// The duration of each measurement.
     pub turn: Duration,
-    /// The number of turns of each system for a row.
+    /// The number of measurements per system for each row of the results.
     pub rounds: usize,
     /// The directory for the nodes' output.
     pub out: PathBuf,
@@ -61,8 +61,8 @@ pub fn bench<'a>(
     compare(systems, bench, tell)
 }
 
-/// Compares an unsharded cluster, at its primary and through a relay, with a sharded cluster. Redis isn't
-/// measured.
+/// Compares three `cache-server` setups: a sharded cluster, an unsharded cluster with clients on the primary,
+/// and an unsharded cluster with clients on a replica that relays their commands. Redis isn't measured.
 pub fn unsharded<'a>(
     bench: &'a Bench,
     tell: impl Fn(&str) + Send + Sync + 'a,
@@ -95,7 +95,8 @@ fn compare<'a>(
             subject.fill(bench.keys, VALUE).await?;
             subjects.push(subject);
         }
-        // Redis does not wait for its replica before it answers a read, so reads are not comparable.
+        // With replication, measure only SET. Reads aren't comparable, because Redis responds to them without
+        // waiting for its replica.
         let commands: &[Command] =
             if bench.nodes > 1 { &[Command::Set] } else { &[Command::Set, Command::Get] };
         let mut rows = Vec::new();

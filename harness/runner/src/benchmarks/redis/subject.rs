@@ -1,4 +1,4 @@
-//! The servers that are measured.
+//! Starts, populates and stops the servers that the cache benchmarks measure.
 
 use std::io;
 use std::net::SocketAddr;
@@ -17,11 +17,11 @@ use crate::cluster::Cluster;
 use crate::error::Error;
 use crate::settings::plan::Plan;
 
-/// How long a replica of Redis may take to connect, and a cluster of `cache-server` to place its shards.
+/// The timeout for a Redis replica to connect, or for a `cache-server` cluster to assign all its shards.
 const CONNECTED: Duration = Duration::from_secs(30);
 /// The polling interval while waiting for replicas or shards.
 const POLL: Duration = Duration::from_millis(50);
-/// The maximum number of attempts per turn.
+/// The maximum number of attempts at a measurement that is interrupted because keys moved to another node.
 const ATTEMPTS: usize = 3;
 
 /// A system that is measured.
@@ -61,7 +61,7 @@ impl System {
     }
 }
 
-/// The processes of a system.
+/// A running system that is being benchmarked.
 pub(super) struct Subject {
     system: System,
     cluster: Cluster,
@@ -82,7 +82,7 @@ impl Subject {
             plan.settings.insert(name.to_owned(), value);
             plan
         };
-        // By default, Redis delays the initial sync to wait for more replicas.
+        // Disable the delay before the initial sync, during which Redis would wait for more replicas.
         let mut subject =
             Subject::start(System::Redis, &with("repl-diskless-sync-delay", "0".to_owned())).await?;
         let primary = subject.address();
@@ -103,8 +103,9 @@ impl Subject {
         *self.cluster.addresses().values().next().expect("a cluster has a node")
     }
 
-    /// Returns the address that clients connect to first. When modes are compared, this waits until all
-    /// shards are in place, because a cluster with a missing replica would have less work to do.
+    /// Returns the address that clients connect to first. For `Sharded`, `Unsharded` and `Relayed`, this
+    /// waits until all shards are fully replicated, because a missing replica would make the cluster look
+    /// faster.
     async fn await_entry(&mut self) -> Result<SocketAddr, Error> {
         let first = self.address();
         if matches!(self.system, System::Cache | System::Redis) {
@@ -135,21 +136,22 @@ impl Subject {
         clusters.flat_map(|cluster| cluster.table().filter_map(|node| node.pid)).collect()
     }
 
-    /// Writes this many keys, with values of this size.
+    /// Writes `keys` keys with values of `value` bytes, and records which node serves each key.
     pub(super) async fn fill(&mut self, keys: u32, value: usize) -> Result<(), Error> {
         let entry = self.await_entry().await?;
         self.routes = keys::fill(entry, keys, value).await.map_err(|error| self.failed(&error))?;
         Ok(())
     }
 
-    /// Loads the servers for one turn. The clients don't follow redirections, so if keys move, this refreshes
-    /// the routes, reports the move to `tell` and retries.
+    /// Takes one measurement. The clients don't follow redirections, so if keys move, this refreshes the
+    /// routes, reports the move to `tell` and retries.
     pub(super) async fn turn(&mut self, load: Load, tell: Tell<'_>) -> Result<Sample, Error> {
         let load = Load { wait: self.replica.is_some(), ..load };
         let mut left = ATTEMPTS;
         loop {
             left -= 1;
-            // After an unplanned failover, the old route would measure the wrong path without any error.
+            // Look up the node to connect to on every attempt. A failover can swap the primary and a replica,
+            // and the clients would then silently measure the wrong role.
             let entry = self.await_entry().await?;
             if matches!(self.system, System::Unsharded | System::Relayed)
                 && let Some((_, keys)) = self.routes.pop_first()

@@ -1,4 +1,5 @@
-//! The results of the turns: medians, and ratios of neighbouring turns.
+//! Summarizes and prints the cache benchmark's results. A *turn* is one measurement of one system, and each
+//! system gets one turn per *round*.
 
 use std::fmt;
 use std::time::Duration;
@@ -11,7 +12,7 @@ use crate::report::figures::median;
 /// The size of a value in bytes.
 pub(super) const VALUE: usize = 64;
 
-/// The metrics of one turn, or the medians or ratios of several turns.
+/// The metrics of one measurement, or the medians or ratios of several measurements.
 #[derive(Clone, Copy, PartialEq, Debug, Serialize)]
 pub struct Sample {
     /// Completed commands per second.
@@ -42,7 +43,7 @@ impl Sample {
         Sample::each(|figure| median(turns.iter().map(figure).collect()).unwrap_or(f64::NAN))
     }
 
-    /// How much of a core the servers and the clients used, in percent.
+    /// Returns the CPU utilization of `[servers, clients]`, as percentages of one core.
     fn busy(&self) -> [f64; 2] {
         [self.cpu_per_command_us, self.client_cpu_per_command_us]
             .map(|micros| self.commands_per_second * micros / 1e4)
@@ -52,11 +53,11 @@ impl Sample {
 /// One system's results within a table row.
 #[derive(Clone, PartialEq, Debug, Serialize)]
 pub struct Measured {
-    /// The system.
+    /// The name of the system.
     pub system: &'static str,
     /// The median of each metric.
     pub medians: Sample,
-    /// Every turn.
+    /// The individual measurements, one per round.
     pub turns: Vec<Sample>,
 }
 
@@ -69,17 +70,19 @@ pub struct Row {
     pub pipeline: usize,
     /// The results of `cache-server`, and then those of the systems that it is compared with.
     pub systems: Vec<Measured>,
-    /// The first system relative to the second, as median ratios of adjacent turns.
+    /// The first system's metrics divided by the second's, as the median over all rounds. `None` if there is
+    /// only one system.
     pub ratio: Option<Sample>,
 }
 
 impl Row {
-    /// `turns` has the name and the turns of each system.
+    /// Computes the medians and ratios. `turns` holds each system's name and its measurements in round order.
     pub(super) fn new(command: Command, pipeline: usize, turns: Vec<(&'static str, Vec<Sample>)>) -> Row {
         let ratio = match turns.as_slice() {
             [(_, ours), (_, theirs), ..] => Some(Sample::each(|figure| {
                 let both = ours.iter().zip(theirs).map(|(ours, theirs)| figure(ours) / figure(theirs));
-                // The CPU time of a very short turn can be 0.
+                // Skip divisions by zero, which occur when a measurement is too short to register any CPU
+                // time.
                 median(both.filter(|ratio| ratio.is_finite()).collect()).unwrap_or(f64::NAN)
             })),
             _ => None,
@@ -99,12 +102,12 @@ pub struct Table {
     pub clients: usize,
     /// The number of keys.
     pub keys: u32,
-    /// The length of a turn.
+    /// The duration of each measurement.
     #[serde(rename = "turn_seconds", serialize_with = "crate::benchmarks::as_seconds")]
     pub turn: Duration,
-    /// The number of turns of each system for a row.
+    /// The number of measurements per system for each row.
     pub rounds: usize,
-    /// The rows.
+    /// One row for each combination of command and pipeline depth.
     pub rows: Vec<Row>,
 }
 
@@ -202,7 +205,8 @@ mod tests {
 
     #[test]
     fn ratios_compare_neighbouring_turns() {
-        // The machine becomes slower by half: every pair still has the ratio 2.
+        // Both systems run at half speed in the last round, as on a busy machine. The ratio is still 2 in
+        // every round.
         let systems =
             vec![("cache-server", turns(&[200.0, 200.0, 100.0])), ("redis", turns(&[100.0, 100.0, 50.0]))];
         let row = Row::new(Command::Set, 16, systems);

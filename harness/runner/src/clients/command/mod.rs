@@ -55,7 +55,7 @@ const START_POLL: Duration = Duration::from_millis(10);
 /// Builds the launch command of the client program for a node.
 pub(crate) type LaunchClient = Box<dyn Fn(NodeId, &Endpoints) -> Launch + Send + Sync>;
 
-/// The protocol of client programs.
+/// A [`Protocol`] that executes ops by sending them to a user-supplied client program.
 pub struct Command {
     launch: LaunchClient,
     program: Arc<Program>,
@@ -67,7 +67,7 @@ pub struct Command {
 /// The data that all clients share.
 struct Program {
     programs: Programs,
-    /// The program sees the real values, so everything that is quoted from its input or output is redacted.
+    /// The secrets to redact when an error message quotes the program's input or output.
     secrets: Arc<Secrets>,
     /// How long a program may take to start and to connect.
     start_timeout: Duration,
@@ -86,7 +86,8 @@ impl Program {
         *fastest = Some(fastest.map_or(took, |fastest| fastest.min(took)));
     }
 
-    /// The extra time allowed for a program's first op.
+    /// Returns the extra time that a new process gets for its first op, in which it may still be connecting.
+    /// This is twice the fastest first response so far, capped at `start_timeout`.
     fn time_to_connect(&self) -> Duration {
         self.fastest_first_answer().map_or(self.start_timeout, |fastest| self.start_timeout.min(2 * fastest))
     }
@@ -145,13 +146,13 @@ struct Client {
     running: Option<Running>,
 }
 
-/// A program that has started.
+/// A running client process and the pipes to its stdin and stdout.
 struct Running {
     process: Option<Process>,
     input: Sender,
     output: BufReader<Receiver>,
     answered: bool,
-    /// Whether it was sent SIGSTOP.
+    /// True if the process is paused with SIGSTOP.
     is_stopped: bool,
 }
 
@@ -166,16 +167,17 @@ struct Line {
     #[serde(default, deserialize_with = "present")]
     result: Option<Value>,
     error: Option<Value>,
-    /// True if the op failed because of the stored data, as opposed to a fault.
+    /// True if the system rejected the op because of its stored data, rather than failing because of a fault.
     #[serde(default)]
     refused: bool,
     /// The verdict of the program's own check, if any.
     verdict: Option<Ruling>,
-    /// The [details](history::DETAILS) of the result.
+    /// `offset`, `redelivered` and `confirmed` are optional fields that are merged into the result. See
+    /// [`history::DETAILS`].
     offset: Option<Value>,
     redelivered: Option<Value>,
     confirmed: Option<Value>,
-    /// Some programs repeat these from the request.
+    /// `f` and `key` are accepted but ignored, because some programs echo them from the request.
     #[serde(rename = "f")]
     _f: Option<IgnoredAny>,
     #[serde(rename = "key")]
@@ -200,7 +202,7 @@ impl protocol::Client for Client {
         self.carry_out(pending).boxed()
     }
 
-    /// Pauses the process, which could otherwise renew a lease in the background.
+    /// Simulates a stalled client by pausing its process, so that it can't renew a lease in the background.
     fn stand_still(&mut self) {
         if let Some(Running { process: Some(process), is_stopped, .. }) = &mut self.running {
             // Pausing fails if the process has exited, which the next op will detect.
@@ -222,7 +224,7 @@ impl Client {
         if std::mem::take(&mut running.is_stopped)
             && let Some(process) = &mut running.process
         {
-            // Resuming fails if the process has exited, which the op will detect.
+            // Ignore the error. Resuming fails if the process has exited, which sending the op will detect.
             drop(block_in_place(|| process.resume()));
         }
         if let Some(line) = running.unasked() {
@@ -255,7 +257,8 @@ impl Client {
                 )));
             }
             Some(_) => running.last_words(&self.launch, Arc::clone(secrets)).await,
-            // A timeout is not fatal even if no program has responded yet, because the machine may be busy.
+            // Record a timeout as an unknown outcome. Don't abort the run even if the program has never
+            // responded, because the machine may just be busy.
             None => {
                 let hint = match self.program.fastest_first_answer() {
                     Some(_) => "",
@@ -370,12 +373,12 @@ impl Running {
         limit: Duration,
         program: &Program,
     ) -> Option<std::io::Result<Vec<u8>>> {
-        // The pipe is empty once the program has read the op.
+        // Send the op, and poll until the stdin pipe is empty, which shows that the program has read it.
         let start = async {
             self.send(line).await?;
             while rustix::io::ioctl_fionread(&self.input)? > 0 {
                 tokio::select! {
-                    // The program responded or exited.
+                    // Stop waiting early if the program responds or exits.
                     output = self.output.fill_buf() => return output.map(drop),
                     () = sleep(START_POLL) => {}
                 }
@@ -409,7 +412,7 @@ impl Running {
         let mut said = self.output.buffer().to_vec();
         if said.is_empty() {
             let mut bytes = [0; 4096];
-            let length = self.output.get_ref().try_read(&mut bytes).unwrap_or(0); // mostly: nothing is there
+            let length = self.output.get_ref().try_read(&mut bytes).unwrap_or(0); // Usually `WouldBlock`.
             said = bytes[..length].to_vec();
         }
         let text = String::from_utf8_lossy(&said);
@@ -420,7 +423,7 @@ impl Running {
     /// the last line.
     async fn last_words(mut self, launch: &Launch, secrets: Arc<Secrets>) -> String {
         let mut process = self.process.take().expect("it is taken at the end");
-        // The program closed its stdout, so it has exited or is about to.
+        // Stop the process to get its exit status. It closed its stdout, so it has probably exited already.
         let stop = move || process.stop(PATIENCE);
         let ending = tokio::task::spawn_blocking(stop).await.expect("stopping a program does not panic");
         let how = ending.map_or_else(|error| error.to_string(), |ending| describe(ending.status));

@@ -163,7 +163,8 @@ async fn first_op_of_a_later_program_times_out_like_any_other() {
     let pid = clients.folder.path().join("pid");
     std::fs::remove_file(&pid).unwrap();
 
-    // Time passes only once the program has read the op.
+    // Advance the paused clock only after the script has read the op and written `pid`, so that startup takes
+    // no simulated time.
     let began = Instant::now();
     let pass_time = async {
         loop {
@@ -224,7 +225,8 @@ async fn paused_program_resumes_for_its_next_op() {
     assert_eq!(ask(&mut client, Op::Write(1)).await, Ok(Outcome::Ok(Ret::Written)));
     protocol::Client::stand_still(&mut client);
     clients.await_state(|state| state == Some('T'));
-    // A multi-threaded runtime's clock cannot be paused, so use the longer timeout of a first op.
+    // Mark the process as new, so that the next op gets the longer timeout of a first op. This test runs in
+    // real time, because a multi-threaded runtime's clock can't be paused.
     client.running.as_mut().unwrap().answered = false;
     assert_eq!(ask(&mut client, Op::Write(2)).await, Ok(Outcome::Ok(Ret::Written)));
 }

@@ -28,7 +28,7 @@ const ANSWER: Duration = Duration::from_secs(2);
 /// The pause between attempts.
 const PAUSE: Duration = Duration::from_millis(50);
 
-/// The outcome of a change.
+/// The outcome of a membership change.
 pub(crate) enum Changed {
     /// The change took effect for this member.
     Done(Member),
@@ -47,7 +47,7 @@ pub(crate) struct MembershipClient {
 }
 
 impl MembershipClient {
-    /// A client for the nodes with these client addresses, in this order.
+    /// Creates a client that tries the nodes at these addresses in order.
     pub(crate) fn of(addresses: impl IntoIterator<Item = SocketAddr>) -> MembershipClient {
         let nodes = addresses.into_iter().map(channel).collect();
         MembershipClient { nodes, turn: 0, last: "no node responded".to_owned() }
@@ -59,7 +59,8 @@ impl MembershipClient {
             let list = async |node: Channel| {
                 let read = RangeRequest { key: "health".into(), ..RangeRequest::default() };
                 match RANGE.call(&node, read).await {
-                    // `event-store` has no key-value API, but its member list is always current.
+                    // Continue without the linearizable read on `event-store`. It has no key-value API, but
+                    // its member list is always current.
                     Err(status) if status.code() == Code::Unimplemented => {}
                     read => drop(read?),
                 }
@@ -89,7 +90,7 @@ impl MembershipClient {
         self.change(wanted, remove, deadline).await
     }
 
-    /// Adds a member with this peer URL as a learner. The previous member there must have been removed.
+    /// Adds a learner with this peer URL. Any previous member with the same URL must have been removed first.
     pub(crate) async fn add(&mut self, url: &str, deadline: Instant) -> Changed {
         let wanted = |members: &[Member]| members.iter().find(|member| is_at(member, url)).cloned();
         let add = async |node: Channel| {
@@ -134,8 +135,8 @@ impl MembershipClient {
         self.outcome(wanted).await
     }
 
-    /// Reads the member list, and sends the request unless the list shows the change. Ignores the overall
-    /// deadline.
+    /// Reads the member list, and returns the member if `wanted` finds that the change has taken effect.
+    /// Otherwise, sends `request` once and returns `None`.
     async fn attempt<T>(
         &mut self,
         wanted: impl Fn(&[Member]) -> Option<Member>,
@@ -149,7 +150,7 @@ impl MembershipClient {
         done
     }
 
-    /// Reads the list of members once more for the outcome.
+    /// Reads the member list a final time after the deadline, to determine whether the change took effect.
     async fn outcome(&mut self, wanted: impl Fn(&[Member]) -> Option<Member>) -> Changed {
         match self.members().await {
             None => Changed::Unknown(self.last.clone()),
