@@ -39,7 +39,7 @@ impl Latest {
     }
 }
 
-/// The text of `/metrics`.
+/// Renders the body of the `/metrics` response.
 pub(crate) fn page(services: &Services) -> String {
     let mut more = MetricsPage::default();
     services.api.operators().add_metrics(&mut more);
@@ -50,7 +50,7 @@ pub(crate) fn page(services: &Services) -> String {
 fn figures(Services { api, watches, .. }: &Services) -> Vec<Figure> {
     let status = api.handle().status().replica;
     let latest = api.latest();
-    // Alerts divide by the quota. Without one, the store is limited by the memory.
+    // Alert rules divide by the quota, so don't report 0. Without a quota, the limit is the memory size.
     let quota = if api.quota() == 0 { node::memory() } else { api.quota() };
     let (streams, watches) = watches.counts();
     let [revision, compacted] =

@@ -34,7 +34,7 @@ use crate::services::LongCalls;
 /// Responses up to this size are exempt from the budget. With about a thousand streams per connection, they
 /// use at most 2 MiB per connection.
 const SMALL: usize = 2 << 10;
-/// The total size of all other responses, in bytes.
+/// The total size in bytes that unsent responses may use, not counting responses up to [`SMALL`].
 const BUDGET: usize = 512 << 20;
 /// The largest response, as in etcd: no client accepts more.
 pub(crate) const MAX_ANSWER: usize = i32::MAX as usize;
@@ -43,11 +43,11 @@ const UNIT: usize = 1 << 10;
 /// The maximum size of a chunk that is passed to the transport.
 const PIECE: usize = 256 << 10;
 
-/// The budget that is left for responses.
+/// The memory budget that all unsent responses share.
 #[derive(Clone, Debug)]
 pub(crate) struct Budget {
     left: Arc<Semaphore>,
-    /// The whole budget, in units.
+    /// The size of the full budget, in multiples of [`UNIT`].
     whole: usize,
 }
 
@@ -73,7 +73,8 @@ impl Budget {
         Ok(held(message, Part::new(Some(permit), size, Arc::clone(unsent))))
     }
 
-    /// The response to a request that was executed. It is sent even if the budget is used up.
+    /// Wraps the response to a write that has already taken effect. Unlike `answer`, this succeeds even if
+    /// the budget is used up.
     pub(crate) fn answer_always<M: Message>(
         &self,
         unsent: &Arc<Unsent>,
@@ -101,15 +102,16 @@ fn held<M>(message: M, part: Part) -> Response<M> {
     response
 }
 
-/// How many bytes are waiting for a client, and how many it has read since it connected.
+/// The state of one connection. It counts the response bytes that are waiting for the client, and the bytes
+/// that the client has read.
 #[derive(Debug, Default)]
 pub(crate) struct Unsent {
     waiting: AtomicUsize,
     taken: AtomicUsize,
     /// The limit on this connection's long-running calls.
     pub(crate) long_calls: LongCalls,
-    /// The other end of the connection. It is kept here because each request carries only one value from its
-    /// connection.
+    /// The client's identity. It is stored in this struct because tonic passes only one value from a
+    /// connection to its requests.
     pub(crate) client: Client,
 }
 
@@ -167,7 +169,7 @@ impl Drop for Part {
     }
 }
 
-/// The part of the budget that is not yet attached to bytes.
+/// A response's reservation. Each chunk of the encoded body splits off its own share.
 #[derive(Clone, Debug)]
 struct Hold(Arc<Mutex<Part>>);
 
@@ -177,7 +179,7 @@ impl Hold {
     }
 }
 
-/// Attaches a response's part of the budget to its bytes.
+/// Moves a response's reservation into its body, so that the budget is only released as the bytes are sent.
 pub(crate) fn hold(mut response: http::Response<Body>) -> http::Response<Body> {
     match response.extensions_mut().remove::<Hold>() {
         None => response,
@@ -185,7 +187,7 @@ pub(crate) fn hold(mut response: http::Response<Body>) -> http::Response<Body> {
     }
 }
 
-/// A body whose bytes hold their part of the budget.
+/// A response body that attaches a share of the reservation to each chunk.
 struct Held {
     body: Body,
     hold: Hold,
@@ -283,7 +285,7 @@ mod tests {
         assert!(!is_refused(&budget, 1000 << 10));
     }
 
-    /// A response with a body of `size` bytes, as the gRPC library makes it.
+    /// Builds an HTTP response with a reservation and a body of `size` bytes, as the gRPC server would.
     fn response(budget: &Budget, unsent: &Arc<Unsent>, size: usize) -> http::Response<Body> {
         let (_, _, extensions) = budget.answer(unsent, message(size)).unwrap().into_parts();
         let whole = Body::new(http_body_util::Full::new(Bytes::from(vec![7; size])));

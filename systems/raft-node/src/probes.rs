@@ -12,7 +12,7 @@ use serde_json::json;
 
 use crate::api::Api;
 
-/// A status, a content type and a body.
+/// An HTTP response, as (status, content type, body).
 pub(crate) type Page = (StatusCode, &'static str, String);
 
 const TEXT: &str = "text/plain; charset=utf-8";
@@ -38,7 +38,7 @@ impl Check {
         }
     }
 
-    /// Returns the reason if the check fails.
+    /// Runs the check. The error says why it failed.
     async fn run(self, api: &Api) -> Result<(), String> {
         let node = api.handle();
         match self {
@@ -64,7 +64,7 @@ async fn troubles(api: &Api, stale_allowed: bool) -> Result<Vec<Trouble>, String
     Ok(alarms.iter().map(|alarm| alarm.trouble).collect())
 }
 
-/// The values of a parameter of the query. A parameter without `=` has an empty value.
+/// Returns all values of the query parameter `name`. A parameter without `=` has an empty value.
 fn values<'a>(uri: &'a Uri, name: &str) -> Vec<&'a str> {
     let parameters = uri.query().unwrap_or_default().split('&');
     let pairs = parameters.map(|parameter| parameter.split_once('=').unwrap_or((parameter, "")));
@@ -91,7 +91,8 @@ pub(crate) async fn page(api: &Api, uri: &Uri) -> Option<Page> {
 
 async fn run_all(api: &Api, checks: &[Check], uri: &Uri) -> Page {
     let excluded = values(uri, "exclude");
-    let (mut report, mut has_failed) = (String::new(), false);
+    let mut report = String::new();
+    let mut has_failed = false;
     for check in checks.iter().filter(|check| !excluded.contains(&check.name())) {
         let result = check.run(api).await;
         has_failed |= result.is_err();

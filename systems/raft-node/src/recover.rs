@@ -1,13 +1,13 @@
-//! `raft-node recover`: starts a new cluster of one node from the data that is left of an old one.
+//! `raft-node recover`: creates a single-node cluster from the surviving data of an old cluster.
 //!
-//! For clusters that have lost more than half of their voters for good. [`replica::recover`] says what can be
-//! lost, and why the new cluster has another name. The command works offline: the folder that it reads must
-//! not be in use, and the one that it writes must not exist. The source may also be a file that was written
-//! by `etcdctl snapshot save`.
+//! Use this when a cluster has permanently lost its quorum. [`replica::recover`] explains what can be lost,
+//! and why the new cluster has a different name. The command works offline: the source directory must not be
+//! in use, and the target directory must not exist. The source may also be a file from
+//! `etcdctl snapshot save`.
 //!
-//! The new node gets a number that no member of the old cluster had, as far as that is known: a saved file
-//! does not contain the members. That does no harm, because the name of the new cluster is random. To grow
-//! the cluster, add members, each with an empty folder.
+//! The new node gets an ID that no old member had. A snapshot file doesn't list the members, so recovering
+//! from a file may reuse an ID. That is harmless, because the new cluster's name is random. To grow the
+//! cluster, add members with empty data directories.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -79,40 +79,40 @@ pub enum RecoverError {
     /// A flag is invalid.
     #[error(transparent)]
     Args(#[from] BadArgs),
-    /// A file or folder cannot be read or written.
+    /// A file or directory cannot be read or written.
     #[error("{path}: {source}")]
     Io {
-        /// Its path.
+        /// The path of the file or directory.
         path: String,
         /// The reason.
         source: io::Error,
     },
-    /// The folder has no data of a node.
+    /// The source directory contains no node data.
     #[error("{0}: this directory contains no node data")]
     NoData(String),
-    /// The saved file cannot be used.
+    /// The snapshot file is invalid.
     #[error("{path}: {source}")]
     BadFile {
-        /// Its path.
+        /// The path of the file.
         path: String,
         /// The reason.
         source: BadFile,
     },
-    /// A folder cannot be opened.
+    /// A data directory cannot be opened.
     #[error(transparent)]
     Folder(#[from] FolderError),
-    /// The members in the folder are invalid.
+    /// The initial member list in the source directory is invalid.
     #[error("{path}: invalid member list from its first start: {source}")]
     Members {
-        /// The folder.
+        /// The source directory.
         path: String,
         /// The reason.
         source: BadMembers,
     },
-    /// The old data cannot be used.
+    /// The old node's log or snapshot cannot be loaded.
     #[error("{path}: {source}")]
     Open {
-        /// The folder.
+        /// The source directory.
         path: String,
         /// The reason.
         source: replica::OpenError,
@@ -120,16 +120,16 @@ pub enum RecoverError {
     /// The log is empty.
     #[error("{0}: the log of this node is empty, so there is nothing to recover")]
     EmptyLog(String),
-    /// The new folder exists already.
+    /// The target directory already exists.
     #[error("--data-dir {0}: this directory already exists; choose a new one")]
     DataDirExists(String),
-    /// All numbers for members are used up.
+    /// No unused node ID is left for the new node.
     #[error("all 65535 member numbers are used up")]
     NoNumberLeft,
     /// The new data cannot be written.
     #[error("--data-dir {path}: {source}")]
     Write {
-        /// The folder.
+        /// The target directory.
         path: String,
         /// The reason.
         source: replica::recover::PlantError,
@@ -137,16 +137,16 @@ pub enum RecoverError {
 }
 
 impl RecoverError {
-    /// Whether the arguments are the cause.
+    /// True if the error is caused by the command-line arguments.
     pub fn is_usage(&self) -> bool {
         !matches!(self, RecoverError::Io { .. } | RecoverError::Open { .. } | RecoverError::Write { .. })
     }
 }
 
-/// Recovers, and returns a report.
+/// Writes the new cluster's data directory, if `flags` names one. Returns a report to print.
 ///
 /// # Errors
-/// See [`RecoverError`]. In that case no new folder is left.
+/// See [`RecoverError`]. A failed recovery leaves no new directory behind.
 pub fn recover(flags: &Recover) -> Result<String, RecoverError> {
     recover_with(flags, Revisions::default())
 }
@@ -170,10 +170,11 @@ pub(crate) fn recover_with(flags: &Recover, revisions: Revisions) -> Result<Stri
     if let Some(count) = revisions.bump_revision {
         salvaged.machine.store_mut().skip_revisions(count);
     }
-    // A token in an old backup may have been revoked since.
+    // Drop all login tokens, because they may have been revoked after the backup was taken.
     salvaged.machine.remove_tokens();
     let node = NodeId(salvaged.members.last_id().0.checked_add(1).ok_or(RecoverError::NoNumberLeft)?);
-    let (name, cluster) = (flags.name.clone(), old.recovered(rand::random()));
+    let name = flags.name.clone();
+    let cluster = old.recovered(rand::random());
     let identity = Identity { cluster, name, node, members: Vec::new() };
     write_folder(flags, &identity, &salvaged, folder)?;
     Ok(format!("{read}\n{}", report(flags, &identity, &salvaged, folder)))
@@ -188,7 +189,8 @@ fn write_folder(
     let path = folder.display().to_string();
     let io = |source| RecoverError::Io { path: path.clone(), source };
     let draft = DraftFolder::of(folder).map_err(io)?;
-    let (name, peer_urls) = (flags.name.clone(), flags.initial_advertise_peer_urls.clone());
+    let name = flags.name.clone();
+    let peer_urls = flags.initial_advertise_peer_urls.clone();
     let about = About { name, peer_urls, ..About::default() };
     let node = identity.node;
     let members = Membership::of([node]).described(node, Bytes::from(about.encode_to_vec()));
@@ -198,9 +200,13 @@ fn write_folder(
 }
 
 fn report(flags: &Recover, identity: &Identity, salvaged: &Salvaged<AuthStore>, folder: &Path) -> String {
-    let (members, to) = (&salvaged.members, folder.display());
-    let (name, token, urls) = (&flags.name, identity.token(), &flags.initial_advertise_peer_urls);
-    let (listen, urls) = (&urls[0], urls.join(","));
+    let members = &salvaged.members;
+    let to = folder.display();
+    let name = &flags.name;
+    let token = identity.token();
+    let urls = &flags.initial_advertise_peer_urls;
+    let listen = &urls[0];
+    let urls = urls.join(",");
     let revision = salvaged.machine.store().revision();
     let before = if members.nodes().is_empty() {
         String::new()
@@ -249,7 +255,7 @@ fn identity_in(folder: &Path) -> Result<Option<Identity>, RecoverError> {
     Identity::in_folder(folder).map_err(|source| RecoverError::Io { path, source })
 }
 
-/// A disk for synchronous use, so its reports are ignored.
+/// Opens a data directory. Recovery uses the disk synchronously, so the completion callback does nothing.
 fn disk(folder: &Path) -> Result<FolderDisk, FolderError> {
     FolderDisk::open(folder, |_, _| {})
 }

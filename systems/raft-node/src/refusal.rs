@@ -1,26 +1,32 @@
 //! The gRPC status codes and error messages that clients receive.
 //!
 //! The messages match etcd's exactly, because its clients compare them to decide whether to retry. The
-//! harness also uses them to record an op as failed or unknown. A message that guarantees that the request
-//! had no effect is never used for a request that may have taken effect:
+//! harness also uses them to record an op as failed or unknown.
 //!
-//! | Text | Code | The request |
-//! |---|---|---|
-//! | `etcdserver: no leader` | `Unavailable` | had no effect: no leader received it, or another entry took its place in the log |
-//! | `etcdserver: too many requests` | `ResourceExhausted` | had no effect: too many requests are waiting |
-//! | `grpc: received message larger than max …`, `grpc: trying to send message larger than max …` | `ResourceExhausted` | had no effect: it, or the answer to a read, is too long |
-//! | `etcdserver: re-configuration failed …`, `… can only promote a learner member …` and the other texts of [`raft::Unchanged`] | `FailedPrecondition`, `Unavailable` | had no effect: the leader refused the change |
-//! | every text of [`Rejected`], of [`node::operators::refusal::Rejected`] and of [`kv::Refusal`] | `InvalidArgument`, `OutOfRange`, `NotFound`, `FailedPrecondition`, `ResourceExhausted`, `DataLoss` | had no effect: it is invalid, or an alarm stops it |
-//! | every text of [`kv::auth::AuthError`] | `InvalidArgument`, `Unauthenticated`, `PermissionDenied`, `FailedPrecondition` | had no effect: the caller isn't allowed, or a change to a user or role is invalid |
-//! | `raft-node: this request needs a later version …` | `FailedPrecondition` | had no effect: a member could not execute it |
-//! | `etcdserver: leader changed` | `Unavailable` | may have been executed, or may still be: it was sent to a leader that was replaced |
-//! | `etcdserver: request timed out` | `Unavailable` | may have been executed, or may still be (a read has no effect in any case) |
-//! | `etcdserver: server stopped` | `Unavailable` | may have been executed, or may still be: this node stopped while the request was waiting |
-//! | `etcdserver: request timed out, leader transfer took too long` | `Unavailable` | leadership has not been transferred yet; it still may be |
-//! | `raft-node: executed, but the answer is too long …` | `Unknown` | was executed |
-//! | `raft-node-request-id: not remembered …` | `Unknown` | may have been executed: its session is no longer remembered |
+//! These errors guarantee that the request had no effect:
+//! - `etcdserver: no leader` (`Unavailable`): no leader received the request, or its entry was overwritten.
+//! - `etcdserver: too many requests` (`ResourceExhausted`): too many requests are waiting.
+//! - `grpc: received message larger than max …` and `grpc: trying to send message larger than max …`
+//!   (`ResourceExhausted`): the request, or the response to a read, is too large.
+//! - Every error for [`raft::Unchanged`], such as `etcdserver: re-configuration failed …`
+//!   (`FailedPrecondition` or `Unavailable`): the leader rejected the membership change.
+//! - Every [`Rejected`], [`node::operators::refusal::Rejected`] and [`kv::Refusal`] (`InvalidArgument`,
+//!   `OutOfRange`, `NotFound`, `FailedPrecondition`, `ResourceExhausted` or `DataLoss`): the request is
+//!   invalid, or an alarm blocks it.
+//! - Every [`kv::auth::AuthError`] (`InvalidArgument`, `Unauthenticated`, `PermissionDenied` or
+//!   `FailedPrecondition`): the caller lacks permission, or a change to a user or role is invalid.
+//! - `raft-node: this request needs a later version …` (`FailedPrecondition`): a member's release is too old
+//!   to execute the request.
 //!
-//! After any other error, such as a broken connection, the outcome is unknown.
+//! After these errors, the request may have been executed, or may be executed later:
+//! - `etcdserver: leader changed` (`Unavailable`): the request was sent to a leader that was replaced.
+//! - `etcdserver: request timed out` (`Unavailable`).
+//! - `etcdserver: server stopped` (`Unavailable`): this node stopped while the request was waiting.
+//! - `etcdserver: request timed out, leader transfer took too long` (`Unavailable`).
+//! - `raft-node-request-id: not remembered …` (`Unknown`): the request's session has been forgotten.
+//!
+//! After `raft-node: executed, but the answer is too long …` (`Unknown`), the request was executed. After any
+//! other error, such as a broken connection, the outcome is unknown.
 
 pub use node::operators::refusal::{failed, stopped, unknown};
 use tonic::body::Body;

@@ -22,7 +22,8 @@ use crate::refusal::Rejected;
 pub struct EtcdApi(Api<Store>);
 
 impl EtcdApi {
-    /// Creates the API for the replica behind `handle`, which is member `node` of the cluster with these ids.
+    /// Creates the API for the replica behind `handle`. `node` is the replica's ID, and `ids` provides the
+    /// cluster and member IDs that clients see.
     pub fn new(handle: node::Handle<Store>, node: NodeId, ids: Ids) -> EtcdApi {
         EtcdApi(Api::new(handle, node, ids))
     }
@@ -80,7 +81,8 @@ forward!(Maintenance {
 
 #[tonic::async_trait]
 impl Auth for EtcdApi {
-    /// A client with a password requests a token first, and continues without one only after this error.
+    /// Always fails with "authentication is not enabled". A client that has a password needs exactly this
+    /// error to continue without a token.
     async fn authenticate(
         &self,
         _: Request<pb::AuthenticateRequest>,

@@ -19,13 +19,13 @@ use crate::refusal::Rejected;
 
 /// The metadata key.
 pub const KEY: &str = "raft-node-request-id";
-/// The metadata key in earlier builds. Other programs use it, too.
+/// The metadata key that earlier builds used. Proxies and tracing libraries also set this key.
 pub const OLD_KEY: &str = "request-id";
 
-/// The id in a write's metadata.
+/// The request ID in a write's metadata, if any.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Given {
-    /// There is no id.
+    /// The write has no request ID.
     Nothing,
     /// An ID under the current key.
     Id(RequestId),
@@ -34,7 +34,8 @@ pub enum Given {
 }
 
 impl Given {
-    /// Maps the ID to a session that only this user can name.
+    /// Hashes the user name into the session ID, so that a user can't get another user's cached response by
+    /// reusing a request ID.
     pub(crate) fn scoped_to(self, user: &str) -> Given {
         let scope = |id: RequestId| {
             let hash = Sha256::new_with_prefix(id.session.0.to_le_bytes()).chain_update(user).finalize();
@@ -49,10 +50,10 @@ impl Given {
     }
 }
 
-/// Reads the id of a write.
+/// Reads the request ID from a write's metadata.
 ///
 /// # Errors
-/// There is an id under [`KEY`], and it is malformed.
+/// The ID under [`KEY`] is malformed.
 pub fn read(metadata: &MetadataMap) -> Result<Given, Rejected> {
     let text = |key| metadata.get(key).map(|value| String::from_utf8_lossy(value.as_encoded_bytes()));
     if let Some(text) = text(KEY) {
@@ -64,7 +65,7 @@ pub fn read(metadata: &MetadataMap) -> Result<Given, Rejected> {
 fn parse(text: &str) -> Option<RequestId> {
     let (session, seq) = text.split_once('-')?;
     let plain = |digits: &str, radix| digits.chars().all(|digit| digit.is_digit(radix));
-    // The parsers below would accept a sign.
+    // Allow only digits, because the integer parsers would accept a leading `+`.
     if !plain(session, 16) || !plain(seq, 10) {
         return None;
     }

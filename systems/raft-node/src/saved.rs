@@ -1,10 +1,10 @@
 //! The file format of `etcdctl snapshot save`, which `raft-node recover` reads.
 //!
 //! ```text
-//! raft-node image 1\n   the kind of file
-//! length, bytes         the cluster's name, then the store piece by piece; 4 bytes for each length
-//! 0, zeros              to a multiple of 512
-//! SHA-256               of all before it; etcdctl asks for it to be there, by the file's length
+//! raft-node image 1\n   the magic string
+//! length, bytes         the cluster name, then each chunk of the store; a length has 4 bytes
+//! 0, zeros              a zero length, then padding to a multiple of 512 bytes
+//! SHA-256               the checksum of all earlier bytes; etcdctl detects it from the file's length
 //! ```
 //!
 //! This differs from etcd's format, which is a database file from its storage engine. The file contains the
@@ -17,15 +17,15 @@ use raft::machine::Unreadable;
 use sha2::{Digest, Sha256};
 
 const HEAD: &[u8] = b"raft-node image 1\n";
-/// The size of a block. The length of a file is a multiple of it plus [`SUM`].
+/// The file is padded to a multiple of this size before the checksum is appended.
 const BLOCK: usize = 512;
 /// The length of the checksum.
 const SUM: usize = 32;
 
-/// A part of the file.
+/// A chunk of a snapshot file.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Piece {
-    /// Its bytes.
+    /// The chunk's content.
     pub blob: Bytes,
     /// 0 for the last chunk and 1 for all others, because the total size isn't known in advance.
     pub remaining_bytes: u64,
@@ -101,10 +101,10 @@ pub enum BadFile {
     /// The file wasn't written by `raft-node`.
     #[error("not a snapshot saved from a raft-node with `etcdctl snapshot save`")]
     Foreign,
-    /// It is incomplete or damaged.
+    /// The file is incomplete or damaged.
     #[error("wrong checksum: the file is damaged or incomplete")]
     Damaged,
-    /// Its content is not a valid store.
+    /// The file doesn't contain a valid store.
     #[error("{0}")]
     Unreadable(String),
 }

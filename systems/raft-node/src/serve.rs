@@ -59,10 +59,10 @@ const GRACE: Duration = Duration::from_secs(1);
 /// An error that prevents the server from starting, or stops it.
 #[derive(Debug, thiserror::Error)]
 pub enum ServeError {
-    /// A port is in use, or must not be used.
+    /// A port can't be bound, or the peer port is unprotected while authentication is enabled.
     #[error("cannot listen on {url}: {source}")]
     Listen {
-        /// The flag's value.
+        /// The listen URL.
         url: String,
         /// The system's error.
         source: io::Error,
@@ -126,8 +126,8 @@ pub(crate) async fn serve_secured(
         source => ServeError::Start { folder, source },
     })?;
 
-    // No client may be served before the authenticator has the users from the snapshot. The event loop runs
-    // its hooks before it handles any request, so a round trip through it is enough.
+    // Wait until the authenticator has loaded the users from the snapshot before serving clients. The event
+    // loop runs its hooks before it handles any request, so an empty request is enough.
     handle.inspect(|_| ()).await;
     let mut exposed = Box::pin(peer_port_exposed(&plan, &ports, &authenticator));
     if let Some(error) = (&mut exposed).now_or_never() {
@@ -169,7 +169,7 @@ pub(crate) async fn serve_secured(
         closed = first_closed(&mut open) => return closed.map(|()| End::Broken),
     };
     closing.cancel();
-    // When the node stops, it answers all requests that are still waiting.
+    // Give open requests a short time to finish. Stopping the node then fails any that are still waiting.
     let _ = tokio::time::timeout(GRACE, async {
         while first_closed(&mut open).await.is_ok() && !open.is_empty() {}
     })
@@ -191,7 +191,8 @@ async fn peer_port_exposed(plan: &Plan, ports: &Ports, authenticator: &Authentic
     ServeError::Listen { url: plan.peer_listen.url.clone(), source: io::Error::other(error) }
 }
 
-/// Tells the watches, the metrics and the authenticator what the node has applied.
+/// Returns the hooks that update the watches, metrics, space tracking and authenticator after the node
+/// applies entries.
 fn hooks(
     watches: &Arc<Watches>,
     latest: &Arc<Latest>,
@@ -264,7 +265,7 @@ fn accept(clients: Vec<TcpListener>, plan: &Plan, ports: &Ports) -> io::Result<V
 /// Starts an API server on each of these listeners.
 fn open(clients: Vec<Accept>, services: &Services, certificates_name_users: bool) -> Open {
     let Services { api, calls, closing, .. } = services;
-    // The layers are cloned for each request.
+    // Wrap the services in an `Arc`, because the layers are cloned for each request.
     let shared = Arc::new(services.clone());
     let mut open = JoinSet::new();
     for listener in clients {

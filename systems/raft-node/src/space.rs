@@ -9,7 +9,7 @@ use node::{Handle, Machine, ReclaimError};
 use replica::Reclaim;
 use tokio::sync::Notify;
 
-/// A store that has shrunk by fewer bytes waits for its next regular snapshot.
+/// The number of bytes by which the store must shrink to trigger an early snapshot.
 const MIN_FREED: usize = 16 << 20;
 
 /// Detects that compactions have made most of the files on disk obsolete.
@@ -49,14 +49,15 @@ pub(crate) async fn reclaim(node: &Handle<impl Machine>, amount: Reclaim) -> Res
     #[cfg(feature = "mimalloc")]
     allow_small_purges();
     let result = node.reclaim(amount).await;
-    // mimalloc returns free pages only during later allocations, and an idle node makes too few of them.
+    // Force a collection. mimalloc normally returns free pages during later allocations, which are rare on an
+    // idle node.
     #[cfg(feature = "mimalloc")]
     mimalloc::collect(true);
     result
 }
 
-/// By default, mimalloc only returns whole huge pages of 2 MiB, which is faster. But after a large
-/// compaction, a few small allocations would then keep hundreds of megabytes.
+/// Lets mimalloc return memory to the OS in small units. By default, it only returns whole 2 MiB pages. That
+/// is faster, but a few live allocations could then pin hundreds of megabytes after a large compaction.
 #[cfg(feature = "mimalloc")]
 fn allow_small_purges() {
     const MIN_PURGE_KIB: std::ffi::c_long = 64;

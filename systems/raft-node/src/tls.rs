@@ -1,7 +1,7 @@
-//! etcd's flags for TLS. As in etcd, the scheme of an address says whether its port has TLS.
+//! etcd's TLS flags. As in etcd, a port uses TLS if its URL starts with `https://`.
 //!
-//! Unlike etcd, a node refuses to start with certificates that no port uses, and names each port that stays
-//! open beside those with TLS.
+//! Unlike etcd, a node fails to start if no port uses a configured certificate. If only some ports are
+//! protected, it logs a warning for each unprotected port.
 
 use std::path::PathBuf;
 
@@ -14,7 +14,7 @@ use node::urls::is_https;
 
 use crate::args::{Args, BadArgs, Listen, Plan};
 
-/// The flags that give a certificate to the ports for clients, and to the peer port.
+/// The flags that enable TLS for clients and for peers, as error messages name them.
 const FOR_CLIENTS: &str = "--cert-file and --key-file";
 const FOR_PEERS: &str = "--peer-cert-file, --peer-key-file and --peer-trusted-ca-file";
 
@@ -101,10 +101,10 @@ pub(crate) struct TlsFlags {
     auto_tls: Vec<bool>,
 }
 
-/// The TLS of a node's ports.
+/// The TLS configuration of a node's ports.
 #[derive(Debug, Default)]
 pub(crate) struct Ports {
-    /// For the addresses of clients that begin with `https://`.
+    /// The configuration for `https://` client and metrics URLs.
     clients: Option<Tls>,
     /// True if the common name of a client's certificate counts as a user name.
     pub(crate) certificates_name_users: bool,
@@ -202,12 +202,12 @@ impl TlsFlags {
     }
 }
 
-/// Checks that no address needs a certificate.
+/// Rejects `https://` URLs, for a node that runs without certificates.
 pub(crate) fn refuse_https(plan: &Plan) -> Result<(), BadArgs> {
     check_schemes(plan, false, false)
 }
 
-/// Checks that each `https://` address has a certificate, and that each certificate protects its port.
+/// Checks that each `https://` URL has a certificate, and that each certificate is used by some URL.
 fn check_schemes(plan: &Plan, has_client_tls: bool, has_peer_tls: bool) -> Result<(), BadArgs> {
     let bad = |flag, url: &str, why: String| Err(BadArgs::Url { flag, url: url.to_owned(), why });
 
@@ -223,7 +223,7 @@ fn check_schemes(plan: &Plan, has_client_tls: bool, has_peer_tls: bool) -> Resul
         _ => {}
     }
 
-    // Either all nodes of a cluster have TLS between them, or none.
+    // Check every peer URL, because a cluster can't mix TLS and plaintext between its nodes.
     let listed = plan.members.iter().flat_map(|member| &member.peer_urls).map(|url| ("initial-cluster", url));
     let mut peers = [("listen-peer-urls", &plan.peer_listen.url)].into_iter().chain(listed);
     match peers.find(|(_, url)| is_https(url) != has_peer_tls) {
@@ -236,15 +236,16 @@ fn check_schemes(plan: &Plan, has_client_tls: bool, has_peer_tls: bool) -> Resul
 }
 
 impl Ports {
-    /// The TLS at this address for clients or metrics.
+    /// Returns the TLS configuration for a client or metrics listener, or `None` if it uses plaintext.
     pub(crate) fn of_clients(&self, listen: &Listen) -> Option<&Tls> {
-        self.clients.as_ref().filter(|_| is_https(&listen.url))
+        if is_https(&listen.url) { self.clients.as_ref() } else { None }
     }
 
-    /// Logs each port at which any caller can read and change data. Without any certificate, that is expected
-    /// on loopback.
+    /// Warns about each port on which anyone can read and change data. If the node has no certificates at
+    /// all, loopback ports cause no warning.
     pub(crate) fn warn_of_open(&self, plan: &Plan, is_auth_enabled: bool) {
-        // With authentication, no port is open. But the credentials can still be read on the network.
+        // Authentication protects every port, so only warn about credentials that cross the network
+        // unencrypted.
         if is_auth_enabled {
             let unencrypted = plan.client_listen.iter().filter(|listen| self.of_clients(listen).is_none());
             for listen in unencrypted.filter(|listen| !listen.address.ip().to_canonical().is_loopback()) {

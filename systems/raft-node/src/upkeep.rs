@@ -12,7 +12,8 @@ use crate::services::Services;
 /// The interval between checks. A lease expires at most two ticks late.
 const TICK: Duration = Duration::from_millis(100);
 
-/// Waits until the node has caught up with a leader, and then runs until the node ends.
+/// Expires leases and compacts the history until the node stops. First waits for the node to catch up with a
+/// leader, and signals that through `started`.
 pub(crate) async fn run(
     Services { api, timers, started, closing, .. }: Services,
     retention: Option<Retention>,
@@ -27,10 +28,12 @@ pub(crate) async fn run(
     let mut compactor = retention.map(Compactor::new);
     loop {
         tokio::time::sleep(TICK).await;
-        let (own, timers) = (node.clone(), Arc::clone(&timers));
+        let own = node.clone();
+        let timers = Arc::clone(&timers);
         let tick = move |state: &AuthStore| {
             let store = state.store();
-            let (status, now) = (own.status().replica, own.clock().now().mono);
+            let status = own.status().replica;
+            let now = own.clock().now().mono;
             let leadership = Leadership { node: status.id, term: status.term, leader: status.leader };
             let expiry = timers.lock().unwrap_or_else(PoisonError::into_inner).tick(store, leadership, now);
             let old = compactor.as_mut().and_then(|compactor| compactor.tick(store, now));

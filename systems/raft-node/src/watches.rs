@@ -38,14 +38,15 @@ impl Watches {
         watchers.woken().filter_map(|stream| open.get(&stream)).for_each(|task| task.notify_one());
     }
 
-    /// How many streams and watches there are.
+    /// Returns the number of open streams and the number of watches.
     pub(crate) fn counts(&self) -> (usize, usize) {
         let state = self.state();
         (state.open.len(), state.watchers.count())
     }
 
     pub(crate) fn open(self: &Arc<Watches>, node: Handle<AuthStore>) -> WatchStream {
-        let (mut state, woken) = (self.state(), Arc::new(Notify::new()));
+        let mut state = self.state();
+        let woken = Arc::new(Notify::new());
         state.opened += 1;
         let id = StreamId(state.opened);
         state.open.insert(id, Arc::clone(&woken));
@@ -72,11 +73,12 @@ impl WatchStream {
         &self,
         work: impl FnOnce(&mut Watchers, &AuthStore, StreamId) -> T + Send + 'static,
     ) -> Result<(T, Revision), Status> {
-        let (watches, id) = (Arc::clone(&self.watches), self.id);
+        let watches = Arc::clone(&self.watches);
+        let id = self.id;
         let work = move |machine: &AuthStore| {
             let revision = machine.store().revision();
             let mut state = watches.state();
-            // The client may have disconnected in the meantime.
+            // Skip the work if the client closed the stream while this closure was queued.
             state.open.contains_key(&id).then(|| (work(&mut state.watchers, machine, id), revision))
         };
         self.node.inspect(work).await.flatten().ok_or_else(refusal::stopped)

@@ -40,7 +40,7 @@ impl Bugs {
         Bugs(self.0 | u128::from(bits) << MACHINE)
     }
 
-    /// The bugs of the state machine.
+    /// Returns the bits that enable bugs in the state machine.
     pub fn machine_bugs(self) -> u64 {
         #[cfg(feature = "bugs")]
         return (self.0 >> MACHINE) as u64;
@@ -56,7 +56,7 @@ impl Bugs {
         self.with_machine_bugs(bits.into())
     }
 
-    /// An older form of [`machine_bugs`](Bugs::machine_bugs), which knows only the first 16.
+    /// An older form of [`machine_bugs`](Bugs::machine_bugs), which returns only the low 16 bits.
     #[doc(hidden)]
     pub fn of_machine(self) -> u16 {
         u16::try_from(self.machine_bugs() & 0xFFFF).unwrap_or(0)
@@ -68,7 +68,7 @@ impl Bugs {
         self.0 & Bugs::bit(bug) != 0
     }
 
-    /// Whether this bug is on. In this build, none can be.
+    /// Always returns false, because this build lacks the `bugs` feature.
     #[cfg(not(feature = "bugs"))]
     pub fn has(self, _bug: Bug) -> bool {
         false

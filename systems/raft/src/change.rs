@@ -94,9 +94,12 @@ impl Raft {
         Err(Unchanged::NoQuorum { heard: count(heard.len()), needed: count(next.voters().quorum()) })
     }
 
-    /// Starts replicating to new members. Removed ones stay until they know of their removal.
+    /// Starts replicating to new members. Removed members remain followers, so that they can learn of their
+    /// removal.
     pub(crate) fn add_followers(&mut self) {
-        let (membership, own, last) = (self.membership.clone(), self.config.id, self.log.last().index);
+        let membership = self.membership.clone();
+        let own = self.config.id;
+        let last = self.log.last().index;
         let Some(leader) = self.leader_state() else { return };
         for node in membership.nodes().into_iter().filter(|node| *node != own) {
             leader.followers.entry(node).or_insert_with(|| Progress::new(last));

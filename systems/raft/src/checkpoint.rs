@@ -15,9 +15,9 @@ use crate::membership::Membership;
 pub struct Checkpoint {
     /// The last entry of the prefix.
     pub id: EntryId,
-    /// The stamp of that entry; no later entry has a lower one.
+    /// The timestamp of the last entry. Later entries never have an earlier timestamp.
     pub stamp: Wall,
-    /// The membership at that entry.
+    /// The membership as of the last entry.
     pub membership: Arc<Membership>,
     /// The index of the entry that set this membership; 0 for the initial one.
     pub since: Index,
@@ -29,7 +29,7 @@ impl Checkpoint {
         Checkpoint { membership: Arc::new(membership), ..Checkpoint::default() }
     }
 
-    /// The last index it covers.
+    /// Returns the last index that the checkpoint covers.
     pub fn index(&self) -> Index {
         self.id.index
     }

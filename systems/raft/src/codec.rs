@@ -420,7 +420,7 @@ fn get_change(from: &mut Bytes) -> Result<Change, Malformed> {
     })
 }
 
-// --- refusals: a kind byte and two numbers ------------------------------------------------------
+// --- rejections: a kind byte and two numbers ----------------------------------------------------
 
 fn put_refusal(why: Refusal, out: &mut Vec<u8>) {
     let (kind, a, b) = match why {
@@ -479,10 +479,10 @@ fn get_refusal(from: &mut Bytes) -> Result<Refusal, Malformed> {
     let mut again = Vec::with_capacity(5);
     put_refusal(why, &mut again);
     let same = again[1..] == [a.to_le_bytes(), b.to_le_bytes()].concat();
-    if same { Ok(why) } else { Err(Malformed::Kind { what: "refusal with surplus numbers", kind }) }
+    if same { Ok(why) } else { Err(Malformed::Kind { what: "rejection with extra fields", kind }) }
 }
 
-// --- the small parts ------------------------------------------------------------------------------
+// --- IDs, lists and integers --------------------------------------------------------------------
 
 fn put_entry_id(id: EntryId, out: &mut Vec<u8>) {
     out.put_u64_le(id.index.0);

@@ -8,17 +8,17 @@ use bytes::Bytes;
 use crate::ids::{EntryId, Index, RequestId, SessionId, Wall};
 use crate::membership::{Change, Membership};
 
-/// A command for the state machine: opaque bytes here.
+/// A command for the state machine. Raft treats it as opaque bytes.
 pub type Command = Bytes;
 
 /// The metadata that deduplicates retried requests (dissertation §6.3). It is stored in the entry, so that
 /// all nodes agree on whether the command has already been executed.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct Request {
-    /// Its ID.
+    /// The request's ID.
     pub id: RequestId,
-    /// The client has received the replies to all requests of this session with lower numbers, so they may be
-    /// discarded.
+    /// The lowest sequence number whose reply the client may still need. The session's cached replies with
+    /// lower numbers can be discarded.
     pub floor: u64,
 }
 
@@ -60,7 +60,7 @@ const FIXED: usize = 64;
 /// The content of a log entry.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub enum Payload {
-    /// Nothing. A new leader appends one: committing it tells the leader how far the log is committed
+    /// An empty entry, which each new leader appends. Once it is committed, the leader knows the commit index
     /// (§5.4.2, §8).
     Noop,
     /// Opens the session of its request, so that later requests of the session are executed at most once.
@@ -88,7 +88,7 @@ impl Payload {
 /// A log entry, the same on every node that has it.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Entry {
-    /// Its ID.
+    /// The entry's term and index.
     pub id: EntryId,
     /// The leader's wall-clock time when it created the entry; never less than the stamp of the entry before.
     pub stamp: Wall,
@@ -104,7 +104,7 @@ impl Entry {
         self.payload.weight()
     }
 
-    /// The membership it sets, if it is a membership entry.
+    /// Returns the new membership, if this is a membership entry.
     pub fn membership(&self) -> Option<&Arc<Membership>> {
         match &self.payload {
             Payload::Membership(membership) => Some(membership),
@@ -112,7 +112,7 @@ impl Entry {
         }
     }
 
-    /// The session it opens, if it opens one.
+    /// Returns the session that this entry opens, if any.
     pub fn opens(&self) -> Option<SessionId> {
         match (&self.payload, &self.request) {
             (Payload::OpenSession, Some(request)) => Some(request.id.session),
@@ -173,7 +173,7 @@ impl Suffix {
         self.after.index.next()
     }
 
-    /// Whether it has no entries.
+    /// True if the suffix has no entries.
     pub fn is_empty(&self) -> bool {
         self.entries.is_empty()
     }
@@ -192,7 +192,7 @@ impl Suffix {
         Suffix::new(self.after, entries)
     }
 
-    /// The entries after `index`; all of them if the suffix begins there or later.
+    /// Drops the entries up to and including `index`, and returns the rest.
     #[must_use]
     pub(crate) fn behind(mut self, index: Index) -> Suffix {
         let count = self.entries.partition_point(|entry| entry.id.index <= index);
@@ -202,7 +202,7 @@ impl Suffix {
         self
     }
 
-    /// The entries, by value.
+    /// Consumes the suffix and returns its entries.
     pub fn into_entries(self) -> Vec<Entry> {
         self.entries
     }

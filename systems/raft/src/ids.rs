@@ -46,13 +46,14 @@ impl fmt::Display for Term {
 pub struct Index(pub u64);
 
 impl Index {
-    /// The next position. Saturates: no log reaches the last index, but a peer's message may name it.
+    /// Returns the next index. The addition saturates, because an invalid message from a peer may contain
+    /// `u64::MAX`.
     #[must_use]
     pub fn next(self) -> Index {
         Index(self.0.saturating_add(1))
     }
 
-    /// The previous position. The one before 0 is 0.
+    /// Returns the previous index, saturating at 0.
     #[must_use]
     pub fn previous(self) -> Index {
         Index(self.0.saturating_sub(1))
@@ -65,15 +66,16 @@ impl fmt::Display for Index {
     }
 }
 
-/// The term and index of an entry, written `7@t3`. A leader writes each index at most once in its term, so
-/// two entries with the same ID are the same entry (§5.3). Ordered by term, then index: the log whose last
-/// entry has the greater ID is the more up-to-date one (§5.4.1). The default, `0@t0`, stands for the position
-/// before the first entry.
+/// The index and term of an entry, written `7@t3`. A leader writes each index at most once in its term, so
+/// two entries with the same ID are the same entry (§5.3).
+///
+/// IDs are ordered by term and then by index, so the more up-to-date log has the greater last ID (§5.4.1).
+/// The default, `0@t0`, is the position before the first entry.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
 pub struct EntryId {
-    /// The term of the leader that created it.
+    /// The term in which the entry was created.
     pub term: Term,
-    /// Its position in the log.
+    /// The entry's position in the log.
     pub index: Index,
 }
 
@@ -100,7 +102,7 @@ pub struct SessionId(pub u64);
 pub struct RequestId {
     /// The session that the request belongs to.
     pub session: SessionId,
-    /// Its number in the session. Request 1 opens the session.
+    /// The sequence number within the session. Request 1 opens the session.
     pub seq: u64,
 }
 
@@ -138,8 +140,8 @@ pub struct Wall(pub u64);
 /// Otherwise, a process that was paused could mistake an old message for a recent one.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
 pub struct Now {
-    /// For leases, and for ignoring vote requests while a leader is alive.
+    /// The monotonic time, which is used for leases and for ignoring vote requests while a leader is alive.
     pub mono: Mono,
-    /// Copied by a leader into the stamps of its entries.
+    /// The wall-clock time, which a leader uses to timestamp new entries.
     pub wall: Wall,
 }

@@ -97,7 +97,7 @@ pub struct Offer {
 }
 
 /// The actions that the caller must perform after a step.
-#[must_use = "an output not performed is a promise broken"]
+#[must_use = "the caller must perform these actions"]
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Output {
     /// Messages that can be sent without waiting for the disk, such as a leader's appends and heartbeats.

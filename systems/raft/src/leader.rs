@@ -259,7 +259,7 @@ impl Raft {
         // If the follower's next entry has been compacted, no append can match. `send_append` offers a
         // snapshot in that case.
         let Some(after) = self.log.id_at(progress.next.previous()) else { return };
-        let nothing = Suffix::new(after, Vec::new()).expect("no entries continue any entry");
+        let nothing = Suffix::new(after, Vec::new()).expect("an empty suffix is always valid");
         self.send_now(to, Message::Append { suffix: nothing, commit: self.commit }, out);
     }
 

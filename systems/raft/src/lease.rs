@@ -9,9 +9,8 @@
 //! - Each node measures with its own monotonic clock, which may run too fast or too slow by at most
 //!   [`Lease::drift`]. Two clocks can be wrong in opposite directions, so the lease is shorter than the
 //!   timeout by twice that.
-//! - It ends when the leader transfers leadership: the votes for the new leader do not wait for a timeout.
-//! - A process that was paused reads the clock after it took its inputs from the queue, so an expired lease
-//!   is noticed.
+//! - A leadership transfer ends the lease, because nodes vote for the target without waiting for a timeout.
+//! - The caller reads the clock after dequeuing its inputs, so a paused process notices an expired lease.
 //!
 //! The drift bound is an assumption. This module doesn't measure it.
 
@@ -54,12 +53,12 @@ impl LeaderLease {
         self.sent.drain(..count).next_back().map(|(_, at)| at)
     }
 
-    /// Extends the lease, never shortens it.
+    /// Extends the lease to `until`, unless it already lasts longer.
     pub(crate) fn extend(&mut self, until: Mono) {
         self.until = self.until.max(Some(until));
     }
 
-    /// Whether no other node can be leader now.
+    /// True if the lease is valid at `now`, so no other node can be leader.
     pub(crate) fn holds(&self, now: Mono) -> bool {
         !self.ended && self.until.is_some_and(|until| now < until)
     }

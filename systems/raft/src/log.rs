@@ -1,14 +1,14 @@
-//! The log of a node, in memory.
+//! A node's in-memory log.
 //!
-//! If two logs have an entry with the same ID, they are equal up to it (§5.3, Log Matching). So a leader only
-//! has to find the last entry that it shares with a follower, and [`Log::agree`] lets both sides skip whole
-//! terms on the way (end of §5.3).
+//! If two logs have an entry with the same ID, they are equal up to that entry (§5.3, Log Matching). A leader
+//! therefore only has to find the last entry that it shares with a follower. [`Log::agree`] speeds up that
+//! search by skipping whole terms.
 //!
-//! A log starts at a checkpoint, which stands for all entries before it. [`Log::compact`] advances it when a
-//! snapshot of the state machine covers more entries; [`Log::reset`] replaces the log by another checkpoint.
+//! A log starts at a checkpoint, its *base*, which summarizes the compacted entries. [`Log::compact`]
+//! advances the base after a snapshot. [`Log::reset`] discards all entries and starts at a new base.
 //!
-//! The log also has the current membership: that of the latest membership entry, committed or not (§6). If
-//! that entry is deleted, the one before it counts again.
+//! The current membership comes from the latest membership entry, even if it is uncommitted (§6). If that
+//! entry is deleted, the previous membership applies again.
 
 use std::sync::Arc;
 
@@ -18,7 +18,8 @@ use crate::ids::{EntryId, Index, RequestId, Term, Wall};
 use crate::membership::Membership;
 use crate::uncompared::Uncompared;
 
-/// Consecutive entries after `base`; terms and stamps never decrease.
+/// The consecutive entries that follow the checkpoint `base`. Terms and timestamps never decrease along the
+/// log.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub struct Log {
     base: Checkpoint,
@@ -29,8 +30,8 @@ pub struct Log {
     discarded: Uncompared<Discarded>,
 }
 
-/// Entries discarded by compaction. Freeing many at once would block the node for long, so two are freed with
-/// each entry that is appended, and some with each input.
+/// Compacted entries whose memory hasn't been freed yet. Freeing them all together would stall the node, so
+/// each append and each input frees a few.
 #[derive(Debug, Default)]
 struct Discarded(Vec<Vec<Entry>>);
 
@@ -96,7 +97,7 @@ impl Log {
         self.entries.last().map_or(self.base.id, |entry| entry.id)
     }
 
-    /// The stamp of the last entry.
+    /// The timestamp of the last entry.
     pub fn last_stamp(&self) -> Wall {
         self.entries.last().map_or(self.base.stamp, |entry| entry.stamp)
     }
@@ -141,7 +142,7 @@ impl Log {
         self.memberships.iter().rev().take_while(|(since, _)| *since > index).count()
     }
 
-    /// Whether the log has a membership entry of this request.
+    /// True if the log has a membership entry that `request` created.
     pub fn changes_members_for(&self, request: RequestId) -> bool {
         let mut asked = self.memberships.iter().filter_map(|(index, _)| self.get(*index)?.request);
         asked.any(|asked| asked.id == request)
@@ -230,7 +231,8 @@ impl Log {
         self.base = base;
     }
 
-    /// Frees some of the discarded entries. Without it, a node without new entries would keep them all.
+    /// Frees a few compacted entries. This runs on every input, so that memory is freed even if nothing is
+    /// appended.
     pub(crate) fn free_discarded(&mut self) {
         self.discarded.0.free(64);
     }
@@ -244,7 +246,7 @@ impl Log {
         self.writes = Uncompared::default();
     }
 
-    /// How often the log was written to since it was created.
+    /// Returns the number of writes to the log, for use with [`Log::touched_since`].
     pub fn writes(&self) -> u64 {
         self.writes.0.count
     }
@@ -281,7 +283,7 @@ mod tests {
     use crate::entry::Payload;
     use crate::ids::NodeId;
 
-    /// A log whose entries have these terms, from index 1.
+    /// Creates a log with one entry for each term in `terms`.
     fn log(terms: &[u64]) -> Log {
         let mut log = Log::default();
         log.replace(run(0, 0, terms));

@@ -19,8 +19,8 @@ pub struct Attachment {
 /// The content of an attachment, in chunks. No chunk is empty.
 pub type Content = Box<dyn Iterator<Item = Bytes> + Send>;
 
-/// A deterministic state machine: equal entries in equal order give the same state and the same replies on
-/// every node. It has no clock; the time of an entry is its stamp.
+/// A deterministic state machine. Applying the same entries in the same order must produce the same state and
+/// replies on every node. Use an entry's timestamp instead of reading a clock.
 pub trait StateMachine {
     /// A read-only query.
     type Query;
@@ -46,13 +46,14 @@ pub trait StateMachine {
         0
     }
 
-    /// The level that all members need before this command may enter the log.
+    /// Returns the [level](StateMachine::level) that every member must support before this command may be
+    /// appended.
     fn level_of(&self, command: &Command) -> u32 {
         if self.check(command).is_ok() { 0 } else { u32::MAX }
     }
 
-    /// Applies a committed command; `entry` has its ID and stamp. An invalid command is answered with an
-    /// error reply: it is in the log, and every node must handle it alike.
+    /// Applies a committed command. `entry` provides its ID and timestamp. An invalid command must produce
+    /// the same error reply on every node, because it is already in the log.
     fn apply(&mut self, entry: &Entry, command: &Command) -> Self::Reply;
 
     /// Applies a membership change, and returns the reply to the request for it.
@@ -65,7 +66,7 @@ pub trait StateMachine {
     /// must be cheap.
     fn freeze(&self) -> Self::Frozen;
 
-    /// Replaces the state by one that was frozen before.
+    /// Replaces the state with a snapshot, given as the chunks that `freeze` produced.
     ///
     /// # Errors
     /// The chunks are not a valid state. The machine must not be used after that.
@@ -85,7 +86,8 @@ pub trait StateMachine {
     /// at different times on different nodes, so replies must not depend on it.
     fn stored(&mut self, _attachment: Attachment) {}
 
-    /// Appends an encoded reply to `out`. The session table, which has replies, is part of a snapshot.
+    /// Appends an encoded reply to `out`. Snapshots need this, because they include the replies cached for
+    /// retries.
     fn encode_reply(reply: &Self::Reply, out: &mut Vec<u8>);
 
     /// Decodes a reply from the front of `from`.

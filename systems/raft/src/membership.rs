@@ -386,7 +386,8 @@ mod tests {
         assert_eq!(three().end(), None);
     }
 
-    /// Both rules hold for every pair of memberships of up to four nodes.
+    /// For every change among up to four voters, each old quorum overlaps each new quorum. This covers both
+    /// single-voter changes and joint consensus.
     #[test]
     fn consecutive_memberships_share_a_voter() {
         let all: Vec<BTreeSet<NodeId>> = (1_u32..16)
@@ -440,8 +441,8 @@ mod tests {
             Membership::from_parts(voters(), before, nodes(learners), BTreeMap::new(), NodeId(last))
         };
         assert!(parts(None, &[3], 3).is_some());
-        assert_eq!(parts(None, &[2], 3), None, "a voter is no learner");
-        assert_eq!(parts(None, &[3], 2), None, "a number that was not given away");
+        assert_eq!(parts(None, &[2], 3), None, "a voter can't also be a learner");
+        assert_eq!(parts(None, &[3], 2), None, "the learner's ID was never assigned");
         assert_eq!(parts(Some(Voters::default()), &[], 2), None, "the old voters have no quorum");
     }
 }

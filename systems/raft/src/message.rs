@@ -1,7 +1,7 @@
 //! Messages between nodes.
 //!
 //! Every message travels in an [`Envelope`] with its sender's term, so that any message can tell a leader
-//! that it was deposed (§5.1). Replies carry no term of their own: a reply from another term is not counted.
+//! that it was deposed (§5.1). A reply only counts if its envelope has the receiver's current term.
 
 use std::fmt;
 
@@ -25,8 +25,8 @@ pub struct Envelope {
     pub message: Message,
 }
 
-/// A message. The paper's `AppendEntries` is [`Append`](Message::Append) and
-/// [`Heartbeat`](Message::Heartbeat) here.
+/// A Raft message. The paper's `AppendEntries` is split into [`Append`](Message::Append) and
+/// [`Heartbeat`](Message::Heartbeat).
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub enum Message {
     /// Asks whether the receiver would vote for the sender in the next term (pre-vote, dissertation §9.6).
@@ -36,20 +36,20 @@ pub enum Message {
     },
     /// The reply to a pre-vote request. It isn't binding, so the sender may still vote for another node.
     PreVote {
-        /// Whether it is granted.
+        /// True if the sender would vote for the receiver.
         granted: bool,
     },
     /// Asks for a vote in this term (§5.2).
     RequestVote {
         /// The last entry of the candidate's log.
         last: EntryId,
-        /// The leader started this election to transfer leadership, so the vote is granted even by nodes that
-        /// hear from the leader (dissertation §4.2.3).
+        /// True if the election is part of a leadership transfer. Nodes then consider the request even if
+        /// they have recently heard from the leader (dissertation §4.2.3).
         called: bool,
     },
     /// The reply to a vote request.
     Vote {
-        /// Whether it is granted.
+        /// True if the sender votes for the receiver.
         granted: bool,
     },
     /// Entries for the follower's log (§5.3).
@@ -59,14 +59,14 @@ pub enum Message {
         /// The leader's commit index.
         commit: Index,
     },
-    /// Successful reply to an append: the follower's log matches the leader's up to here, on disk.
+    /// Acknowledges an append. The follower's log is durable and matches the leader's log through `upto`.
     Matched {
         /// The last index that matches.
         upto: Index,
     },
     /// Rejection of an append: the follower lacks the entry before the new ones (§5.3).
     Diverged {
-        /// The entry it lacks.
+        /// The entry that preceded the rejected entries, and that the follower lacks.
         after: EntryId,
         /// The follower's last entry that could match the leader's log. The leader uses it to pick where to
         /// retry.
@@ -82,29 +82,29 @@ pub enum Message {
     },
     /// The reply to a heartbeat.
     HeartbeatReply {
-        /// The round it answers.
+        /// The round number of the acknowledged heartbeat.
         round: u64,
     },
     /// The reply to a message with a stale term. The reply's envelope carries the current term.
     Outdated,
-    /// Proposals of a follower's clients. They are forwarded once, never twice.
+    /// Forwards client proposals from a follower to the leader. The receiver never forwards them again.
     Forward {
         /// The proposals.
         proposals: Vec<Proposal>,
     },
-    /// Reads of a follower's clients.
+    /// Asks the leader for a read index, on behalf of a follower's clients.
     ForwardRead {
         /// The reads.
         ids: Vec<RequestId>,
     },
-    /// These requests were neither accepted nor forwarded.
+    /// Rejects forwarded proposals or reads.
     Refused {
         /// The requests.
         ids: Vec<RequestId>,
         /// The reason.
         why: Refusal,
     },
-    /// These reads may be answered once the receiver has applied this index.
+    /// The reply to `ForwardRead`. The receiver can serve the reads once it has applied `index`.
     ReadAt {
         /// The requests.
         ids: Vec<RequestId>,
@@ -118,7 +118,8 @@ pub enum Message {
         /// The last entry and the membership that the snapshot covers.
         checkpoint: Checkpoint,
     },
-    /// Asks for a chunk of a snapshot. Replicas exchange chunks; the core ignores them.
+    /// Asks for a chunk of a snapshot. The `replica` crate handles the download, and the core ignores this
+    /// message.
     Fetch {
         /// The last entry that the snapshot covers.
         id: EntryId,
@@ -129,7 +130,7 @@ pub enum Message {
     Piece {
         /// The last entry that the snapshot covers.
         id: EntryId,
-        /// The position of its first byte.
+        /// The chunk's byte offset in the snapshot.
         offset: u64,
         /// The size of the snapshot in bytes; 0 if the sender does not have it (any more).
         total: u64,
@@ -147,7 +148,7 @@ pub enum Message {
     AttachmentPiece {
         /// The number of the attachment.
         number: u64,
-        /// The position of its first byte.
+        /// The chunk's byte offset in the attachment.
         offset: u64,
         /// The chunk; empty if the sender does not have the attachment.
         bytes: Bytes,

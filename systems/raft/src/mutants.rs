@@ -18,7 +18,7 @@ use crate::raft::{Config, Restored};
 use crate::rules;
 use crate::snapshot::Tail;
 
-/// The rules of Raft, broken by these bugs.
+/// Raft's rules, as modified by the enabled bugs.
 #[derive(Clone, Copy)]
 pub(crate) struct Rules(pub(crate) Bugs);
 
@@ -78,7 +78,7 @@ impl Rules {
         rules::has_lost_entries(acknowledged, last) && !self.0.has(Bug::TrustLeaderCommit)
     }
 
-    /// Whether a read may start.
+    /// True if the leader knows the commit index, so that it can start a read.
     pub(crate) fn knows_commit(self, commit: Index, first_of_term: Index) -> bool {
         rules::knows_commit(commit, first_of_term) || self.0.has(Bug::ReadBeforeOwnCommit)
     }
@@ -115,9 +115,11 @@ impl Rules {
     }
 }
 
-/// Bugs that break no rule, but replace a value, or a decision that has no rule of its own.
+/// Hooks for bugs that have no counterpart in `rules.rs`. Each method behaves correctly unless its bug is
+/// enabled.
 impl Rules {
-    /// The membership whose votes count.
+    /// Returns the membership to use for quorums. This is `latest`, unless an enabled bug miscounts the
+    /// voters.
     pub(crate) fn electorate(self, latest: &Arc<Membership>) -> Arc<Membership> {
         let mut members = latest.clone();
         for (bug, miscount) in [
@@ -157,7 +159,8 @@ impl Rules {
         if self.0.has(Bug::CountUnsynced) { last } else { on_disk }
     }
 
-    /// The last entry of a snapshot.
+    /// Returns the entry ID to record in a snapshot. This is `last`, unless a bug substitutes the current
+    /// term.
     pub(crate) fn snapshot_id(self, last: EntryId, current: Term) -> EntryId {
         if self.0.has(Bug::WrongSnapshotTerm) { EntryId { term: current, ..last } } else { last }
     }
@@ -187,13 +190,13 @@ impl Rules {
     }
 }
 
-/// Half of the voters are a quorum.
+/// Implements `Bug::CountHalf`: half of the voters count as a quorum.
 fn half_decides(members: &Membership) -> Membership {
     let (voters, before) = (members.voters().clone(), members.before().cloned());
     regroup(members, voters.miscounted(), before.map(Voters::miscounted), members.learners().clone())
 }
 
-/// Only the new voters of a joint membership decide. The old ones still receive the log.
+/// Implements `Bug::CountNewOnly`: a joint membership ignores its old voters, which still receive the log.
 fn new_voters_decide(members: &Membership) -> Membership {
     let voters = members.voters();
     let leaving = members.before().into_iter().flat_map(Voters::iter).filter(|node| !voters.contains(*node));
@@ -201,13 +204,13 @@ fn new_voters_decide(members: &Membership) -> Membership {
     regroup(members, voters.clone(), None, learners)
 }
 
-/// Learners are voters.
+/// Implements `Bug::CountLearners`: learners count as voters.
 fn learners_vote(members: &Membership) -> Membership {
     let voters = Voters::new(members.voters().iter().chain(members.learners().iter().copied()));
     regroup(members, voters, members.before().cloned(), BTreeSet::new())
 }
 
-/// All removed voters still vote.
+/// Implements `Bug::CountRemoved`: removed nodes count as voters.
 fn removed_nodes_vote(members: &Membership) -> Membership {
     let ever = (1..=members.last_id().0).map(NodeId).filter(|node| !members.learners().contains(node));
     regroup(members, Voters::new(ever), members.before().cloned(), members.learners().clone())

@@ -17,11 +17,11 @@ pub struct Progress {
     pub matched: Index,
     /// The next index to send (`nextIndex`).
     pub next: Index,
-    /// The last heartbeat round it answered.
+    /// The latest heartbeat round that the follower has acknowledged.
     pub heard: u64,
-    /// Whether it has acknowledged anything since the last call of [`silent`](Progress::silent).
+    /// True if the follower has acknowledged an append since the last call to [`silent`](Progress::silent).
     answered: bool,
-    /// Whether it was heard from since the last check-quorum, and in the period before that.
+    /// Whether the follower sent a message in the (current, previous) check-quorum period.
     present: (bool, bool),
     /// True once the follower has sent a message. A new follower counts as present until it has had time to
     /// respond.
@@ -31,25 +31,26 @@ pub struct Progress {
 
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 enum Flow {
-    /// Searching for the last matching entry; `waiting` for the reply to the one append in flight.
+    /// The leader is searching for the last matching entry. `waiting` is true while an append is in flight.
     Probe { waiting: bool },
-    /// Pipelining: the last index and the size in bytes of each unanswered append.
+    /// The leader pipelines appends. `window` has the last index and byte size of each unacknowledged append.
     Replicate { window: VecDeque<(Index, usize)> },
     /// Fetching a snapshot that ends at `upto`. `offered` is whether the offer was sent.
     Snapshot { upto: Index, offered: bool },
 }
 
-/// How much may be in flight to one follower.
+/// The limits on unacknowledged appends to one follower.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub struct Window {
-    /// Unanswered appends.
+    /// The maximum number of unacknowledged appends.
     pub messages: usize,
-    /// Their total size in bytes.
+    /// The limit on the total size of unacknowledged appends, in bytes.
     pub bytes: usize,
 }
 
 impl Progress {
-    /// The state on a new leader, which assumes that the follower has its whole log (Figure 2).
+    /// Creates the initial state, which assumes that the follower has the leader's log through `last` (Figure
+    /// 2).
     pub fn new(last: Index) -> Progress {
         let flow = Flow::Probe { waiting: false };
         Progress {
@@ -75,13 +76,14 @@ impl Progress {
         self.present.1
     }
 
-    /// Whether it sent anything within the last one to two election timeouts, or is too new to have done so.
-    /// This decides only what the leader does for the follower, never what counts towards a quorum.
+    /// True if the follower sent a message in the last one to two election timeouts, or was added too
+    /// recently to have responded. Use [`heard_lately`](Progress::heard_lately) to count followers toward a
+    /// quorum.
     pub fn present(&self) -> bool {
         self.present.0 || self.present.1
     }
 
-    /// Whether it sent anything within the last one to two election timeouts.
+    /// True if the follower sent a message in the last one to two election timeouts.
     pub fn heard_lately(&self) -> bool {
         self.known && self.present()
     }
@@ -143,7 +145,8 @@ impl Progress {
         self.matched = self.matched.max(upto);
         self.next = self.next.max(self.matched.next());
         match &mut self.flow {
-            // The reply to an earlier append: the follower still needs the snapshot.
+            // Stay in snapshot mode. This is a late reply to an earlier append, and the follower still needs
+            // compacted entries.
             Flow::Snapshot { .. } if upto < base => {}
             Flow::Probe { .. } | Flow::Snapshot { .. } => {
                 self.flow = Flow::Replicate { window: VecDeque::new() }
@@ -156,8 +159,9 @@ impl Progress {
         }
     }
 
-    /// The follower rejected the append after `rejected`; `candidate` is the last entry that both may have.
-    /// Replies to outdated appends are ignored. Returns whether to send again.
+    /// Handles the rejection of the append that followed index `rejected`. `candidate` is the last index at
+    /// which the logs may match. Returns true if the leader should probe again, or false if the rejection is
+    /// stale.
     pub fn diverged(&mut self, rejected: Index, candidate: Index) -> bool {
         let current = match self.flow {
             Flow::Probe { .. } => rejected.next() == self.next,

@@ -27,7 +27,7 @@ use crate::rules;
 use crate::snapshot::Tail;
 use crate::transfer::Transfer;
 
-/// The settings of a node. The other members are in its log.
+/// The settings of a node. The membership isn't a setting, because it is stored in the log.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Config {
     /// This node's ID.
@@ -39,7 +39,7 @@ pub struct Config {
     pub append_bytes: usize,
     /// The maximum size of an entry, in bytes.
     pub entry_bytes: usize,
-    /// How much may be in flight to one follower.
+    /// The limits on unacknowledged appends to one follower.
     pub window: Window,
     /// A leader rejects proposals while it has at least this many uncommitted bytes.
     pub uncommitted_bytes: usize,
@@ -49,18 +49,17 @@ pub struct Config {
     pub tail: Tail,
     /// Like `tail`, but in bytes. The stricter limit applies.
     pub tail_bytes: Tail,
-    /// The assumed clock drift, if the leader may answer reads by a lease.
+    /// The assumed bound on clock drift, or `None` to disable lease reads.
     pub lease: Option<Lease>,
     /// Bugs to switch on, for tests.
     pub bugs: Bugs,
 }
 
 impl Config {
-    /// The default of [`Config::tail_bytes`]: 64 MiB in any case, 512 MiB for slow followers.
+    /// The default for [`Config::tail_bytes`]: normally 64 MiB, and up to 512 MiB for slow followers.
     pub const TAIL_BYTES: Tail = Tail { usual: 64 << 20, most: 512 << 20 };
 
-    /// The defaults: 256 KiB per append, 32 MiB per entry, 64 appends or 4 MiB in flight to a follower, 64
-    /// MiB uncommitted, election timeouts from 300 ms, voters at most 1,000 entries behind, no leases.
+    /// Returns the default settings for node `id`. Lease reads and all bugs are disabled.
     pub fn new(id: NodeId) -> Config {
         Config {
             id,
@@ -88,11 +87,11 @@ pub struct Restored {
 }
 
 impl Restored {
-    /// An empty disk, in a new cluster with these members. Without members, the node waits to be added to a
-    /// cluster.
+    /// Returns the state of an empty disk in a new cluster. If `membership` is empty, the node waits to be
+    /// added to an existing cluster.
     pub fn blank(membership: Membership) -> Restored {
         let log = Log::new(Checkpoint::genesis(membership), Suffix::default());
-        Restored { hard: HardState::default(), log: log.expect("no entries continue any checkpoint") }
+        Restored { hard: HardState::default(), log: log.expect("an empty log is always valid") }
     }
 
     /// Whether the node has run before.
@@ -108,7 +107,7 @@ pub struct Raft {
     pub(crate) now: Now,
     pub(crate) hard: HardState,
     pub(crate) log: Log,
-    /// The latest membership in the log, committed or not (§6); changed by some bugs.
+    /// The latest membership in the log, committed or not (§6). Some deliberate bugs alter this copy.
     pub(crate) membership: Arc<Membership>,
     pub(crate) commit: Index,
     pub(crate) standing: Standing,
@@ -126,7 +125,7 @@ pub struct Raft {
     writes: Writes,
 }
 
-/// The role in the current term, with the state that belongs to it.
+/// The node's current role, and the state that is specific to that role.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(crate) enum Standing {
     Follower {
@@ -135,7 +134,8 @@ pub(crate) enum Standing {
     PreCandidate {
         granted: BTreeSet<NodeId>,
     },
-    /// `granted` gets the node's own vote when the write `own` is on disk.
+    /// A candidate. `own` is the write that persists its vote for itself. That vote is only added to
+    /// `granted` once the write is durable.
     Candidate {
         granted: BTreeSet<NodeId>,
         own: PersistId,
@@ -143,7 +143,7 @@ pub(crate) enum Standing {
     Leader(Leader),
 }
 
-/// The writes of this step, and earlier ones that are not yet reported done.
+/// The disk writes that the current step is collecting, and earlier writes that aren't durable yet.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 struct Writes {
     /// The term and vote that were last output for persisting.
@@ -162,9 +162,9 @@ struct Writes {
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 struct Outstanding {
     id: PersistId,
-    /// The first index of the log that it changes, if any.
+    /// The first log index that the write changes, if any.
     first: Option<Index>,
-    /// Whether it has a term and vote.
+    /// True if the write includes the term and vote.
     has_hard_state: bool,
 }
 
@@ -196,7 +196,7 @@ impl Raft {
         raft
     }
 
-    /// The rules of the protocol, for this node.
+    /// Returns the protocol's rules, as modified by the bugs that are enabled on this node.
     pub(crate) fn rules(&self) -> Rules {
         Rules(self.config.bugs)
     }
@@ -206,9 +206,9 @@ impl Raft {
         self.membership = self.rules().electorate(self.log.membership());
     }
 
-    /// Handles one input and adds to `out` what the caller has to do. An input that a correct cluster cannot
-    /// produce ends in [`Output::halt`], never in a panic; the asserts check only what this code guarantees
-    /// itself.
+    /// Handles one input, and adds the actions that the caller must perform to `out`. An input that reveals
+    /// an inconsistency in the cluster sets [`Output::halt`] instead of panicking. Assertions only check this
+    /// crate's own invariants.
     pub fn step(&mut self, now: Now, input: Input, out: &mut Output) {
         self.now = now.max(self.now);
         self.log.free_discarded();
@@ -286,7 +286,8 @@ impl Raft {
             Message::RequestVote { called: false, .. } | Message::RequestPreVote { .. } => {
                 term >= self.hard.term && self.has_live_leader()
             }
-            // A leader was elected by members, and may know a newer membership than this node.
+            // Accept messages from a leader or its transfer target, which may know a newer membership than
+            // this node.
             Message::RequestVote { called: true, .. }
             | Message::Append { .. }
             | Message::Heartbeat { .. }
@@ -302,7 +303,7 @@ impl Raft {
         self.become_follower(None, out);
     }
 
-    /// Becomes a follower of `leader`, or of none yet, in the current term.
+    /// Becomes a follower in the current term. `leader` is `None` if the leader isn't known yet.
     pub(crate) fn become_follower(&mut self, leader: Option<NodeId>, out: &mut Output) {
         if let Some(leader) = leader {
             self.finish_transfer(leader, out);
@@ -314,11 +315,12 @@ impl Raft {
         }
     }
 
-    /// Whether there is a live leader, as far as this node can tell: it is the leader, or heard from one
-    /// within the shortest election timeout, or has just restarted and may have forgotten one. It then grants
-    /// no votes (dissertation §4.2.3).
+    /// True if this node is the leader, or has heard from a leader within the minimum election timeout
+    /// (dissertation §4.2.3). Also true just after a restart, because the node may have forgotten a recent
+    /// heartbeat.
     fn has_live_leader(&self) -> bool {
-        let (now, timeout) = (self.now.mono, self.config.election_min);
+        let now = self.now.mono;
+        let timeout = self.config.election_min;
         matches!(self.standing, Standing::Leader(_))
             || rules::ignores_candidates(now, self.leader_heard_at, self.no_vote_until, timeout)
     }
@@ -349,8 +351,8 @@ impl Raft {
         PersistId(self.writes.last.0 + 1)
     }
 
-    /// Puts `suffix` into the log and into the write of this step. A second suffix in one step must continue
-    /// the first.
+    /// Writes `suffix` to the in-memory log, and adds it to this step's disk write. A second suffix in the
+    /// same step must connect to the first.
     pub(crate) fn write(&mut self, suffix: Suffix) {
         self.log.replace(suffix.clone());
         self.update_membership();
@@ -360,7 +362,8 @@ impl Raft {
         });
     }
 
-    /// Replaces the log by the snapshot at `base`, which is on disk. What it covers is committed and applied.
+    /// Replaces the log with the durable snapshot at `base`, and marks the entries that it covers as
+    /// committed and applied.
     pub(crate) fn reset_to(&mut self, base: Checkpoint, out: &mut Output) {
         assert!(self.writes.suffix.is_none(), "a step that resets the log has written nothing before");
         self.log.reset(base.clone());
@@ -434,7 +437,7 @@ impl Raft {
         Envelope { from: self.config.id, to, term: self.hard.term, message }
     }
 
-    /// Reports an inconsistency, so that the caller fences this node.
+    /// Reports an inconsistency, so that the caller stops this node.
     pub(crate) fn halt(why: Diverged, out: &mut Output) {
         out.halt.get_or_insert(why);
     }
@@ -496,7 +499,8 @@ impl Raft {
         self.log.membership_since() <= self.commit && self.log.membership().removed(self.config.id)
     }
 
-    /// The last index that was handed over to be applied.
+    /// Returns the last index that was passed to the caller in [`Output::apply`] or covered by an installed
+    /// snapshot.
     pub fn applied(&self) -> Index {
         self.applied
     }

@@ -1,7 +1,7 @@
 //! The rules that Raft's safety and liveness depend on, each as a small pure function.
 //!
-//! The other files say when a rule is applied and what follows from it. They call the rules through
-//! [`Rules`](crate::mutants::Rules), which can replace one by a broken version, to test the tests.
+//! The other modules call the rules through [`Rules`](crate::mutants::Rules), which can swap in a broken rule
+//! to check that the tests detect it.
 //!
 //! See `quorum.rs` for majorities, `membership.rs` for valid membership changes, and `interface.rs` for the
 //! messages that must wait for the disk.
@@ -64,13 +64,13 @@ pub(crate) fn keeps_leading(members: &Membership, heard: &BTreeSet<NodeId>) -> b
 
 // --- Replication ---
 
-/// A follower accepts entries if it has the entry before them, with the same term. Then both logs are equal
-/// up to there (§5.3).
+/// A follower accepts an append if both logs have the same term at the preceding index. The logs are then
+/// equal up to that index (§5.3).
 pub(crate) fn logs_match(own: Option<Term>, leader: Term) -> bool {
     own == Some(leader)
 }
 
-/// A quorum must have an entry before it is committed (§5.3).
+/// Returns the highest index that a quorum has stored. No later entry may be committed (§5.3).
 pub(crate) fn replicated(members: &Membership, matched: impl Fn(NodeId) -> Index) -> Index {
     members.reached(matched)
 }
@@ -81,8 +81,8 @@ pub(crate) fn may_commit(entry: Option<Term>, current: Term) -> bool {
     entry == Some(current)
 }
 
-/// A follower commits only entries that it has compared with the leader's: up to the last one of the append
-/// (§5.3).
+/// Returns a follower's new commit index. It is capped at the append's last entry, because later entries
+/// haven't been compared with the leader's log (§5.3).
 pub(crate) fn follower_commit(leader_commit: Index, last_compared: Index) -> Index {
     leader_commit.min(last_compared)
 }
@@ -111,13 +111,14 @@ pub(crate) fn reads_alone(knows_commit: bool, lease_holds: bool) -> bool {
     knows_commit && lease_holds
 }
 
-/// The round of heartbeats that confirms a read: it begins after the read arrived (dissertation §6.4).
+/// Returns the heartbeat round that can confirm a new read. That round must start after the read arrived
+/// (dissertation §6.4).
 pub(crate) fn confirming_round(last: u64) -> u64 {
     last + 1
 }
 
-/// When a lease ends. It starts when the heartbeat was sent, and is shorter than the election timeout, as the
-/// clocks of two nodes may be wrong in opposite directions (dissertation §6.4.1).
+/// Returns when a lease expires. It lasts for the election timeout from when the heartbeat was sent, minus
+/// twice the drift, because two clocks may drift in opposite directions (dissertation §6.4.1).
 pub(crate) fn lease_end(sent: Mono, election_timeout: Duration, lease: Lease) -> Mono {
     let lost = (2 * lease.drift).min(1000);
     sent.after(election_timeout * (1000 - lost) / 1000)
@@ -125,8 +126,8 @@ pub(crate) fn lease_end(sent: Mono, election_timeout: Duration, lease: Lease) ->
 
 // --- Membership and snapshots ---
 
-/// The members change only while the leader knows the commit index and no other change is uncommitted
-/// (§6, dissertation §4.1; the first half is Ongaro's correction of 2015).
+/// A leader accepts a membership change only if it knows the commit index and no other change is uncommitted
+/// (§6, dissertation §4.1). Ongaro added the first condition in 2015 to fix a bug in the dissertation.
 pub(crate) fn may_change(knows_commit: bool, pending: bool) -> Result<(), Unchanged> {
     match (knows_commit, pending) {
         (false, _) => Err(Unchanged::Early),
@@ -135,12 +136,14 @@ pub(crate) fn may_change(knows_commit: bool, pending: bool) -> Result<(), Unchan
     }
 }
 
-/// The log discards only entries that are applied, and so are in the snapshot (§7).
+/// Returns the index up to which the log may be compacted. An entry must be both applied and in the snapshot
+/// (§7).
 pub(crate) fn may_discard(snapshot: Index, applied: Index) -> Index {
     snapshot.min(applied)
 }
 
-/// A snapshot does not replace a log that has its last entry, and thus all of them (§7).
+/// A node needs a snapshot only if the snapshot ends after the commit index and the log lacks its last entry.
+/// A log that has that entry also has all earlier entries (§7).
 pub(crate) fn needs_snapshot(snapshot: Index, commit: Index, has_last_entry: bool) -> bool {
     snapshot > commit && !has_last_entry
 }

@@ -56,8 +56,8 @@ impl Raft {
         self.log.free_all_discarded();
     }
 
-    /// The index up to which the log can be discarded with a snapshot at `index`, if it keeps `usual`
-    /// entries.
+    /// Returns the index up to which to compact the log after a snapshot at `index`. The log normally keeps
+    /// the last `usual` snapshotted entries, but a leader keeps more for live followers that lag.
     fn compact_up_to(&self, index: Index, usual: u64) -> Index {
         let (tail, bytes) = (self.config.tail, self.config.tail_bytes);
         let usual = self.tail_start(index, usual, bytes.usual);
@@ -127,7 +127,7 @@ impl Raft {
         (checkpoint.index() <= self.commit && ours != checkpoint.id).then_some(ours)
     }
 
-    /// Whether this log has, or had, everything that the snapshot covers.
+    /// True if this node already has every entry that the snapshot covers, either in its log or compacted.
     fn covers(&self, checkpoint: &Checkpoint) -> bool {
         !self.rules().needs_snapshot(checkpoint.index(), self.commit, &self.log, checkpoint.id)
     }

@@ -15,8 +15,8 @@
 pub mod schema;
 mod unary;
 
-/// The etcd v3 API: `KV`, `Watch`, `Lease`, `Cluster`, `Maintenance` and one call of `Auth`, clients and
-/// servers.
+/// Clients and servers for the etcd v3 API: `KV`, `Watch`, `Lease`, `Cluster`, `Maintenance` and
+/// `Auth/Authenticate`.
 pub mod etcdserverpb {
     #![expect(clippy::pedantic, missing_docs, unused_qualifications, reason = "generated code")]
     #![expect(clippy::allow_attributes_without_reason, reason = "generated code")]

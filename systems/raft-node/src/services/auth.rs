@@ -64,7 +64,8 @@ impl Api {
         Ok(access)
     }
 
-    /// Returns the hash to store for a new password, which a client sends either as it is or already hashed.
+    /// Returns the hash to store for a new password. A client sends either the plaintext or a base64-encoded
+    /// hash.
     async fn new_password_hash(&self, password: &str, encoded_hash: &str) -> Result<String, Status> {
         if !password.is_empty() {
             return self.auth().hasher().hash(password).await.map_err(credentials_error);
@@ -123,8 +124,8 @@ impl Auth for Api {
         let address = Unsent::of(request.extensions()).client.address;
         let AuthenticateRequest { name, password } = request.into_inner();
 
-        // A client with a password always logs in first, and continues without a token only after this error.
-        // It must get that error from a node without a quorum too.
+        // Report `NotEnabled` even if catching up failed for lack of a quorum. A client that has a password
+        // always logs in first, and needs exactly that error to continue without a token.
         let caught_up = self.catch_up().await;
         if !self.auth().is_enabled() {
             credentials::warn_ignored_password();
@@ -154,7 +155,7 @@ impl Auth for Api {
         Ok(Response::new(pb::AuthStatusResponse {
             header: self.auth_header(),
             enabled: access.is_enabled(),
-            // etcd counts from 1.
+            // etcd's auth revision starts at 1, and ours starts at 0.
             auth_revision: access.revision() + 1,
         }))
     }

@@ -70,7 +70,8 @@ fn given(leader: Option<LeaderKey>) -> Result<LeaderKey, Status> {
 }
 
 impl Api {
-    /// Executes a transaction. Returns whether its condition held, and the first key that it has read.
+    /// Executes a transaction. Returns the response header, whether the conditions held, and the first key
+    /// read.
     async fn decide(
         &self,
         caller: &Caller,
@@ -125,9 +126,10 @@ struct Waiting(Option<(Services, Txn)>);
 impl Drop for Waiting {
     fn drop(&mut self) {
         if let Some((services, txn)) = self.0.take() {
-            // The call created the key, so it must go even if the caller has lost their permission since.
+            // Delete the key as the system, because the caller may have lost its permission since writing the
+            // key.
             tokio::spawn(async move {
-                // Clients often give up because there is no leader, so the first attempt may well fail.
+                // Retry the deletion, because clients often abandon a call while the cluster has no leader.
                 services.retry(WITHDRAW_FOR, || services.api.decide(&Caller::System, txn.clone())).await
             });
         }
@@ -176,7 +178,8 @@ impl Services {
         let success = vec![put(&candidate, value), Step::Range(Range::of(Keys::One(key)))];
         let mut txn = Txn { success, ..Txn::default() };
         if refusal.is_some() {
-            let (keys, operand) = (candidates(&candidate.name), Operand::Create(Revision(0)));
+            let keys = candidates(&candidate.name);
+            let operand = Operand::Create(Revision(0));
             txn.conditions.push(Condition { keys, comparison: Comparison::Equal, operand });
         }
         let (_, _, own) = self.api.decide(&caller, txn).await?;
@@ -186,7 +189,8 @@ impl Services {
     }
 
     async fn wait_for_turn(&self, caller: &Caller, candidate: &LeaderKey) -> Result<ResponseHeader, Status> {
-        let (own, created) = (Keys::One(candidate.key.clone()), Revision(candidate.rev));
+        let own = Keys::One(candidate.key.clone());
+        let created = Revision(candidate.rev);
         loop {
             let before =
                 Range { max_create: Revision(created.0 - 1), ..first(&candidate.name, Order::Descending) };
@@ -271,8 +275,9 @@ impl Election for Services {
     ) -> Result<Response<pb::ProclaimResponse>, Status> {
         let caller = auth::caller(request.extensions());
         let pb::ProclaimRequest { leader, value } = request.into_inner();
-        let (leader, not_leader) = (given(leader)?, || Status::unknown("election: not leader"));
-        // Revision 0 would match a key that does not exist.
+        let leader = given(leader)?;
+        let not_leader = || Status::unknown("election: not leader");
+        // Reject revision 0, because the transaction's condition would then match a key that doesn't exist.
         if leader.rev <= 0 {
             return Err(not_leader());
         }

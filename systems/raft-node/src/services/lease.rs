@@ -32,7 +32,8 @@ const RENEWALS: usize = 256;
 type Found = (Option<pb::ResponseHeader>, Option<(Lease, Vec<Bytes>)>);
 
 impl Services {
-    /// Creates a lease. It lasts at least as long as an election may take.
+    /// Creates a lease, with a random ID if `id` is 0. The TTL is raised to at least the maximum election
+    /// timeout.
     pub(super) async fn grant(
         &self,
         caller: &Caller,
@@ -138,14 +139,16 @@ impl lease_server::Lease for Services {
         &self,
         request: Request<Streaming<pb::LeaseKeepAliveRequest>>,
     ) -> Result<Response<Self::LeaseKeepAliveStream>, Status> {
-        let ((metadata, extensions, requests), services) = (request.into_parts(), self.clone());
+        let (metadata, extensions, requests) = request.into_parts();
+        let services = self.clone();
         let caller = auth::caller(&extensions);
-        // Like a watch, the stream outlives its token. Otherwise, a new password would release the locks of
-        // clients that are still using them. Each renewal is still checked against the user's current
-        // permissions.
+        // Resolve the token to its user now, so that the stream outlives the token. A password change would
+        // otherwise release locks that are still in use. Each renewal is still checked against the user's
+        // current permissions.
         let user = self.api.auth().resolve(&caller);
         let renewals = requests.map_ok(move |request| {
-            // The gate sees only the start of the stream, but each renewal counts as a use of the token.
+            // Refresh the token on each renewal, because the authentication layer only sees the start of the
+            // stream.
             services.api.auth().keep_alive(&caller);
             services.clone().renew(user.clone(), request.id)
         });
@@ -169,7 +172,8 @@ impl lease_server::Lease for Services {
         match asking.await.map_err(|_| refusal::failed(Failed::ReadTimeout))? {
             Ok(answer) => {
                 let answer = pb::LeaseTimeToLiveResponse::decode(answer).map_err(|why| invalid(&why))?;
-                (response.ttl, response.granted_ttl) = (answer.ttl, answer.granted_ttl);
+                response.ttl = answer.ttl;
+                response.granted_ttl = answer.granted_ttl;
                 if answer.ttl < 0 {
                     response.keys.clear();
                 }

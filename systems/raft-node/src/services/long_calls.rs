@@ -27,7 +27,7 @@ impl Default for LongCalls {
     }
 }
 
-/// Takes a permit for a long call on the connection of a request.
+/// Takes a permit for a long-running call. Fails if the request's connection already has too many of them.
 pub(super) fn admit(request: &Extensions) -> Result<OwnedSemaphorePermit, Status> {
     let permits = Arc::clone(&Unsent::of(request).long_calls.0);
     permits.try_acquire_owned().map_err(|_| refusal::failed(Failed::Busy))

@@ -25,7 +25,7 @@ use crate::space;
 pub const VERSION: &str = "3.6.0";
 
 impl<M: Backend> Api<M> {
-    /// An image of this node's whole store.
+    /// Returns a point-in-time copy of this node's store, which may be stale.
     async fn image(&self, caller: Caller) -> Result<(pb::ResponseHeader, Image), Status> {
         let done = self.read(&caller, Query::Image, true).await?;
         match done.answer {
@@ -76,7 +76,8 @@ impl<M: Backend> Maintenance for Api<M> {
         }))
     }
 
-    /// Like etcd, a node answers only when it reaches a quorum: `etcdctl endpoint health` relies on that.
+    /// Lists, raises or clears alarms. As in etcd, even listing needs a quorum, which
+    /// `etcdctl endpoint health` relies on.
     async fn alarm(&self, request: Request<pb::AlarmRequest>) -> Result<Response<pb::AlarmResponse>, Status> {
         let caller = auth::caller(request.extensions());
         let (metadata, _, request) = request.into_parts();
@@ -91,13 +92,13 @@ impl<M: Backend> Maintenance for Api<M> {
         let done = match (request.action(), trouble) {
             (AlarmAction::Get, _) | (_, None) => self.read(&caller, Query::Alarms, false).await?,
             (action, Some(trouble)) => {
-                let (alarm, is_on) =
-                    (Alarm { member: request.member_id, trouble }, action == AlarmAction::Activate);
+                let alarm = Alarm { member: request.member_id, trouble };
+                let is_on = action == AlarmAction::Activate;
                 self.write(&caller, &metadata, Command::Alarm { alarm, is_on }).await?
             }
         };
-        let (mut alarms, wants_all) =
-            (alarms(&done)?, trouble.is_none() && request.action() == AlarmAction::Get);
+        let mut alarms = alarms(&done)?;
+        let wants_all = trouble.is_none() && request.action() == AlarmAction::Get;
         alarms.retain(|one| wants_all || one.alarm == request.alarm);
         Ok(Response::new(pb::AlarmResponse { header: Some(done.header), alarms }))
     }
@@ -139,7 +140,7 @@ impl<M: Backend> Maintenance for Api<M> {
         &self,
         _request: Request<pb::SnapshotRequest>,
     ) -> Result<Response<Self::SnapshotStream>, Status> {
-        // A backup contains the users too, so it needs the whole state machine.
+        // Freeze the whole state machine and not only the store, because a backup includes the users.
         let frozen = self.handle().inspect(|state| (state.freeze(), state.store().revision())).await;
         let (frozen, revision) = frozen.ok_or_else(refusal::stopped)?;
         let header = self.header(revision);

@@ -73,7 +73,8 @@ impl Services {
     /// Waits until the server stops, or loses its leader if `metadata` requires a leader. Returns the call's
     /// error.
     fn interrupted(&self, metadata: &MetadataMap) -> impl Future<Output = Status> + use<> {
-        let (services, needs_leader) = (self.clone(), leader::is_required(metadata.as_ref()));
+        let services = self.clone();
+        let needs_leader = leader::is_required(metadata.as_ref());
         async move {
             tokio::select! {
                 () = services.closing.cancelled() => refusal::stopped(),

@@ -125,7 +125,8 @@ impl Session {
         let caller = &self.caller;
         match self.api.authorize(caller, |access| access.authorize_read(caller, &keys)).await {
             Ok(()) => {}
-            // Clients reopen a stream after these errors, but they give up on a watch that is rejected.
+            // End the whole stream on a transient error. Clients reopen a failed stream, but never retry a
+            // rejected watch.
             Err(error) if matches!(error.code(), Code::Unavailable | Code::ResourceExhausted) => {
                 return Err(Status::unavailable(error.message()));
             }
@@ -140,7 +141,9 @@ impl Session {
         let id = (request.watch_id != 0).then_some(WatchId(request.watch_id));
         let (created, revision) = self.watches.create(id, watch).await?;
         self.readers.extend(created.ok().map(|id| (id, (reader, keys))));
-        self.fragmented.extend(created.ok().filter(|_| request.fragment));
+        if request.fragment {
+            self.fragmented.extend(created.ok());
+        }
         self.responses.push_back(pb::WatchResponse {
             created: true,
             canceled: created.is_err(),
@@ -186,7 +189,8 @@ impl Session {
         let most = if self.fragmented.contains(&id) { MAX_REQUEST } else { usize::MAX };
         let mut events = events.into_iter().peekable();
         while events.peek().is_some() {
-            let (mut response, mut size) = (self.response(id, revision), 0);
+            let mut response = self.response(id, revision);
+            let mut size = 0;
             while let Some(event) = events.next_if(|event| size == 0 || size + event.size() <= most) {
                 size += event.size();
                 response.events.push(mapping::event(event));

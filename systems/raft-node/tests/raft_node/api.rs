@@ -51,7 +51,7 @@ fn revision(header: Option<pb::ResponseHeader>) -> i64 {
 }
 
 fn error<T>(result: Result<tonic::Response<T>, Status>) -> (Code, String) {
-    let status = result.err().expect("this must be refused");
+    let status = result.err().expect("the request must be rejected");
     (status.code(), status.message().to_owned())
 }
 
@@ -180,7 +180,7 @@ async fn request_that_needs_a_leader_is_refused_without_one() {
     assert!(node.kv().range(ask("false")).await.is_ok(), "others may read what the node has");
 }
 
-/// A put with this metadata.
+/// Builds a put request with one metadata entry, given as (name, value).
 pub(crate) fn put_with(
     key: &'static str,
     value: &'static str,
@@ -234,7 +234,8 @@ async fn old_metadata_name_counts_in_open_session() {
     let again = node.kv().put(second()).await.unwrap().into_inner();
     assert_eq!((revision(first.header), revision(again.header)), (3, 3), "it was answered, not executed");
 
-    // A new leader executes its log once its first entry is synced. Until then it does not know the session.
+    // Slow down syncs, so that the retry arrives before the restarted leader has applied its log and restored
+    // the session. The retry must still be deduplicated.
     node.kill().await;
     node.give("--sync-delay", "200");
     node.start();
@@ -243,7 +244,7 @@ async fn old_metadata_name_counts_in_open_session() {
     assert_eq!(revision(again.header), 3, "it was executed again after a restart");
 }
 
-/// `etcdctl endpoint health` calls this from version 3.5 on.
+/// Since version 3.5, `etcdctl endpoint health` lists the alarms as part of its check.
 #[tokio::test]
 async fn alarms_are_none_while_there_is_a_quorum() {
     let mut cluster = Cluster::steady(3).await;
@@ -425,14 +426,14 @@ async fn grpc_health_is_served() {
     assert_eq!(answer.status(), ServingStatus::Serving);
 }
 
-/// Three nodes that hold the key `a`.
+/// Starts three nodes, with read leases if `has_lease` is set, and writes the key `a`.
 async fn cluster_for_reads(has_lease: bool) -> Cluster {
     let mut cluster = Cluster::new(3);
     for node in &mut cluster.nodes {
         if has_lease {
             node.give("--read-lease", "50");
         }
-        // Rare heartbeats, so that most messages are about the reads.
+        // Send heartbeats rarely, so that reads cause most of the counted messages.
         node.give("--heartbeat-interval", "200");
     }
     let cluster = cluster.started().await;
@@ -466,8 +467,8 @@ async fn read_without_lease_takes_a_quorum_round() {
     assert!(messages >= 100, "{messages} messages");
 }
 
-/// The count isn't zero, because it includes heartbeats and the lease expires if a node stalls. Without a
-/// lease, however, there is at least one message per read.
+/// The test allows some messages, because heartbeats are counted and the lease expires if a node stalls.
+/// Without a lease, there would be at least one message per read.
 #[tokio::test]
 async fn read_with_lease_sends_no_messages() {
     let cluster = cluster_for_reads(true).await;

@@ -23,10 +23,10 @@ use crate::fixtures::http::Request;
 use crate::fixtures::server::{free_port, free_ports, initial_cluster, url};
 use crate::fixtures::wait::eventually;
 
-/// The election timeout of a steady cluster. A node gives up on a call after the same time.
+/// The election timeout for [`Cluster::steady`]. A node's calls time out after the same duration.
 const STEADY: Duration = Duration::from_secs(5);
 
-/// The program under test: this build's, or `RAFT_NODE`, to see which tests another build fails.
+/// Returns the path of the binary under test. Set `RAFT_NODE` to test a different build.
 pub(crate) fn program() -> OsString {
     std::env::var_os("RAFT_NODE").unwrap_or_else(|| env!("CARGO_BIN_EXE_raft-node").into())
 }
@@ -36,7 +36,7 @@ pub(crate) struct Node {
     pub(crate) name: String,
     pub(crate) client_url: String,
     pub(crate) peer_url: String,
-    /// Reserved, so that they are free when the node starts.
+    /// The client, peer and metrics ports, which stay reserved so that they are free when the node starts.
     ports: [Port; 3],
     flags: Vec<String>,
     log: PathBuf,
@@ -94,15 +94,15 @@ impl Node {
         self.child = Some(command.spawn().expect("the program starts"));
     }
 
-    /// A shell that runs this script, in which `"$0" "$@"` starts the node.
+    /// Returns a command that runs a shell script. In the script, `"$0" "$@"` starts the node.
     pub(crate) fn script(&self, script: &str) -> Command {
         let mut command = Command::new("sh");
         command.args(["-c", script]).arg(program()).args(&self.flags);
         command
     }
 
-    /// Like [`script`](Node::script), with a disk of this size at `place` that only the script sees. `None`
-    /// if the system does not allow that.
+    /// Like [`script`](Node::script), but first mounts a private tmpfs of `size` at `place`. Returns `None`
+    /// if this user can't create a mount namespace.
     #[expect(clippy::print_stderr, reason = "a test that is skipped says why")]
     pub(crate) fn script_on_small_disk(&self, place: &Path, size: &str, script: &str) -> Option<Command> {
         let namespace = ["--user", "--map-root-user", "--mount"];
@@ -119,7 +119,7 @@ impl Node {
         Some(command)
     }
 
-    /// The path under which other processes see a file in its mount namespace.
+    /// Converts a path in the node's mount namespace to a path that the test process can open.
     pub(crate) fn seen_at(&self, path: &Path) -> PathBuf {
         PathBuf::from(format!("/proc/{}/root{}", self.pid(), path.display()))
     }
@@ -187,7 +187,7 @@ impl Node {
         eventually(&format!("{} logs `{text}`", self.name), logged).await;
     }
 
-    /// Its log so far.
+    /// Returns everything that the node has logged so far.
     pub(crate) fn log(&self) -> String {
         std::fs::read_to_string(&self.log).unwrap_or_default()
     }
@@ -215,7 +215,7 @@ pub(crate) struct Cluster {
 impl Cluster {
     /// Configures a cluster without starting its nodes.
     pub(crate) fn new(size: usize) -> Cluster {
-        let folder = TempDir::new().expect("a folder can be made");
+        let folder = TempDir::new().expect("a directory can be created");
         let peers = free_ports(size);
         let list = initial_cluster(&peers);
         let node = |(port, number)| Node::new(&format!("n{number}"), &list, port, folder.path());
@@ -251,7 +251,7 @@ impl Cluster {
         self
     }
 
-    /// Starts its nodes, and waits until every node knows a leader.
+    /// Starts all nodes, and waits until every node knows a leader.
     pub(crate) async fn started(mut self) -> Cluster {
         for node in &mut self.nodes {
             node.start();
@@ -262,7 +262,7 @@ impl Cluster {
         self
     }
 
-    /// The index of the leader.
+    /// Waits for a leader, and returns its index in `nodes`.
     pub(crate) async fn leader(&self) -> usize {
         let ask = || async {
             for (place, node) in self.nodes.iter().enumerate() {

@@ -14,7 +14,7 @@ const LIMIT: usize = 100;
 /// The HTTP/2 client preface, including an empty settings frame.
 const GREETING: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";
 
-/// Connects to this URL and sends nothing.
+/// Opens `count` connections to `url` without sending anything.
 async fn silent(url: &str, count: usize) -> Vec<TcpStream> {
     let address = url.trim_start_matches("http://");
     let mut streams = Vec::new();
@@ -70,7 +70,7 @@ async fn silent_clients_do_not_keep_others_out() {
         idle.extend(silent(&node.peer_url, 2 * LIMIT).await);
     }
     for node in &cluster.nodes {
-        // Each of these opens a new connection.
+        // Each write opens a new connection, which the node must accept despite the idle connections.
         put_at_last(node, "a", "2").await;
     }
     cluster.nodes[1].kill().await;

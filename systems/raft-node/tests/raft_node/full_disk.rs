@@ -9,8 +9,8 @@ use crate::cluster::{Cluster, Node};
 use crate::fixtures::wait::eventually;
 use crate::lifecycle::{put_at_last, value};
 
-/// Starts a node by a script, with a disk of this size for its data. `false` if the system does not allow
-/// that.
+/// Starts a node through a shell script, with its data on a tmpfs of `size`. Returns false if this user can't
+/// create a mount namespace.
 fn start_on_small_disk(node: &mut Node, size: &str, script: &str) -> bool {
     let Some(command) = node.script_on_small_disk(&node.data(), size, script) else { return false };
     let log = File::create(node.data().with_extension("log")).expect("a log can be written");

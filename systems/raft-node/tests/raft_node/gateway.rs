@@ -1,4 +1,4 @@
-//! HTTP on the client port.
+//! Tests the JSON gateway and the health endpoints on the client port.
 #![expect(clippy::unwrap_used, reason = "a test may panic")]
 
 use crate::cluster::Cluster;

@@ -1,4 +1,4 @@
-//! The services `Lease`, `Lock` and `Election`.
+//! Tests the `Lease`, `Lock` and `Election` services.
 #![expect(clippy::unwrap_used, reason = "a test may panic")]
 
 use std::time::{Duration, Instant};
@@ -55,7 +55,7 @@ async fn has_watches(node: &Node, count: &str) {
 #[tokio::test]
 async fn leases_survive_their_leader_and_end_under_the_next() {
     const SHORT: Duration = Duration::from_secs(4);
-    // A renewal waits for six election timeouts.
+    // Use a long election timeout, because a renewal only waits six timeouts for a new leader.
     let mut cluster = Cluster::new(3).with_election_timeout(Duration::from_secs(2)).started().await;
     let (node, long, short) = (&cluster.nodes[0], 1, 2);
     eventually("the long lease has a key", || lease_with_key(node, long, 600, "long")).await;
@@ -69,7 +69,8 @@ async fn leases_survive_their_leader_and_end_under_the_next() {
     let (renewed_at, renewal) = (Instant::now(), stream::iter([pb::LeaseKeepAliveRequest { id: short }]));
     let renewed = leases.lease_keep_alive(renewal).await.unwrap().into_inner().message().await;
     let ttl = renewed.expect("a renewal waits for the election").unwrap().ttl;
-    // The short lease may have run out before the kill, if this process has stalled.
+    // If the test stalled, the short lease may have expired before its renewal. In that case, measure its
+    // lifetime from the grant.
     let begun_at = if ttl == 0 { granted_at } else { renewed_at };
     assert!(ttl == 4 || granted_at.elapsed() >= SHORT, "{ttl} seconds");
     let asked = pb::RangeRequest { key: "short".into(), ..Default::default() };
@@ -116,7 +117,8 @@ async fn lock_passes_over_candidates_that_have_gone() {
     assert_eq!((got.key, got.header.unwrap().revision), (format!("name/{:x}", leases[3]).into(), released));
 }
 
-/// A client gives up on a node, and asks again with the same lease.
+/// A client retries a lock call with the same lease. Cancelling the first call must not delete the key that
+/// the retry uses.
 #[tokio::test]
 async fn cancelled_call_leaves_the_key_of_its_repetition() {
     let cluster = Cluster::start(1).await;
@@ -137,7 +139,8 @@ async fn cancelled_call_leaves_the_key_of_its_repetition() {
     second.await.unwrap().unwrap();
 }
 
-/// The first call has left its key behind, as when its node is killed.
+/// A cancelled retry must delete the key that an earlier call left behind, for example because its node was
+/// killed.
 #[tokio::test]
 async fn cancelled_repetition_gives_up_its_place() {
     let cluster = Cluster::start(1).await;

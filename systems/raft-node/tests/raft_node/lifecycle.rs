@@ -79,8 +79,7 @@ async fn cluster_keeps_its_data_when_all_nodes_are_killed() {
     assert_eq!(eventually("it answers again", back).await, b"1");
 }
 
-/// On a lossy disk, a kill in the middle of a sync loses the write that is under way, and no acknowledged
-/// one.
+/// Killing a node during a sync on a lossy disk loses the pending write, but no acknowledged write.
 #[tokio::test]
 async fn kill_on_lossy_disk_loses_only_unsynced_writes() {
     let mut cluster = Cluster::new(1);
@@ -92,7 +91,7 @@ async fn kill_on_lossy_disk_loses_only_unsynced_writes() {
     node.start();
     put_at_last(node, "a", "synced").await;
 
-    // The next sync lasts until the kill.
+    // Stall the next sync, so that the node is killed before the sync completes.
     disk.set(Troubles { sync_delay: Duration::from_hours(1), ..Troubles::default() }).unwrap();
     let mut kv = node.kv();
     let write = tokio::spawn(async move { kv.put(put("a", "unsynced")).await });

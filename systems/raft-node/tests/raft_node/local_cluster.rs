@@ -1,5 +1,6 @@
-//! The subcommands `cluster` and `status`. The cache and the event store test only what differs for them.
-#![expect(clippy::unwrap_used, reason = "a test may stop where it stands")]
+//! Tests the `cluster` and `status` subcommands. The cache and the event store share these subcommands, and
+//! test only their own differences.
+#![expect(clippy::unwrap_used, reason = "a test may panic")]
 
 use std::io::Write as _;
 use std::net::TcpStream;
@@ -17,7 +18,7 @@ use crate::cluster::program;
 use crate::fixtures::wait::eventually;
 use crate::lifecycle::{put, refusal};
 
-/// A `cluster` command, with its output in a file.
+/// A running `raft-node cluster` process, whose output goes to the file `log`.
 struct Local {
     child: Child,
     log: PathBuf,
@@ -64,7 +65,7 @@ impl Local {
         self.until_ready().await;
     }
 
-    /// The addresses in the example commands.
+    /// Extracts the client addresses from the example `etcdctl` command in the output.
     fn endpoints(&self) -> String {
         let output = self.output();
         let (_, rest) = output.split_once("etcdctl --endpoints ").unwrap();
@@ -92,12 +93,12 @@ async fn available(endpoints: &str) -> (Value, String) {
     let query = || async {
         let output = Some(status(endpoints, &["--json"])).filter(|output| output.status.success())?;
         let status: Value = serde_json::from_slice(&output.stdout).unwrap();
-        // A member's name and URL are entries of the log. A node that has just started may not have applied
-        // them yet.
+        // Retry if the leader's name or URL is missing. Both are replicated through the log, and a node that
+        // has just started may not have applied them yet.
         let members = status["members"].as_array().unwrap();
         let leader = members.iter().find(|member| member["name"] == status["leader"])?;
         let url = leader["client_urls"][0].as_str()?.to_owned();
-        // Scripts read these keys, so they must stay.
+        // Check the JSON keys that users' scripts depend on.
         assert!(status["available"].is_boolean(), "{status}");
         for key in "id role voter term commit_index applied_index revision bytes problems".split(' ') {
             assert!(leader.get(key).is_some(), "`{key}` is missing from {status}");

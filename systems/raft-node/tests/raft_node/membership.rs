@@ -104,8 +104,7 @@ async fn learner_is_promoted_and_replaces_a_member() {
     assert!(cluster.nodes[0].log().contains("removed from the cluster"), "{}", cluster.nodes[0].log());
     put_at_last(&fourth, "b", "2").await;
 
-    // Two of the three remaining members are a quorum; one of them is the new member, restarted on its own
-    // data.
+    // Kill one of the three remaining members, so that the quorum needs the restarted new member.
     fourth.kill().await;
     cluster.nodes[1].kill().await;
     fourth.start();
@@ -128,7 +127,7 @@ async fn cluster_of_one_serves_while_its_new_voter_is_down() {
         let members = list(&second).await;
         members.iter().any(|member| member.id == added.id && !member.is_learner).then_some(())
     };
-    eventually("it has asked for its vote", votes).await;
+    eventually("the new member becomes a voter", votes).await;
 }
 
 #[tokio::test]
@@ -197,7 +196,7 @@ async fn unreachable_learner_is_not_promoted() {
     has_started(&cluster.nodes[0], added.id).await;
     second.kill().await;
     let noticed = || async { (cluster.nodes[0].metric("raft_heard").await? == "0").then_some(()) };
-    eventually("its silence is noticed", noticed).await;
+    eventually("the leader notices the killed node", noticed).await;
     let refused = promote(&cluster.nodes[0], added.id).await.unwrap_err();
     assert!(refused.message().contains("in sync with leader"), "{refused}");
     put_at_last(&cluster.nodes[0], "a", "2").await;
@@ -288,7 +287,7 @@ async fn removal_that_loses_the_quorum_is_refused() {
     cluster.nodes[gone].kill().await;
     // The leader counts the node as reachable until it notices that the node has stopped responding.
     let noticed = || async { (cluster.nodes[leader].metric("raft_heard").await? == "1").then_some(()) };
-    eventually("its silence is noticed", noticed).await;
+    eventually("the leader notices the killed node", noticed).await;
     let before = list(&cluster.nodes[leader]).await.len();
     let status = remove(&cluster.nodes[leader], other_id).await.unwrap_err();
     assert_eq!(status.code(), Code::FailedPrecondition, "{status}");
@@ -317,7 +316,7 @@ async fn invalid_changes_get_errors_of_etcd() {
     let voter = promote(node, own).await.unwrap_err();
     assert_eq!(said(voter), is(Code::FailedPrecondition, "can only promote a learner member"));
 
-    // A learner that never starts has not caught up.
+    // A learner that has never started can't be promoted.
     let absent = cluster.joiner("n4");
     let added = add(node, &absent, true).await.unwrap();
     let behind = promote(node, added.id).await.unwrap_err();
@@ -382,7 +381,7 @@ async fn members_have_equal_hashes_and_a_snapshot_is_readable() {
         cluster.nodes[0].kv().put(put("c", "2")).await.unwrap().into_inner().header.unwrap().revision;
     let mut hashes = BTreeSet::new();
     for node in &cluster.nodes {
-        // A linearizable read waits until the node has executed all writes.
+        // Use a linearizable read to wait until the node has applied all writes.
         value_at_last(node, "c").await;
         let answer = node.maintenance().hash_kv(pb::HashKvRequest { revision }).await.unwrap().into_inner();
         assert_eq!(answer.hash_revision, revision);

@@ -9,7 +9,7 @@ use crate::cluster::{Cluster, program};
 use crate::fixtures::wait::eventually;
 use crate::lifecycle::{put_at_last, run, value};
 
-/// A file on a full disk.
+/// Opens `/dev/full`, on which every write fails as if the disk were full.
 fn full() -> File {
     File::options().write(true).open("/dev/full").expect("Linux has a file that is always full")
 }
@@ -25,7 +25,7 @@ async fn cluster_serves_while_its_logs_cannot_be_written() {
     put_at_last(&cluster.nodes[0], "a", "2").await;
     let again = cluster.nodes[1].command();
     cluster.nodes[1].start_with(again, full());
-    // A linearizable read needs a quorum, and so working links in both directions.
+    // Use a linearizable read to check that the restarted node's links work in both directions.
     let back = || async { value(&cluster.nodes[1], "a").await.filter(|found| found == b"2") };
     eventually("the killed node takes part again", back).await;
     cluster.nodes[0].kill().await;
@@ -82,7 +82,7 @@ async fn node_serves_while_its_log_is_not_read() {
     node.give("--log-level", "trace");
     let (_reader, writer) = std::io::pipe().unwrap();
     node.start_with(node.command(), writer);
-    // Each of these causes many log lines: together more than a pipe holds.
+    // Write until the trace output exceeds the pipe's capacity. The node must not block on its log.
     for _ in 0..200 {
         put_at_last(node, "a", "1").await;
     }

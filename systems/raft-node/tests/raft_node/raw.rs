@@ -4,13 +4,13 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
 const PATH: &str = "/etcdserverpb.Maintenance/Status";
-/// Types of frames.
+/// HTTP/2 frame types.
 const DATA: u8 = 0;
 const HEADERS: u8 = 1;
 const RESET: u8 = 3;
 const SETTINGS: u8 = 4;
 
-/// Requests the status with this `:authority`, and returns how the response begins.
+/// Calls `Maintenance/Status` with this `:authority` header. Returns `200`, or a description of the failure.
 pub(crate) async fn first_answer(url: &str, authority: &str) -> String {
     answer(url, authority, 0).await
 }
@@ -57,7 +57,7 @@ async fn answer(url: &str, authority: &str, cancelled: u8) -> String {
     }
 }
 
-/// A literal header: the bytes that select its name, then the value.
+/// Encodes an HPACK literal header. `name` is already encoded, and `value` gets a length prefix.
 fn text(name: &[u8], value: &str) -> Vec<u8> {
     [name, &[length(value.as_bytes())], value.as_bytes()].concat()
 }

@@ -10,7 +10,7 @@ use crate::cluster::{Cluster, Node};
 use crate::fixtures::wait::eventually;
 use crate::lifecycle::{put, put_at_last, refusal, value, value_at_last};
 
-/// Takes snapshots every 50 entries, and keeps 10 entries before them.
+/// Starts a cluster that takes a snapshot every 50 entries, and keeps the last 10 entries that it covers.
 async fn with_small_snapshots(size: usize) -> Cluster {
     let mut cluster = Cluster::new(size);
     for node in &mut cluster.nodes {
@@ -30,7 +30,7 @@ async fn node_behind_compacted_log_catches_up_by_snapshot() {
     let mut cluster = with_small_snapshots(3).await;
     put_at_last(&cluster.nodes[0], "before", "1").await;
     cluster.nodes[2].kill().await;
-    // The killed node may have been ahead of this one, but it cannot have a later write.
+    // Write once more, so that `had` is an upper bound on the killed node's last index.
     put_at_last(&cluster.nodes[0], "away", "2").await;
     let had = number(&cluster.nodes[0], "raft_last_index").await;
     // A leader keeps more entries than usual for a follower that has only just become unreachable. So write
@@ -44,8 +44,8 @@ async fn node_behind_compacted_log_catches_up_by_snapshot() {
             put_at_last(&cluster.nodes[0], "away", "2").await;
         }
     }
-    // The leader may still have those entries in its send queue, and the node could catch up from them
-    // instead.
+    // Restart both live nodes to clear their send queues. The killed node could otherwise catch up from
+    // queued entries instead of a snapshot.
     for node in &mut cluster.nodes[..2] {
         node.kill().await;
         node.start();
@@ -65,7 +65,7 @@ async fn node_behind_compacted_log_catches_up_by_snapshot() {
     assert_eq!(value_at_last(&cluster.nodes[2], "before").await, b"1");
     assert_eq!(value_at_last(&cluster.nodes[2], "away").await, b"2");
 
-    // The fetched snapshot is on its disk.
+    // Restart the node to check that it persisted the fetched snapshot.
     cluster.nodes[2].kill().await;
     cluster.nodes[2].start();
     let again = || async { value(&cluster.nodes[2], "before").await };
@@ -141,7 +141,7 @@ async fn recovered_cluster_has_the_data_and_refuses_old_members() {
         node.kill().await;
     }
 
-    // One of three disks is left.
+    // Recover from n2's data, as if the other two disks were lost.
     let survivor = cluster.nodes[1].data().display().to_string();
     // The new node reuses n3's address, so that nodes from the old cluster connect to it.
     let mut alone = cluster.joiner("n9");
@@ -161,7 +161,7 @@ async fn recovered_cluster_has_the_data_and_refuses_old_members() {
     assert!(report.contains("n4 (\"n9\") of cluster \"test#1-") && report.contains("n1 n2 n3"), "{report}");
     alone.start();
     for key in ["a", "b", "c"] {
-        let found = eventually("it leads itself", || async { value(&alone, key).await }).await;
+        let found = eventually("the node serves", || async { value(&alone, key).await }).await;
         assert_eq!(found, b"1");
     }
     assert_ne!(cluster_id(&alone).await, old_id);
@@ -169,13 +169,13 @@ async fn recovered_cluster_has_the_data_and_refuses_old_members() {
     // A node from the old cluster is rejected, but a new member is accepted.
     cluster.nodes[0].start();
     let refused = || async { alone.metric("peer_refused_links_total").await.filter(|count| count != "0") };
-    eventually("the old one has called", refused).await;
+    eventually("the old node tries to connect", refused).await;
     // The log is written in the background, so the line may appear after the metric changes.
     let said = || async {
         let log = alone.log();
         (log.contains("n1 of cluster") && log.contains("connect to n4 of cluster")).then_some(())
     };
-    eventually("its log says which node was refused, and why", said).await;
+    eventually("the log says which node was rejected, and why", said).await;
     let mut second = cluster.joiner("n10");
     let list = format!("n9={},n10={}", alone.peer_url, second.peer_url);
     second.give("--initial-cluster", &list);
@@ -259,7 +259,8 @@ async fn saved_file_is_recovered_into_a_new_cluster() {
     ];
     let look = recover(&flags[..1]);
     assert!(String::from_utf8_lossy(&look.stdout).contains("last entry"), "{look:?}");
-    // An interrupted attempt leaves a partial draft, which is ignored.
+    // Simulate the `.draft` directory that an interrupted recovery leaves behind. It must not block a new
+    // attempt.
     std::fs::create_dir(format!("{new}.draft")).unwrap();
     std::fs::write(format!("{new}.draft/unstarted"), "").unwrap();
     std::fs::write(format!("{new}.draft/identity"), "half").unwrap();
@@ -273,7 +274,7 @@ async fn saved_file_is_recovered_into_a_new_cluster() {
     assert!(refusal(&recover(&flags)).contains("already exists"), "not twice");
     alone.start();
     assert_eq!(
-        eventually("it leads itself", || async { value(&alone, "a").await }).await,
+        eventually("the node serves", || async { value(&alone, "a").await }).await,
         b"1",
         "as it was saved"
     );
@@ -293,7 +294,7 @@ async fn invalid_source_of_recovery_is_named() {
         text
     };
     std::fs::create_dir(path("blank")).unwrap();
-    // A node that joined and was stopped before it received anything.
+    // Create the data directory of a node that joined a cluster but never received an entry.
     let joined =
         wal::Identity { cluster: "c".into(), name: "n4".into(), node: raft::NodeId(4), members: Vec::new() };
     let disk = wal::FolderDisk::open(path("unheard"), |_, _| {}).unwrap();

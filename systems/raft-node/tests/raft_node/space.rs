@@ -1,5 +1,5 @@
 //! Disk space is returned after a compaction.
-#![expect(clippy::unwrap_used, reason = "a test may stop where it stands")]
+#![expect(clippy::unwrap_used, reason = "a test may panic")]
 
 use bytes::Bytes;
 use wire::etcdserverpb as pb;
@@ -11,7 +11,7 @@ use crate::lifecycle::{put_at_last, value_at_last};
 const MIB: u64 = 1 << 20;
 
 fn disk_usage(node: &Node) -> u64 {
-    // A file can be removed between the listing and the query of its size.
+    // Ignore errors, because the node may delete a file after it was listed.
     let sizes = std::fs::read_dir(node.data()).unwrap().filter_map(|entry| entry.ok()?.metadata().ok());
     sizes.map(|metadata| metadata.len()).sum()
 }

@@ -1,4 +1,4 @@
-//! The service `Watch`.
+//! Tests the `Watch` service.
 #![expect(clippy::unwrap_used, reason = "a test may panic")]
 
 use std::time::Duration;
@@ -37,7 +37,7 @@ async fn next(stream: &mut Streaming<pb::WatchResponse>) -> pb::WatchResponse {
     stream.message().await.unwrap().unwrap()
 }
 
-/// The revisions of the next events, up to the one with this value.
+/// Reads events until one has `value`, and returns the revisions of all events read.
 async fn until(stream: &mut Streaming<pb::WatchResponse>, value: &str) -> Vec<i64> {
     let mut kvs: Vec<wire::mvccpb::KeyValue> = Vec::new();
     while kvs.last().is_none_or(|last| last.value != value) {

@@ -1,8 +1,8 @@
 //! Log Matching: if two logs have the same entry, they have the same entries before it (§5.3).
 //!
-//! Comparing whole logs would cost their length at every step. Instead, the content and the predecessor of
-//! each entry are recorded when it first appears in any log, and every other log that has it is compared with
-//! the record. So two logs that share an entry share the one before it, and so on down to the first.
+//! Comparing whole logs after every step would be too slow. Instead, the check records each entry's content
+//! and predecessor when the entry first appears, and compares later copies with that record. By induction,
+//! two logs that share an entry then share all earlier entries.
 
 use super::Violation;
 use crate::entry::Entry;
@@ -44,7 +44,8 @@ impl KnownEntries {
             here.push(KnownEntry { entry: entry.clone(), before, by: node });
             return Ok(());
         };
-        let (entry, first, other) = (entry, known.by, known.before);
+        let first = known.by;
+        let other = known.before;
         if known.entry != *entry {
             Err(Violation::OneNameTwoEntries { entry: entry.id, first, node })
         } else if other != before {

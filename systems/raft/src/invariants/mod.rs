@@ -1,26 +1,25 @@
-//! Properties that must hold in every cluster: those of Figure 3, and some that follow from them.
+//! Checks the safety properties of Figure 3 in the Raft paper, and several related properties.
 //!
 //! A driver that sees all nodes (scripts, random tests, the simulator, the model checker) reports events to
-//! [`Invariants`] as they happen. Each report returns the first [`Violation`], if there is one.
+//! [`Invariants`] as they happen. Each check returns the first [`Violation`], if there is one. The driver
+//! calls:
 //!
-//! | Report | When |
-//! |---|---|
-//! | [`observe`](Invariants::observe) | after every step of a node |
-//! | [`sent`](Invariants::sent) | when a message is really sent, that is after the writes it waits for |
-//! | [`applied`](Invariants::applied) | when a node applies an entry, after the step that committed it was observed |
-//! | [`restarted`](Invariants::restarted) | when a node has restarted from its disk |
-//! | [`lost_disk`](Invariants::lost_disk) | when a node will restart with an empty disk |
-//! | [`asked`](Invariants::asked) | when a read is given to the core |
-//! | [`answered`](Invariants::answered) | when the core answers a request |
+//! - [`observe`](Invariants::observe) after every step of a node.
+//! - [`sent`](Invariants::sent) when a message leaves a node, after any writes that it waits for.
+//! - [`applied`](Invariants::applied) when a node applies an entry. The step that committed the entry must
+//!   have been observed first.
+//! - [`restarted`](Invariants::restarted) when a node has restarted from its disk.
+//! - [`lost_disk`](Invariants::lost_disk) before a node restarts with an empty disk.
+//! - [`asked`](Invariants::asked) when a read is submitted to the core.
+//! - [`answered`](Invariants::answered) when the core returns a request's result.
 //!
 //! Reports are optional. Without `sent`, [`Property::PromisesKept`] and [`Property::TermsAreGranted`] are not
 //! checked.
 //!
 //! # Cost
-//! The checks run after every step, millions of times. A step that changes nothing costs one look-up and a
-//! few comparisons. Otherwise the cost is that of the change: a log knows from which index on it was written
-//! to ([`Log::touched_since`](crate::Log::touched_since)), and only those entries are compared. Only a
-//! restart compares a whole log.
+//! The checks run millions of times, so they are incremental. A step that changes nothing costs one lookup
+//! and a few comparisons. After a write, only the changed entries are compared (see
+//! [`Log::touched_since`](crate::Log::touched_since)). A restart compares the whole log.
 //!
 //! # Not detected
 //! These checks don't cover timing or client replies. A message that is sent before its write is durable is
@@ -77,7 +76,7 @@ pub struct Invariants {
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 struct View {
     state: State,
-    /// The IDs of its entries, from index 1.
+    /// The IDs of the node's log entries, starting at index 1.
     log: Vec<EntryId>,
     /// The log's write count at the last observation.
     writes: Uncompared<u64>,
@@ -105,7 +104,8 @@ impl State {
 }
 
 impl View {
-    /// Creates an empty view that keeps the promises that the node made before a restart.
+    /// Creates an empty view. `promises` holds the votes and acknowledgments that the node sent before a
+    /// restart.
     fn blank(promises: Promises) -> View {
         let state = State { hard: HardState::default(), role: Role::Follower, commit: Index(0) };
         View { state, log: Vec::new(), writes: Uncompared(0), applied: Index(0), promises }
@@ -116,7 +116,7 @@ impl View {
     }
 }
 
-/// Whether a log with these entries, from index 1, has `id`.
+/// True if `log`, which starts at index 1, contains `id`.
 fn has(log: &[EntryId], id: EntryId) -> bool {
     let place = id.index.0.checked_sub(1).and_then(|place| usize::try_from(place).ok());
     place.and_then(|place| log.get(place)) == Some(&id)
@@ -152,7 +152,8 @@ impl Invariants {
         self.check_once(|whole| whole.on_start(node))
     }
 
-    /// Reports that `node` lost its disk, which releases it from its promises.
+    /// Reports that `node` lost its disk, so it is no longer expected to remember its votes and
+    /// acknowledgments.
     pub fn lost_disk(&mut self, node: NodeId) {
         self.nodes.remove(&node);
     }

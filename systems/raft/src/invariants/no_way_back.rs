@@ -1,13 +1,13 @@
-//! State that never goes back (Figure 2).
+//! Checks that a node's term, vote and commit index never regress (Figure 2).
 //!
-//! A node's term never decreases. Its vote in a term does not change once given. Its commit index never
-//! decreases and never exceeds its log. A restart resets only the commit index; [promises](super::promises)
-//! covers the rest.
+//! The term never decreases, and a vote never changes within its term. The commit index never decreases and
+//! never passes the end of the log. A restart may reset the commit index. See [promises](super::promises) for
+//! the checks across restarts.
 
 use super::{State, Violation};
 use crate::ids::{EntryId, NodeId};
 
-/// Compares a state of `node` with a later one, whose log ends with `last`.
+/// Checks the transition of `node` from state `before` to `now`. `last` is the node's current last entry.
 pub(super) fn check(node: NodeId, before: State, now: State, last: EntryId) -> Result<(), Violation> {
     let (from, to) = (before.hard.term, now.hard.term);
     if to < from {

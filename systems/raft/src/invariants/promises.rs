@@ -13,12 +13,12 @@ use crate::interface::HardState;
 use crate::log::Log;
 use crate::message::{Envelope, Message};
 
-/// The promises of one node.
+/// The state that a node must remember after a crash, because it has sent messages that depend on that state.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(super) struct Promises {
-    /// The greatest term of its messages.
+    /// The highest term that the node's messages require it to have persisted.
     term: Term,
-    /// Its last vote.
+    /// The node's latest vote, as (term, candidate).
     vote: Option<(Term, NodeId)>,
     /// The last index that the node has acknowledged and not truncated since.
     acknowledged: Index,
@@ -35,7 +35,8 @@ impl Promises {
         match envelope.message {
             Message::RequestVote { .. } => self.vote(envelope.from, envelope.term, envelope.from)?,
             Message::Vote { granted: true } => self.vote(envelope.from, envelope.term, envelope.to)?,
-            // Entries acknowledged in an earlier term may already have been overwritten.
+            // Track only acknowledgments from the current term, because entries that were acknowledged
+            // earlier may already have been overwritten.
             Message::Matched { upto } if envelope.term == state.hard.term => {
                 let last = log.last().copied().unwrap_or_default();
                 if upto > last.index {

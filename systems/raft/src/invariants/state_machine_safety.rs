@@ -1,14 +1,14 @@
 //! State Machine Safety: no two nodes apply different entries at the same index (§5.4.3).
 //!
-//! It is checked when entries are committed: no two nodes commit different entries at one index, and no node
-//! deletes an entry that it has committed itself, until it restarts. What a node applies must be the
-//! committed entry, by ID and by content.
+//! This module checks three rules:
+//! - No two nodes commit different entries at the same index.
+//! - A node never deletes an entry at or below its own commit index.
+//! - An applied entry has the ID and content of the committed entry.
 //!
-//! A node may delete a committed entry if it does not *know* that it is committed. For example, an old leader
-//! that was partitioned has an entry which a later leader commits without it. If a delayed append of a leader
-//! between the two arrives first, the node accepts it and overwrites the entry. That is safe as long as a
-//! quorum has the entry, which is checked at that point. See the script
-//! `commit_survives_overwrite_on_one_node.txt`.
+//! A node may delete a committed entry if it does not *know* that the entry is committed. For example, a
+//! partitioned node has an entry from term 1, which the leader of term 3 commits. A delayed append from term
+//! 2 can still overwrite that node's copy. This is safe as long as a quorum has the entry, which is checked
+//! at that point. See the script `commit_survives_overwrite_on_one_node.txt`.
 
 use std::sync::Arc;
 
@@ -26,9 +26,8 @@ pub(super) struct CommittedLog(Vec<Committed>);
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(super) struct Committed {
     pub(super) id: EntryId,
-    /// The lowest term in which a node knew that it is committed: it was committed in that term or before.
-    /// Never decreases from one index to the next, since a node that knows one entry to be committed knows
-    /// the same of those before it.
+    /// The lowest term in which any node considered the entry committed. This value never decreases along the
+    /// log, because committing an entry also commits all earlier entries.
     pub(super) term: Term,
     by: NodeId,
     /// The membership that node `by` used when it committed the entry.
@@ -88,7 +87,8 @@ impl CommittedLog {
         if lost.index <= commit { Err(Violation::CommittedDropped { node, entry: lost }) } else { Ok(()) }
     }
 
-    /// The last committed entry among `lost`, which begins at position `at`.
+    /// Returns the last committed entry among the deleted entries `lost`. `at` is the zero-based log position
+    /// of `lost[0]`.
     pub(super) fn among(&self, at: usize, lost: &[EntryId]) -> Option<&Committed> {
         let known = self.0.get(at..).unwrap_or_default().iter();
         known.zip(lost).take_while(|(known, lost)| known.id == **lost).map(|(known, _)| known).last()

@@ -1,8 +1,8 @@
 //! A node starts an election only after a quorum granted its pre-vote (dissertation §9.6).
 //!
 //! This is about availability, not safety: a node that cannot reach a quorum does not increment its term, and
-//! so does not depose a working leader when it returns. A violation loses no data and only makes the service
-//! worse, which no history shows. Leadership transfers are exempt: they need no pre-vote.
+//! so does not depose a working leader when it returns. A violation loses no data, so checking the clients'
+//! history wouldn't detect it. Leadership transfers are exempt: they need no pre-vote.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,8 +11,8 @@ use crate::ids::{NodeId, Term};
 use crate::membership::Membership;
 use crate::message::{Envelope, Message};
 
-/// How many terms are remembered for each candidate. A granted pre-vote may arrive late, for a term that the
-/// candidate has left or, after a crash, does not know any more.
+/// The number of terms for which each candidate's pre-votes are kept. One term isn't enough, because a
+/// pre-vote may be granted late, after the candidate has changed its term or restarted.
 const REMEMBERED: usize = 16;
 
 /// The granted pre-votes.
@@ -21,7 +21,7 @@ pub(super) struct PreVotes {
     /// Whether any message was reported. Without messages, this property is not checked.
     any_sent: bool,
     granted: BTreeMap<NodeId, BTreeMap<Term, BTreeSet<NodeId>>>,
-    /// The targets of leadership transfers, with the term that they start.
+    /// Recent leadership transfers, as (term of the resulting election, target node).
     transfers: BTreeSet<(Term, NodeId)>,
 }
 

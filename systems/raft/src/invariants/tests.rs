@@ -22,7 +22,7 @@ fn invariants() -> Invariants {
     Invariants::default()
 }
 
-/// Entries of these terms, from index `first`.
+/// Creates one no-op entry for each term in `terms`, starting at index `first`.
 fn entries(first: u64, terms: &[u64]) -> Vec<Entry> {
     let entry = |(index, term): (u64, &u64)| Entry {
         id: EntryId::new(index, *term),
@@ -33,7 +33,7 @@ fn entries(first: u64, terms: &[u64]) -> Vec<Entry> {
     (first..).zip(terms).map(entry).collect()
 }
 
-/// A follower in this term whose log has entries of these terms.
+/// Creates a follower in `term`. `terms` lists the term of each entry in its log.
 fn node(id: NodeId, term: u64, terms: &[u64]) -> Raft {
     let hard = HardState { term: Term(term), vote: None };
     let suffix = Suffix::new(EntryId::default(), entries(1, terms)).unwrap();
@@ -48,13 +48,14 @@ fn leader(id: NodeId, term: u64, terms: &[u64]) -> Raft {
     node
 }
 
-/// The same node with this commit index.
+/// Sets the node's commit index to `upto`.
 fn commits(mut node: Raft, upto: u64) -> Raft {
     node.commit = Index(upto);
     node
 }
 
-/// Observes these states, one after the other. Each node is first observed as it starts.
+/// Passes each state to `Invariants::observe` in order. A new node is first observed as a freshly started
+/// follower.
 fn seen(steps: &[Raft]) -> Result<Invariants, Violation> {
     let mut invariants = invariants();
     for node in steps {
@@ -237,7 +238,8 @@ fn applied_in_order() {
     assert_eq!(invariants.applied(N1, &both[0]), Ok(()), "a restart begins again");
 }
 
-/// n1, in term 3 with a log of one entry, sends these messages and restarts as `then`.
+/// Reports that n1 sends `messages` in term 3, and then restarts in the state `then`. Before the restart, its
+/// log has one entry.
 fn said(messages: &[Message], then: &Raft) -> Result<(), Violation> {
     let mut invariants = seen(&[node(N1, 3, &[1])])?;
     for (message, to) in messages.iter().zip([N2, N3]) {

@@ -90,9 +90,9 @@ pub enum Violation {
     OneNameTwoEntries {
         /// The ID.
         entry: EntryId,
-        /// The node that had it first.
+        /// The first node that had an entry with this ID.
         first: NodeId,
-        /// The node that has a different one.
+        /// The node whose entry has different content.
         node: NodeId,
     },
     /// Violates [`Property::LogMatching`]: the same entry with different predecessors.
@@ -100,7 +100,7 @@ pub enum Violation {
     TwoPasts {
         /// The entry.
         entry: EntryId,
-        /// The node that had it first.
+        /// The first node that had the entry.
         first: NodeId,
         /// The entry's predecessor on `first`.
         other: EntryId,
@@ -192,9 +192,9 @@ pub enum Violation {
     NoQuorum {
         /// The entry.
         entry: EntryId,
-        /// The node that committed it, or lost it.
+        /// The node that committed or lost the entry.
         node: NodeId,
-        /// How many voters have it.
+        /// The number of voters that have the entry.
         holders: usize,
         /// The size of the quorum.
         quorum: usize,
@@ -263,7 +263,7 @@ pub enum Violation {
         term: Term,
         /// The first candidate it voted for.
         first: NodeId,
-        /// The second one.
+        /// The second candidate that the node voted for.
         second: NodeId,
     },
     /// Violates [`Property::PromisesKept`].
@@ -286,7 +286,7 @@ pub enum Violation {
     TermForgotten {
         /// The node.
         node: NodeId,
-        /// The greatest term of its messages.
+        /// The highest term in which the node sent messages before the restart.
         promised: Term,
         /// The term on its disk.
         found: Term,
@@ -331,14 +331,14 @@ pub enum Violation {
         node: NodeId,
         /// The read.
         read: RequestId,
-        /// The index that it will see.
+        /// The read index that the node returned.
         index: Index,
         /// The commit index when the read was submitted.
         committed: Index,
     },
 }
 
-/// An entry in words, for readers who don't know the notation `2@t3`.
+/// Formats an entry ID as `entry 2 of term 3`, for readers who don't know the notation `2@t3`.
 struct Entry(EntryId);
 
 impl fmt::Display for Entry {

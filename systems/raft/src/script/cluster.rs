@@ -26,13 +26,13 @@ pub struct Node {
     pub log: Vec<Entry>,
     /// The snapshots on disk, each with the entries applied by then.
     pub snapshots: BTreeMap<EntryId, (Checkpoint, Vec<Entry>)>,
-    /// The snapshot that it was offered.
+    /// The snapshot that the leader has offered to this node, until the node fetches it.
     pub wanted: Option<Offer>,
-    /// How far its clock is ahead of the others'.
+    /// The amount by which this node's monotonic clock is ahead of the cluster's time.
     ahead: Duration,
     /// Pending writes.
     writing: VecDeque<Persist>,
-    /// Messages that wait for a write.
+    /// Outgoing messages, each with the write that must complete before it is sent.
     held: VecDeque<(PersistId, Envelope)>,
     last_write: PersistId,
     /// The applied entries, including entries covered by an installed snapshot.
@@ -40,7 +40,7 @@ pub struct Node {
 }
 
 impl Node {
-    /// An empty disk, in a new cluster with these members.
+    /// Creates a stopped node with an empty disk and this initial membership.
     fn blank(membership: Membership) -> Node {
         Node { base: Checkpoint::genesis(membership), ..Node::default() }
     }
@@ -77,7 +77,7 @@ pub struct Cluster {
     pub cut: BTreeSet<(NodeId, NodeId)>,
     /// Whether messages on a cut link wait until it is restored, instead of being lost.
     pub holds: bool,
-    /// The time on all nodes.
+    /// The simulated time. [`Cluster::hurry`] can move one node's clock ahead of it.
     pub now: Now,
     /// Responses to clients that the caller hasn't collected yet.
     pub answers: Vec<(NodeId, Answer)>,
@@ -89,7 +89,7 @@ pub struct Cluster {
     pub tolerant: bool,
     /// The first violated property. Nothing is checked after it.
     pub violation: Option<Violation>,
-    /// The first node that was fenced.
+    /// The first node that halted, and the inconsistency that it detected.
     pub halted: Option<(NodeId, Diverged)>,
     invariants: Invariants,
     adjust: Box<dyn Fn(&mut Config)>,
@@ -97,7 +97,7 @@ pub struct Cluster {
 }
 
 impl Cluster {
-    /// Starts `count` nodes with empty disks. `adjust` can change the settings of each.
+    /// Starts `count` nodes with empty disks. `adjust` can modify each node's configuration.
     pub fn new(count: u16, adjust: impl Fn(&mut Config) + 'static) -> Cluster {
         let ids = (1..=count).map(NodeId);
         let mut cluster = Cluster {
@@ -247,7 +247,7 @@ impl Cluster {
         }
     }
 
-    /// Sends a message.
+    /// Checks a message against the invariants, and queues it for delivery.
     fn send(&mut self, envelope: Envelope) {
         let verdict = self.invariants.sent(&envelope);
         self.check(verdict);
@@ -332,7 +332,8 @@ impl Cluster {
         self.complete_together(id, 1);
     }
 
-    /// Completes the oldest writes of a node with one sync: only the last is reported to the core.
+    /// Completes a node's `count` oldest writes, as a single sync would. The core is only notified of the
+    /// last write.
     pub fn complete_together(&mut self, id: NodeId, count: usize) {
         let Some(last) = self.reach_disk(id, count) else { return };
         let node = known(&mut self.nodes, id);

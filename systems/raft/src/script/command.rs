@@ -8,7 +8,7 @@ use crate::bug::Bug;
 use crate::ids::NodeId;
 use crate::membership::Change;
 
-/// The default time of `wait` and `timeout`: the shortest election timeout.
+/// The time that `wait` and `timeout` let pass by default, which is the minimum election timeout.
 const USUAL: Duration = Duration::from_millis(300);
 
 /// One line of a script.
@@ -16,11 +16,11 @@ const USUAL: Duration = Duration::from_millis(300);
 pub enum Command {
     /// Starts a cluster.
     Cluster(Shape),
-    /// Time passes, then an election timer fires.
+    /// Advances all clocks, and then fires the node's election timer.
     Timeout(NodeId, Duration),
-    /// Time passes.
+    /// Advances all clocks without firing a timer.
     Wait(Duration),
-    /// A heartbeat timer fires.
+    /// Fires the node's heartbeat timer.
     Heartbeat(NodeId),
     /// Delivers everything until no message is in flight.
     Settle,
@@ -54,7 +54,7 @@ pub enum Command {
     Change(NodeId, Vec<Change>),
     /// Asks a node to transfer leadership, optionally to a specific target.
     Transfer(NodeId, Option<NodeId>),
-    /// The transfer timer of a node fires.
+    /// Fires the node's leadership transfer timer, which aborts the transfer.
     Abandon(NodeId),
     /// A node takes a snapshot of its applied state.
     Snapshot(NodeId),
@@ -97,10 +97,10 @@ pub struct Shape {
 /// When writes complete.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum Disks {
-    /// Immediately.
+    /// Writes complete immediately.
     #[default]
     Quick,
-    /// On a `persist` command.
+    /// Writes stay pending until a `persist` command.
     Slow,
 }
 
@@ -146,7 +146,7 @@ impl<'a> Words<'a> {
         number(self.word("the number of the message")?, "the number of a message, such as #1")
     }
 
-    /// An optional number.
+    /// Parses the next word as a number. Returns `None` at the end of the line.
     fn count(&mut self) -> Result<Option<usize>, Malformed> {
         self.0.next().map(|word| parse(word, "a number")).transpose()
     }

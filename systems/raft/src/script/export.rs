@@ -48,7 +48,7 @@ pub enum What {
 /// The result of a replay.
 #[derive(Clone, PartialEq, Eq, Debug)]
 struct Replayed {
-    /// The commands, without `cluster`.
+    /// The script commands that were run, excluding the initial `cluster` command.
     commands: Vec<Command>,
     /// The first violated property, where the replay ends.
     violation: Option<Violation>,
@@ -127,7 +127,7 @@ impl Replayer {
         }
         match &next.what {
             What::Started(hard, last) => self.start(node, *hard, *last),
-            // Handle the crash at the next start, which shows which writes survived.
+            // Defer the crash until the node's next `Started` event, which shows which writes survived.
             What::Ended => {}
             What::Given(input) => self.give(node, input),
         }

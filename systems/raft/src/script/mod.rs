@@ -7,33 +7,32 @@
 //! nodes that changed (`before ⇨ after`), sent messages, responses to clients, and the first violated
 //! property. Messages are delivered and timers fire only on command.
 //!
-//! | Command | Effect |
-//! |---|---|
-//! | `cluster nodes=N [OPTION...]` | starts N nodes with empty disks |
-//! | `join N` | starts node N with an empty disk, as a member of no cluster yet |
-//! | `timeout N` | 300 ms pass, then N's election timer fires |
-//! | `timeout N at once` | N's election timer fires, and no time passes |
-//! | `wait [MS]` | this many milliseconds pass (300 by default), and no timer fires |
-//! | `heartbeat N` | N's heartbeat timer fires |
-//! | `deliver` | delivers all messages in flight, and those sent in reply, until there are none |
-//! | `deliver N→M` | delivers the messages now in flight on that link |
-//! | `deliver N→M #K` | delivers the K-th message in flight on that link, the oldest being the first |
-//! | `lose N→M #K` | loses that message |
-//! | `repeat N→M` | delivers the last message delivered on that link again |
-//! | `drop N` | loses all messages in flight from or to N |
-//! | `isolate N`, `heal` | cuts all links of N; restores all links |
-//! | `persist N [K]` | with slow disks: completes the oldest write of N, or the K oldest with one sync |
-//! | `crash N [K]` | stops N; the K oldest of its pending writes reach the disk, by default none |
-//! | `restart N` | stops N if it runs, and starts it from its disk |
-//! | `propose N COMMAND`, `read N` | a client of N sends a request |
-//! | `change N CHANGE...` | a client of N changes the membership: `+voter`, `+learner`, `promote=M`, `demote=M`, `-M` |
-//! | `transfer N [M]`, `abandon N` | asks N to transfer leadership, to M; N's timer for that fires |
-//! | `snapshot N`, `fetch N` | N takes a snapshot of what it has applied; N fetches the one it was offered |
-//! | `hurry N MS` | advances the clock of N alone: it runs fast |
-//! | `log N` | shows N's log |
+//! - `cluster nodes=N [OPTION...]` starts N nodes with empty disks.
+//! - `join N` starts node N with an empty disk and an empty membership.
+//! - `timeout N` lets 300 ms pass, and then fires N's election timer.
+//! - `timeout N at once` fires N's election timer immediately.
+//! - `wait [MS]` lets MS milliseconds pass (300 by default) without firing a timer.
+//! - `heartbeat N` fires N's heartbeat timer.
+//! - `deliver` delivers messages, including replies, until none is in flight.
+//! - `deliver N→M` delivers the messages that are now in flight from N to M.
+//! - `deliver N→M #K` delivers the K-th oldest message from N to M, and `lose N→M #K` drops it.
+//! - `repeat N→M` delivers the last delivered message from N to M again.
+//! - `drop N` drops all messages in flight from or to N.
+//! - `isolate N` cuts all of N's links, and `heal` restores all links.
+//! - `persist N [K]` completes N's K oldest writes (1 by default) with one sync. Use it with slow disks.
+//! - `crash N [K]` stops N. Its K oldest pending writes (0 by default) reach the disk.
+//! - `restart N` stops N if it is running, and starts it from its disk.
+//! - `propose N COMMAND` and `read N` send a client request to N.
+//! - `change N CHANGE...` asks N to change the membership: `+voter`, `+learner`, `promote=M`, `demote=M` or
+//!   `-M`.
+//! - `transfer N [M]` asks N to transfer leadership, optionally to M. `abandon N` fires N's transfer timer.
+//! - `snapshot N` takes a snapshot of N's applied state.
+//! - `fetch N` makes N fetch the snapshot that it was offered.
+//! - `hurry N MS` advances only N's clock.
+//! - `log N` shows N's log.
 //!
-//! The options of `cluster`: `append=BYTES`, `window=MESSAGES`, `tail=ENTRIES`, `lease=DRIFT`, `disks=slow`
-//! and `bugs=a,b`; [`Shape`] explains them.
+//! The options of `cluster` are `append=BYTES`, `window=MESSAGES`, `tail=ENTRIES`, `lease=DRIFT`,
+//! `disks=slow` and `bugs=a,b`. See [`Shape`].
 //!
 //! [`play`] runs a script in a [`Cluster`]. [`export`] turns the recorded inputs of a longer run into a
 //! minimal script.

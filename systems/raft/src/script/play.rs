@@ -18,7 +18,7 @@ pub struct Played {
     pub text: String,
     /// The first violated property.
     pub violation: Option<Violation>,
-    /// The first node that was fenced, and why.
+    /// The first node that halted because of an inconsistency, and the reason.
     pub halted: Option<String>,
 }
 
@@ -37,7 +37,7 @@ pub struct ScriptError {
 /// An error in one line of a script.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum Wrong {
-    /// It cannot be parsed.
+    /// The line cannot be parsed.
     #[error(transparent)]
     Malformed(#[from] Malformed),
     /// The first command must be `cluster`, and there can be only one.
@@ -232,7 +232,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// Removes and returns the K-th message in flight on a link.
+    /// Removes and returns message number `which` on a link. The oldest message in flight is number 1.
     fn take(&mut self, link: Link, which: usize) -> Result<crate::Envelope, Wrong> {
         let mut mine = self.mail.iter().enumerate().filter(|(_, envelope)| link.has(envelope));
         let place = mine.nth(which.saturating_sub(1)).map(|(place, _)| place);

@@ -75,14 +75,14 @@ const IN_OTHER_CRATES: [Bug; 12] = [
 const RUNS: u64 = 2000;
 const STEPS: usize = 1000;
 
-/// The violation or fenced node that shows a bug.
+/// Describes the cluster's first invariant violation or halted node, if any.
 fn evidence(cluster: &Cluster) -> Option<String> {
     let broken =
         cluster.violation.as_ref().map(|broken| format!("violation of {}: {broken}", broken.property()));
     broken.or_else(|| cluster.halted.as_ref().map(|(node, why)| format!("{node} halts: {why}")))
 }
 
-/// The result of a run that failed an assert, which does not count.
+/// The result of a run that panicked. A panic doesn't count as finding the bug.
 const PANICKED: &str = "panicked";
 
 /// Returns a seeded xorshift random number generator.

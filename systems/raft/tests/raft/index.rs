@@ -13,7 +13,7 @@ fn page() -> String {
     fs::read_to_string(root().join("tests/README.md")).unwrap()
 }
 
-/// The names in the last column of the tables with tests.
+/// Extracts the test names from the last column of the README's scenario tables.
 fn names(page: &str) -> BTreeSet<String> {
     let mut names = BTreeSet::new();
     for table in page.split("| Scenario | Rule | Test |\n").skip(1) {
@@ -77,7 +77,7 @@ fn scripts_with_a_bug_show_its_effect() {
         let named = name.split_once("_with_").map(|(_, bug)| bug.replace('_', "-"));
         assert_eq!(switched_on, named.as_deref(), "{name}");
         let Some(bug) = switched_on else { continue };
-        // These two only block the cluster, which violates no property.
+        // These two bugs only stall the cluster, so their scripts show no safety violation.
         let blocks = ["keep-transfer", "skip-quorum-check"].contains(&bug);
         assert!(script.contains("\nviolation of ") != blocks, "{name} shows the effect of {bug}");
         count += 1;

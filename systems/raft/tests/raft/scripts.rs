@@ -22,11 +22,11 @@ fn scripts_match_their_recording() {
         if update {
             fs::write(&path, &played.text).unwrap();
         } else {
-            assert_eq!(played.text, recorded, "{} ends differently", path.display());
+            assert_eq!(played.text, recorded, "the output of {} has changed", path.display());
         }
         if !recorded.contains(" bugs=") {
             let harm = played.violation.map(|broken| broken.to_string()).or(played.halted);
-            assert_eq!(harm, None, "{} makes no mistake on purpose", path.display());
+            assert_eq!(harm, None, "{} enables no bug, so it must be safe", path.display());
         }
     }
 }

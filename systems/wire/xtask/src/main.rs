@@ -33,7 +33,7 @@ const SOURCES: [&str; 14] = [
 
 fn main() -> Result<ExitCode> {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
-    let wire = Path::new(env!("CARGO_MANIFEST_DIR")).parent().context("xtask stands inside wire")?;
+    let wire = Path::new(env!("CARGO_MANIFEST_DIR")).parent().context("xtask must be inside wire")?;
     let target = wire.join("src/generated");
     let fresh = generate(&wire.join("proto"))?;
     match arguments.iter().map(String::as_str).collect::<Vec<_>>()[..] {
@@ -48,13 +48,14 @@ fn generate(proto: &Path) -> Result<BTreeMap<String, String>> {
     let mut files = compile(configure(), proto, &SOURCES)?;
     files.insert("schema.rs".to_owned(), schema::of(proto)?);
 
-    // This file has the same package as `persistent_subscriptions.proto`, so it is compiled separately.
+    // Compile `groups.proto` separately, because it declares the same package as
+    // `persistent_subscriptions.proto`.
     let groups = compile(configure(), proto, &["kurrent/groups.proto"])?
         .remove("event_store.client.persistent_subscriptions.rs");
     files.insert("event_store.client.groups.rs".to_owned(), groups.context("groups.proto has that package")?);
 
-    // etcd's clients call this service in the package `etcdserverpb`, which already has a released `Auth`
-    // service.
+    // Clients call the full `Auth` service as `etcdserverpb.Auth`, but our released one-method service
+    // already has that name. Generate the full service in `authpb`, and then rewrite its gRPC name.
     let server_only = configure().build_client(false);
     let mut auth_files = compile(server_only, proto, &["auth.proto"])?;
     let auth = auth_files.remove("authpb.rs").context("auth.proto has that package")?;
@@ -68,7 +69,7 @@ fn generate(proto: &Path) -> Result<BTreeMap<String, String>> {
     Ok(files)
 }
 
-/// The code for these .proto files and their imports, by file name.
+/// Compiles `sources` and their imports. Returns the generated code, keyed by file name.
 fn compile(builder: Builder, proto: &Path, sources: &[&str]) -> Result<BTreeMap<String, String>> {
     let descriptors = protox::compile(sources, [proto]).context("the .proto files do not compile")?;
     let scratch = tempfile::tempdir()?;

@@ -8,7 +8,7 @@ use protox::prost_reflect::{FieldDescriptor, Kind, MessageDescriptor};
 
 /// The name of the whole `Auth` service in `auth.proto`.
 pub const DECLARED_AUTH: &str = "authpb.Auth";
-/// The name under which clients call that service.
+/// The name under which clients call the `Auth` service.
 pub const SERVED_AUTH: &str = "etcdserverpb.Auth";
 
 pub fn of(proto: &Path) -> Result<String> {
@@ -43,7 +43,7 @@ pub fn of(proto: &Path) -> Result<String> {
         out += "    ],\n";
     }
     out += "];\n/// All methods.\npub static METHODS: &[Method] = &[\n";
-    // The whole `Auth` service replaces the released service with one method.
+    // Skip the old one-method `Auth` service, and list the full service under its name instead.
     for service in pool.services().filter(|service| service.full_name() != SERVED_AUTH) {
         let name = service.full_name().replace(DECLARED_AUTH, SERVED_AUTH);
         for method in service.methods() {
@@ -59,7 +59,8 @@ pub fn of(proto: &Path) -> Result<String> {
     Ok(out + "];\n")
 }
 
-/// etcd's JSON has the names of the .proto file, not those in camel case that protobuf derives from them.
+/// Returns a field's JSON name. etcd uses the names from its `.proto` files instead of protobuf's camel case.
+/// Fields such as `peerURLs` get etcd's spelling from their `json_name` option.
 fn name(field: &FieldDescriptor) -> &str {
     if field.json_name().ends_with("URLs") { field.json_name() } else { field.name() }
 }

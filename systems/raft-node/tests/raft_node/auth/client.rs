@@ -31,8 +31,8 @@ pub(super) fn password_of(user: &str) -> String {
     format!("secret-of-{user}")
 }
 
-/// Starts a node with authentication on. Besides `root`, it has the user `app`, who can read and write
-/// `app/`.
+/// Starts a node with authentication enabled. Returns the cluster and clients for the users `root` and `app`.
+/// The user `app` can read and write the prefix `app/`.
 pub(super) async fn start_with_users() -> (Cluster, Client, Client) {
     let cluster = Cluster::start(1).await;
     let (root, app) = add_users(&cluster.nodes[0]).await;

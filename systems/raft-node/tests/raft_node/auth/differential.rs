@@ -26,7 +26,7 @@ use crate::fixtures::wait::eventually;
 const REQUESTS: usize = 5000;
 /// Each user starts with a role of the same name.
 const USERS: [&str; 4] = ["u0", "u1", "u2", "u3"];
-/// `a\0` directly follows `a`, so the two test ranges that touch.
+/// The keys that requests use. No key sorts between `a` and `a\0`, so that pair tests adjacent ranges.
 const KEYS: [&str; 10] = ["a", "a\0", "a/1", "b", "b/1", "c", "d", "d/1", "e", "f"];
 
 struct Etcd(Child);
@@ -38,7 +38,7 @@ impl Drop for Etcd {
     }
 }
 
-/// The clients of one caller: for `raft-node`, and for etcd.
+/// Two clients with the same identity. The first calls `raft-node`, and the second calls etcd.
 struct Pair([Client; 2]);
 
 impl Pair {
@@ -142,8 +142,8 @@ impl Generator {
         match self.0.random_range(0..34) {
             0 => {
                 let request = range(self.pick(&KEYS), self.pick(&KEYS));
-                // For a range that ends before it starts, etcd's decision depends on the shape of an internal
-                // tree.
+                // Let `raft-node` be stricter about a range that ends before it starts. etcd's decision there
+                // depends on the shape of an internal tree.
                 let may_be_stricter = request.range_end < request.key;
                 Outcomes { may_be_stricter, ..caller.call("KV/Range", request).await }
             }
@@ -152,7 +152,8 @@ impl Generator {
             11..13 => caller.call("KV/DeleteRange", self.delete()).await,
             13..20 => {
                 let txn = self.txn(2);
-                // etcd lets anyone send a transaction without keys.
+                // Let `raft-node` be stricter about a transaction without keys, which etcd accepts from
+                // anyone.
                 Outcomes { may_be_stricter: has_no_keys(&txn), ..caller.call("KV/Txn", txn).await }
             }
             20..23 => {
@@ -201,7 +202,7 @@ impl Generator {
                     let request = authpb::AuthUserRevokeRoleRequest { name: user.clone(), role: role_name };
                     root.call("Auth/UserRevokeRole", request).await
                 }
-                // Start the role anew, or it would end up with permission for everything.
+                // Recreate the role occasionally, or it would accumulate permissions for every key.
                 2 => {
                     let request = authpb::AuthRoleDeleteRequest { role: role_name.clone() };
                     root.call("Auth/RoleDelete", request).await.unwrap();
@@ -224,7 +225,8 @@ impl Generator {
     }
 }
 
-/// `Maintenance/Status` is missing, because etcd 3.5.30 reserves it for admins and later releases don't.
+/// The methods that are called with an empty request. `Maintenance/Status` is omitted, because etcd 3.5.30
+/// reserves it for admins and later releases don't.
 const METHODS_WITHOUT_ARGUMENTS: [&str; 12] = [
     "Lease/LeaseLeases",
     "Cluster/MemberList",
@@ -282,8 +284,7 @@ async fn decisions_match_etcd() {
         if number < 30 || generator.0.random_bool(0.1) {
             generator.change_permissions(&root).await;
         }
-        // One request in ten has no valid token. None comes from `root`, who would make the test easy to
-        // pass.
+        // Send one request in ten without a valid token. Never call as `root`, who passes every check.
         let choices = if generator.0.random_bool(0.1) { &callers[..2] } else { &callers[2..] };
         let caller = choices.choose(&mut generator.0).unwrap();
         let outcomes = generator.request(caller).await;
@@ -304,7 +305,7 @@ async fn decisions_match_etcd() {
     eprintln!("{counts:?}");
     assert!(counts["allowed"] > REQUESTS / 3 && counts["denied"] > REQUESTS / 5, "{counts:?}");
 
-    // Equal decisions must have led to equal data.
+    // Both servers accepted the same writes, so they must now have the same data.
     let [ours, theirs] = &root.0;
     let data = async |root: &Client| {
         root.fetch::<pb::RangeResponse>("KV/Range", range("\0", "\0")).await.unwrap().kvs

@@ -7,7 +7,7 @@ use crate::cluster::program;
 
 #[test]
 fn etcdctl_manages_users_and_logs_in_with_passwords_and_certificates() {
-    // The script opens a peer port to all hosts, so it gets a network of its own.
+    // Run the script in its own network namespace, because it opens a peer port on all interfaces.
     let directory = tempfile::tempdir().unwrap();
     let run = |script: &str| {
         let mut command = Command::new("unshare");

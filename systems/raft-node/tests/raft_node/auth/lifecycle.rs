@@ -1,4 +1,4 @@
-//! Users across restarts, failovers, snapshots and backups, and what reaches the disk.
+//! Tests that users survive restarts, failovers, snapshots and backups, and that no secret reaches the disk.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -42,7 +42,8 @@ async fn all_members_enforce_the_same_permissions() {
         node.give("--peer-password-file", &peer_password);
     }
 
-    // A member that has never started may be running an older release.
+    // Start only two nodes. Adding a role must fail until the third has started, because it might run an
+    // older release.
     cluster.nodes[0].start();
     cluster.nodes[1].start();
     let anonymous = Client::new(cluster.nodes[0].channel());
@@ -62,7 +63,8 @@ async fn all_members_enforce_the_same_permissions() {
     };
     eventually("the role is added", added).await;
 
-    // A follower misses everything. The others take snapshots and drop their logs before it returns.
+    // Stop a follower while the users are added. The other nodes then compact their logs, so the follower has
+    // to load the users from a snapshot.
     let leader = cluster.leader().await;
     let lagging = (leader + 1) % 3;
     let other = (leader + 2) % 3;
@@ -79,7 +81,7 @@ async fn all_members_enforce_the_same_permissions() {
     cluster.nodes[lagging].start();
     cluster.nodes[leader].kill().await;
 
-    // The token comes from a leader that is gone.
+    // Both remaining nodes must accept the token that the killed leader issued, and enforce its permissions.
     for node in [&cluster.nodes[lagging], &cluster.nodes[other]] {
         assert_eq!(decision(&app.at(node), "KV/Put", put("app/a")).await, "ok");
         assert_eq!(decision(&app.at(node), "KV/Put", put("other/a")).await, DENIED);
@@ -92,7 +94,8 @@ async fn all_members_enforce_the_same_permissions() {
     }
     assert_eq!(hashes[0], hashes[1]);
 
-    // A new member hasn't published its feature level yet, and that must not block writes.
+    // Add a member without starting it. The cluster doesn't know which features it supports, but logins and
+    // writes must still work.
     let node = &cluster.nodes[other];
     let add =
         pb::MemberAddRequest { peer_urls: vec![cluster.joiner("n4").peer_url.clone()], is_learner: true };

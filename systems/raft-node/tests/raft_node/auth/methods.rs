@@ -27,8 +27,8 @@ enum Who {
     Admins,
 }
 
-/// Each method with its HTTP routes, its callers, and a request in which `KEY` stands for a key. Most
-/// requests for admins are incomplete, so that they pass the access check and then fail without changing
+/// The test cases, as (method, HTTP routes, allowed callers, request). The test replaces `KEY` with a real
+/// key. Most admin requests are incomplete, so that they pass the access check and then fail without changing
 /// anything.
 const TABLE: &[(&str, &str, Who, &str)] = &[
     ("KV/Range", "kv/range", Owners, r#"{"key":"KEY"}"#),
@@ -41,7 +41,7 @@ const TABLE: &[(&str, &str, Who, &str)] = &[
     ("Lease/LeaseRevoke", "lease/revoke kv/lease/revoke", Users, "{}"),
     ("Lease/LeaseKeepAlive", "lease/keepalive", Users, "{}"),
     ("Lease/LeaseTimeToLive", "lease/timetolive kv/lease/timetolive", Users, "{}"),
-    // This comes before the locks, whose leases have keys that `app` can't read.
+    // List the leases before testing locks, because locks create leases with keys that `app` can't read.
     ("Lease/LeaseLeases", "lease/leases kv/lease/leases", Users, "{}"),
     ("Lock/Lock", "lock/lock", Owners, r#"{"name":"KEY"}"#),
     ("Lock/Unlock", "lock/unlock", Owners, r#"{"key":"KEY"}"#),
@@ -122,7 +122,8 @@ impl Caller {
             | (Caller::AppWithOwnKey, Users | Owners)
             | (Caller::AppWithOtherKey, Users) => &[],
             (Caller::Anonymous, _) => &[NO_CREDENTIALS],
-            // Only a few methods look at a password. For the others, it isn't a credential.
+            // Only a few methods accept a password instead of a token. The other methods treat the caller as
+            // anonymous.
             (Caller::WrongPassword, _) => &[LOGIN_FAILED, NO_CREDENTIALS],
             (Caller::WrongToken, _) => &[INVALID_TOKEN],
             (Caller::AppWithOwnKey | Caller::AppWithOtherKey, _) => &[DENIED],
@@ -152,7 +153,7 @@ async fn each_method_admits_only_its_callers() {
     let anonymous = Client::new(node.channel());
     let mut calls = 0;
     for &(name, routes, who, request) in TABLE {
-        // `None` stands for gRPC.
+        // Call the method over gRPC (`None`), and then over each HTTP route.
         for route in [None].into_iter().chain(routes.split(' ').map(Some)) {
             for caller in Caller::ALL {
                 // Each call has a key of its own, so that no lock has to wait.
@@ -183,7 +184,7 @@ async fn each_method_admits_only_its_callers() {
 }
 
 fn assert_decision(response: &str, expected_errors: &[&str], context: &str) {
-    // A method without an access rule is reported as unsupported.
+    // Check that the method has an access rule. The server reports a method without a rule as unsupported.
     assert!(!response.contains("does not support"), "{context}");
     let all_errors = [NO_CREDENTIALS, INVALID_TOKEN, DENIED, LOGIN_FAILED];
     match all_errors.into_iter().find(|error| response.contains(error)) {

@@ -1,5 +1,5 @@
-//! Indirect ways to reach a key. Each of the first five tests covers a mistake that etcd has had to fix, and
-//! [`lifecycle`](super::lifecycle) covers two more.
+//! Tests that permissions can't be bypassed through transactions, leases or watches. The first five tests
+//! cover bugs that etcd has had, and [`lifecycle`](super::lifecycle) covers more.
 
 use wire::authpb::permission::Type;
 use wire::etcdserverpb::request_op::Request as Op;
@@ -18,7 +18,7 @@ async fn add_foreign_lease(root: &Client) {
     root.call("KV/Put", pb::PutRequest { lease: 7, ..put("other/leased") }).await.unwrap();
 }
 
-/// GHSA-rfx7-8w68-q57q.
+/// Covers etcd's security advisory GHSA-rfx7-8w68-q57q.
 #[tokio::test]
 async fn nested_transactions_are_checked() {
     let (_cluster, _, app) = start_with_users().await;
@@ -35,7 +35,7 @@ async fn nested_transactions_are_checked() {
     }
 }
 
-/// etcd issue 21677.
+/// Covers etcd issue 21677.
 #[tokio::test]
 async fn put_in_a_transaction_needs_permission_for_prev_kv_and_its_lease() {
     let (_cluster, root, app) = start_with_users().await;
@@ -53,7 +53,7 @@ async fn put_in_a_transaction_needs_permission_for_prev_kv_and_its_lease() {
     }
 }
 
-/// GHSA-xg4h-6gfc-h4m8.
+/// Covers etcd's security advisory GHSA-xg4h-6gfc-h4m8.
 #[tokio::test]
 async fn open_ended_watch_needs_permission_for_all_later_keys() {
     let (_cluster, root, app) = start_with_users().await;
@@ -64,7 +64,7 @@ async fn open_ended_watch_needs_permission_for_all_later_keys() {
     assert_eq!(open("\0").await, "ok");
 }
 
-/// GHSA-q8m4-xhhv-38mg.
+/// Covers etcd's security advisory GHSA-q8m4-xhhv-38mg.
 #[tokio::test]
 async fn members_alarms_and_leases_are_protected() {
     let (cluster, root, app) = start_with_users().await;
@@ -79,7 +79,7 @@ async fn members_alarms_and_leases_are_protected() {
     assert_eq!(outcome(app.call("Lease/LeaseLeases", ()).await), DENIED);
 }
 
-/// etcd issue 15872.
+/// Covers etcd issue 15872.
 #[tokio::test]
 async fn time_to_live_does_not_reveal_unreadable_keys() {
     let (_cluster, root, app) = start_with_users().await;
@@ -126,7 +126,8 @@ async fn request_id_does_not_return_the_response_of_another_user() {
 
     let first = write(&app, "app/a").await;
     assert_eq!(first.prev_kv, None);
-    // The ID belongs to the user and not to the token, so a client can log in again before it retries.
+    // Request IDs are scoped to the user and not the token, so a retry after a new login is still
+    // deduplicated.
     assert_eq!(write(&app.logged_in("app").await, "app/a").await, first);
 }
 
@@ -201,7 +202,8 @@ async fn server_expires_leases_and_raises_alarms_but_a_denied_write_does_not() {
 #[tokio::test]
 async fn admin_call_that_is_completed_after_a_revocation_is_denied() {
     let (_cluster, root, app) = start_with_users().await;
-    // The first method has a local check, and the second has a linearizable one.
+    // Cover both kinds of permission check: `Snapshot` uses local state, and `MemberRemove` uses a
+    // linearizable read.
     for method in ["Maintenance/Snapshot", "Cluster/MemberRemove"] {
         let grant = authpb::AuthUserGrantRoleRequest { user: "app".to_owned(), role: "root".to_owned() };
         root.call("Auth/UserGrantRole", grant).await.unwrap();
@@ -209,14 +211,16 @@ async fn admin_call_that_is_completed_after_a_revocation_is_denied() {
         let held_call =
             app.open::<(), ()>(method, futures_util::stream::once(async { released.await.unwrap() }));
         let revoke = async {
-            // These calls use the same connection, so the held call passes the gate before they return.
+            // Make two round trips on the same connection, so that `held_call` passes the initial permission
+            // check before the role is revoked.
             for _ in 0..2 {
                 app.call("Auth/UserList", ()).await.unwrap();
             }
             let revoke =
                 authpb::AuthUserRevokeRoleRequest { name: "app".to_owned(), role: "root".to_owned() };
             root.call("Auth/UserRevokeRole", revoke).await.unwrap();
-            // If the call was denied at the gate after all, it has already ended.
+            // Send the body of `held_call`. Ignore an error, which means that the call has already been
+            // denied.
             let _ = release.send(());
         };
         let (result, ()) = tokio::join!(held_call, revoke);
@@ -230,6 +234,6 @@ async fn oversized_login_does_not_wait_for_the_hasher() {
     let error = outcome(app.log_in("app", &"x".repeat(1 << 20)).await);
     assert!(error.starts_with("grpc: received message larger than max"), "{error}");
 
-    // The largest valid permission still fits.
+    // The size limit for auth requests must still allow the largest valid permission.
     root.grant("app", Type::Read, &"a".repeat(1024), &"b".repeat(1024)).await.unwrap();
 }

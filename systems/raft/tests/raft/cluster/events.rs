@@ -5,7 +5,7 @@ use std::time::Duration;
 use raft::script::Cluster;
 use raft::{Change, NodeId, Timer};
 
-/// An event. Numbers are taken modulo the number of choices.
+/// A random event. Its fields select a node, message or change, modulo the number of choices.
 #[derive(Clone, Copy, Debug)]
 pub enum Event {
     Deliver(usize),
@@ -44,7 +44,7 @@ pub struct Weights([u64; 20]);
 
 impl Weights {
     const USUAL: [u64; 20] = [20, 40, 2, 2, 4, 4, 6, 4, 40, 1, 1, 1, 1, 6, 3, 2, 1, 1, 2, 4];
-    /// Events that every run needs.
+    /// The indexes of the events that every run needs, and whose weight is therefore never 0.
     const NEEDED: [usize; 6] = [0, 1, 4, 6, 8, 13];
 
     /// Derives weights from a random number. Each event gets 0, 0.5, 1 or 4 times its default weight.

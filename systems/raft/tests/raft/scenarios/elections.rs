@@ -12,7 +12,8 @@ use super::{LATER, core, elect, entries, heartbeat, receive};
 
 const NOW: Now = Now { mono: Mono(10_000_000_000), wall: Wall(0) };
 
-/// Node n1 of `nodes`, restarted long ago with this vote in t2 and this log.
+/// Creates n1 in a cluster of `nodes` voters. It restarted long before `NOW`, in term 2, with this vote.
+/// `log` lists the terms of its entries.
 fn node(nodes: u16, vote: Option<u16>, log: &[u64]) -> Raft {
     let members = Membership::of((1..=nodes).map(NodeId));
     let suffix = Suffix::new(EntryId::default(), entries(log)).unwrap();
@@ -137,7 +138,8 @@ fn every_node_can_lead() {
         let mut cluster = Cluster::new(nodes, |_| {});
         for turn in 1..=2 * nodes {
             let id = NodeId(turn % nodes + 1);
-            // The previous leader is isolated until the next one is elected.
+            // Depose the previous leader by isolating it. In a two-node cluster, restart it instead, because
+            // its vote is needed.
             if let Some(before) = cluster.leader().filter(|before| *before != id) {
                 if nodes > 2 {
                     cluster.isolate(before);

@@ -9,7 +9,7 @@ use super::{LATER, core, elect, heartbeat};
 
 const ID: [NodeId; 6] = [NodeId(0), NodeId(1), NodeId(2), NodeId(3), NodeId(4), NodeId(5)];
 
-/// n1 leads n2 and n3; n4 and n5 are learners.
+/// Starts a cluster with the voters n1 to n3 and the learners n4 and n5. The leader is n1.
 fn with_two_learners() -> Cluster {
     let mut cluster = Cluster::new(3, |_| {});
     elect(&mut cluster, ID[1]);
@@ -78,7 +78,7 @@ fn joint_change_survives_leader_crash() {
             if comes_back {
                 cluster.start(ID[1]);
             } else {
-                // Its messages in flight are lost.
+                // Drop the messages that were in flight when the leader crashed.
                 cluster.mail.clear();
             }
             let leader = recover(&mut cluster);
@@ -89,7 +89,7 @@ fn joint_change_survives_leader_crash() {
             ends.insert(members);
         }
     }
-    assert_eq!(ends.len(), 2, "both ends are met");
+    assert_eq!(ends.len(), 2, "both outcomes occur");
 }
 
 #[test]
@@ -110,13 +110,14 @@ fn joint_change_survives_power_failure() {
     }
 }
 
-/// Without a majority of both sets there is no leader, and nothing is committed.
+/// In joint consensus, an election needs a majority of both the old and the new voters.
 #[test]
 fn joint_needs_both_majorities() {
     for down in 0..16_u16 {
         let mut cluster = with_two_learners();
         cluster.change(ID[1], replace_two());
-        // All nodes have the joint membership, and none knows that the others do.
+        // Deliver the joint membership to all four followers, but drop their replies so that it stays
+        // uncommitted.
         deliver(&mut cluster, 4);
         cluster.mail.clear();
         cluster.crash(ID[1]);

@@ -10,10 +10,10 @@ mod terms;
 use raft::script::Cluster;
 use raft::{Entry, EntryId, Envelope, HardState, Input, Message, NodeId, Payload, Raft, Term, Timer, Wall};
 
-/// Long enough that no node still counts an earlier leader as live.
+/// A delay that exceeds the minimum election timeout, so that followers grant votes again.
 const LATER: std::time::Duration = std::time::Duration::from_millis(500);
 
-/// Entries of these terms, from index 1.
+/// Creates one no-op entry for each term in `terms`, starting at index 1.
 fn entries(terms: &[u64]) -> Vec<Entry> {
     let numbered = terms.iter().zip(1..);
     let entry = |(term, index): (&u64, u64)| Entry {

@@ -10,7 +10,7 @@ use raft::{
 
 use super::{LATER, core, elect, entries, heartbeat, receive, restart_with, terms};
 
-/// The leader of term 8 in Figure 7, and the possible followers.
+/// The logs of the leader and its followers in Figure 7 of the Raft paper. Each number is an entry's term.
 const LEADER: &[u64] = &[1, 1, 1, 4, 4, 5, 5, 6, 6, 6];
 const FOLLOWERS: [(&str, &[u64]); 6] = [
     ("a", &[1, 1, 1, 4, 4, 5, 5, 6, 6]),
@@ -77,7 +77,7 @@ fn rejection_skips_a_thousand_entries() {
     assert_eq!(terms(&cluster, NodeId(3)), terms(&cluster, NodeId(1)));
 }
 
-/// A follower of n2 in t3 whose log has these terms.
+/// Creates n1 as a follower of n2 in term 3. `log` lists the terms of its entries.
 fn follower(log: &[u64]) -> (Raft, Now) {
     let members = Membership::of([1, 2, 3].map(NodeId));
     let suffix = Suffix::new(EntryId::default(), entries(log)).unwrap();
@@ -92,7 +92,8 @@ fn follower(log: &[u64]) -> (Raft, Now) {
     (raft, Now::default())
 }
 
-/// An append of entries with these terms after index `index`, whose entry is of term `before`.
+/// Builds an append with one entry for each term in `of`. The preceding entry has index `index` and term
+/// `before`.
 fn append(before: u64, index: u64, of: &[u64], commit: u64) -> Message {
     let list = entries(&[&vec![9; usize::try_from(index).unwrap()][..], of].concat());
     let new = list.into_iter().skip(usize::try_from(index).unwrap()).collect();
@@ -102,8 +103,8 @@ fn append(before: u64, index: u64, of: &[u64], commit: u64) -> Message {
 
 #[test]
 fn append_accepted_only_after_matching_entry() {
-    // The follower's log; the entry before the append; the appended terms; the log afterwards; the
-    // acknowledged index, if accepted.
+    // Each case has the follower's log, the (index, term) before the append, the appended entries, the
+    // expected log, and the expected acknowledgment. Entries are written as their terms.
     type Case = (&'static [u64], (u64, u64), &'static [u64], &'static [u64], Option<u64>);
     let cases: [Case; 12] = [
         (&[], (0, 0), &[1], &[1], Some(1)),
@@ -227,7 +228,8 @@ fn proposals_batched() {
     }
 }
 
-/// n1 leads three nodes. n3 has acknowledged three commands; then an older copy of its disk is restored.
+/// Starts three nodes with n1 as leader. After n3 has acknowledged three commands, restarts it from an older
+/// copy of its disk.
 fn with_an_older_disk() -> Cluster {
     let mut cluster = Cluster::new(3, |_| {});
     cluster.tolerant = true;
