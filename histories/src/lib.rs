@@ -5,11 +5,11 @@
 //! one JSON object per line:
 //!
 //! ```text
-//! {"index":0,"time":1023045,"process":2,"type":"invoke","f":"write","key":"x","value":3,"node":"n2"}
-//! {"index":1,"time":1980022,"process":0,"type":"invoke","f":"read","key":"x","value":null,"node":"n1"}
-//! {"index":2,"time":2000000,"process":"nemesis","type":"info","f":"partition","value":{"blocks":[[1],[2,3]]}}
-//! {"index":3,"time":2310409,"process":0,"type":"ok","f":"read","key":"x","value":3,"node":"n1"}
-//! {"index":4,"time":6023049,"process":2,"type":"info","f":"write","key":"x","value":3,"error":"no answer within 5s","node":"n2"}
+//! {"index":0,"time":102,"process":2,"type":"invoke","f":"write","key":"x","value":3,"node":"n2"}
+//! {"index":1,"time":198,"process":0,"type":"invoke","f":"read","key":"x","value":null,"node":"n1"}
+//! {"index":2,"time":200,"process":"nemesis","type":"info","f":"partition","value":{"blocks":[[1],[2,3]]}}
+//! {"index":3,"time":231,"process":0,"type":"ok","f":"read","key":"x","value":3,"node":"n1"}
+//! {"index":4,"time":602,"process":2,"type":"info","f":"write","key":"x","value":3,"error":"timeout"}
 //! ```
 //!
 //! The terminology comes from Jepsen. An op ends with `ok` (it happened), `fail` (it definitely didn't

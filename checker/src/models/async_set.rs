@@ -15,11 +15,10 @@
 //!
 //! As JSON:
 //!
-//! | op | invocation | response |
-//! |---|---|---|
-//! | add | `"f":"add","value":7` | `"value":7` |
-//! | read | `"f":"read","value":null` | `"value":[7,3]`, in the order in which they were added |
-//! | losses | `"f":"losses","value":null` | `"value":{"writes":2,"unknown":0,"window":100}`, the window in milliseconds |
+//! - `"f":"add","value":7` returns `"value":7`.
+//! - `"f":"read","value":null` returns the elements in the order in which they were added: `"value":[7,3]`.
+//! - `"f":"losses","value":null` returns `"value":{"writes":2,"unknown":0,"window":100}`. The window is in
+//!   milliseconds.
 //!
 //! Clients invoke `losses` once, after the last reads, on a separate key. Without it, only the first rule
 //! applies.

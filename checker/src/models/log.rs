@@ -5,10 +5,10 @@
 //!
 //! As JSON:
 //!
-//! | op | invocation | completion |
-//! |---|---|---|
-//! | append | `"f":"append","value":7` | `"value":7,"result":3`: its offset, counted from 0 |
-//! | read | `"f":"read","value":2` | `"value":2,"result":[9,7]`: all from offset 2 on; `[]` if there is nothing yet |
+//! - `"f":"append","value":7` completes with `"value":7,"result":3`. The result is the offset, counted
+//!   from 0.
+//! - `"f":"read","value":2` completes with `"value":2,"result":[9,7]`. The result lists all values from
+//!   offset 2 on, and is `[]` if there are none yet.
 //!
 //! Reads with a limit, which reveal less, and log truncation are out of scope.
 

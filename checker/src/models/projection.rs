@@ -7,11 +7,12 @@
 //!
 //! As JSON:
 //!
-//! | Op | Key | `value` | Response |
-//! |---|---|---|---|
-//! | `transfer` | the stream | `{"event":7,"from":"a1","to":"a2","amount":5}` | `"result":{"position":19}` |
-//! | `query` | the account | `null`, or `{"after":19}` if the response must include that position | `"value"`: the balance; `"result":{"position":23}` |
-//! | `query` | `$all` | `null` | `"value"`: each transfer as `[position,event,from,to,amount]` |
+//! - `transfer` has a stream as its key, and the value `{"event":7,"from":"a1","to":"a2","amount":5}`. It
+//!   returns `"result":{"position":19}`.
+//! - `query` has an account as its key. Its value is `null`, or `{"after":19}` if the response must include
+//!   that position. It returns the balance as `"value"`, and `"result":{"position":23}`.
+//! - `query` with the key `$all` has the value `null`. The response's `"value"` lists each transfer as
+//!   `[position,event,from,to,amount]`.
 
 use std::sync::Arc;
 

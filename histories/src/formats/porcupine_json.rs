@@ -2,8 +2,8 @@
 //!
 //! ```text
 //! [
-//! {"ClientId":0,"Input":{"f":"write","key":"x","value":3},"Call":1023045,"Output":{"value":3},"Return":2310409},
-//! {"ClientId":1,"Input":{"f":"read","key":"x","value":null},"Call":1980022,"Output":null,"Return":6023050}
+//! {"ClientId":0,"Input":{"f":"write","key":"x","value":3},"Call":102,"Output":{"value":3},"Return":231},
+//! {"ClientId":1,"Input":{"f":"read","key":"x","value":null},"Call":198,"Output":null,"Return":602}
 //! ]
 //! ```
 //!

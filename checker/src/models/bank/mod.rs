@@ -11,10 +11,10 @@
 //!
 //! In JSON, accounts are numbered from 0:
 //!
-//! | op | invocation | response |
-//! |---|---|---|
-//! | transfer | `"f":"transfer","value":{"from":0,"to":2,"amount":5}` | the same, and `"result":true` or `false`; without a result, true |
-//! | read | `"f":"read","value":null` | `"value":[5,10,15]`: the balance of each account, in order; or `{"0":5,"1":10,"2":15}` |
+//! - A transfer is `"f":"transfer","value":{"from":0,"to":2,"amount":5}`. The response repeats the value, and
+//!   adds `"result":true` or `false`. A missing result means true.
+//! - A read is `"f":"read","value":null`. The response has every account's balance, either as
+//!   `"value":[5,10,15]` or as `"value":{"0":5,"1":10,"2":15}`.
 //!
 //! In our own banks every account opens with the same balance. A store that keeps accounts in a map can treat
 //! an absent account as one with that balance, and needs no setup.

@@ -7,13 +7,22 @@
 //!
 //! As JSON, with the name of the stream as the key:
 //!
-//! | Op | `value` | Response |
-//! |---|---|---|
-//! | `append` | `{"expected":"any","events":[7,8]}`; or `"no-stream"`, `"exists"`, the last revision | `"result":{"revision":4,"position":19}` of the last event; or `{"last":3}`, the last revision, if that was not as expected (`null` if there is none) |
-//! | `read` | `null`, or `{"last":5}` for the last five, backwards | `"value"`: for each event `[position,revision,event]`, in `$all` followed by the stream |
-//! | `read` | `{"after":7}`: subscribes after this revision (a position in `$all`), or from the start if `null`. In `$all`, `"prefix":"k1"` filters by stream name | as above, plus `"result":{"upto":9,"caught-up":true}`: how far the subscription got, and whether it had caught up |
-//! | `delete` | `{"event":9,"expected":"any","final":false}`: hides all events; if `final`, the stream can never be written again | `"result":{"position":23}`; or `{"last":3}` as above |
-//! | `set-metadata` | `{"event":10,"$maxCount":3}`; also `$maxAge` and `$tb` | as for `append` |
+//! - `append` has the value `{"expected":"any","events":[7,8]}`. `expected` can also be `"no-stream"`,
+//!   `"exists"` or the last revision. The response locates the last event:
+//!   `"result":{"revision":4,"position":19}`. If the precondition fails, the result is the stream's last
+//!   revision, as in `{"last":3}`, with `null` if there is none.
+//! - `read` has the value `null`, or `{"last":5}` to read the last five events backwards. The response's
+//!   `"value"` lists each event as `[position,revision,event]`. In `$all`, the stream name is a fourth
+//!   element.
+//! - `read` with `{"after":7}` subscribes after that revision, or from the start if `after` is `null`. In
+//!   `$all`, `after` is a position, and `"prefix":"k1"` filters by stream name. The response adds
+//!   `"result":{"upto":9,"caught-up":true}`, which says how far the subscription got and whether it caught
+//!   up.
+//! - `delete` has the value `{"event":9,"expected":"any","final":false}`, and hides all of the stream's
+//!   events. If `final` is true, the stream can never be written again. The response has
+//!   `"result":{"position":23}`, or `{"last":3}` if the precondition fails.
+//! - `set-metadata` has the value `{"event":10,"$maxCount":3}`, and also accepts `$maxAge` and `$tb`. It has
+//!   the same response as `append`.
 //!
 //! On a deleted stream, `delete`, `set-metadata` and `append` can also return `"result":{"deleted":true}`.
 //!

@@ -8,11 +8,11 @@
 //!
 //! As JSON:
 //!
-//! | op | invocation | completion |
-//! |---|---|---|
-//! | acquire | `"f":"acquire","value":7`, an ID for this acquisition, or null | the same; with `"result":false` if another client holds the lock |
-//! | release | `"f":"release","value":7` | the same; with `"result":false` if the client no longer held it |
-//! | write | `"f":"write","value":3`, the fencing token that `acquire` returned as its `result` | the same; with `"result":false` if it was rejected |
+//! - `"f":"acquire","value":7`: the value is an ID for this acquisition, or null. The completion adds
+//!   `"result":false` if another client holds the lock.
+//! - `"f":"release","value":7`: the completion adds `"result":false` if the client no longer held the lock.
+//! - `"f":"write","value":3`: the value is the fencing token that `acquire` returned as its `result`. The
+//!   completion adds `"result":false` if the write was rejected.
 //!
 //! With *fencing*, each holder gets a higher token than all earlier holders and sends it with every write.
 //! The protected resource rejects a token if it has seen a higher one, which makes overlapping holders

@@ -11,11 +11,12 @@
 //!
 //! As JSON:
 //!
-//! | op | invocation | `result` |
-//! |---|---|---|
-//! | change | `"f":"change","value":{"put":"a","value":7,"delete":"b"}`; `delete` is optional | `{"revision":12,"deleted":true}` |
-//! | watch | `"f":"watch","value":12`, or null from the present on | `{"from":12,"events":[[12,"a",7],[12,"b",null]],"progress":15}`, or `{"compacted":20}` |
-//! | compact | `"f":"compact","value":20` | none |
+//! -
+//!   `"f":"change","value":{"put":"a","value":7,"delete":"b"}` has the `result` `{"revision":12,"deleted":true}`. `delete`
+//!   is optional.
+//! - `"f":"watch","value":12` watches from revision 12, or from now if the value is null. Its `result` is
+//!   `{"from":12,"events":[[12,"a",7],[12,"b",null]],"progress":15}` or `{"compacted":20}`.
+//! - `"f":"compact","value":20` has no `result`.
 //!
 //! The checker doesn't compare revisions with real time, which the `register` workload covers. It also
 //! doesn't require a compaction to have been requested, because stores compact automatically.
