@@ -11,9 +11,8 @@
 //!
 //! As JSON:
 //!
-//! -
-//!   `"f":"change","value":{"put":"a","value":7,"delete":"b"}` has the `result` `{"revision":12,"deleted":true}`. `delete`
-//!   is optional.
+//! - `"f":"change","value":{"put":"a","value":7,"delete":"b"}` has the `result`
+//!   `{"revision":12,"deleted":true}`. `delete` is optional.
 //! - `"f":"watch","value":12` watches from revision 12, or from now if the value is null. Its `result` is
 //!   `{"from":12,"events":[[12,"a",7],[12,"b",null]],"progress":15}` or `{"compacted":20}`.
 //! - `"f":"compact","value":20` has no `result`.
