@@ -26,7 +26,7 @@ const TERMS: &[(&str, &str)] = &[
     ("catalogue*", "catalog"),
 ];
 
-/// The name of a network error, which has no other name.
+/// The standard name of a network error. It is allowed even though it matches `refus*`.
 const ALLOWED: &str = "connection refused";
 
 /// Returns one message for each discouraged term in Markdown or help text. Code, flags and link targets are
@@ -56,7 +56,8 @@ pub fn discouraged_terms(text: &str) -> Vec<String> {
 }
 
 fn prose(text: &str) -> String {
-    // A fence has three backticks, so every second part is code, whether it is in a block or not.
+    // After splitting at backticks, every second part is code. This also holds for fenced blocks, because a
+    // fence has an odd number of backticks.
     let outside_code: Vec<&str> = text.split('`').step_by(2).collect();
     let outside_code = outside_code.join(" ");
 

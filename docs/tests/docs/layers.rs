@@ -1,8 +1,8 @@
-//! A crate depends on lower layers only, and pure crates do no I/O. The [`modules`] of `runner` and of the
-//! program have layers, too.
+//! Checks that crates depend only on lower layers, and that pure crates do no I/O. [`modules`] checks the
+//! layers inside `runner` and the CLI.
 //!
 //! The rules come from the tables in `contributing/architecture.md`, so the page cannot go out of date.
-#![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
+#![expect(clippy::unwrap_used, reason = "a panic fails the test")]
 
 mod imports;
 mod modules;

@@ -1,4 +1,4 @@
-//! No link is broken, and quoted code matches its source.
+//! Checks that the manual has no broken links, and that quoted code matches its source.
 //!
 //! A fenced block right below a line `<!-- quote: PATH -->` must appear in that file, line by line.
 //! Indentation is ignored, and a line `…` matches any lines.
@@ -47,15 +47,15 @@ fn broken(page: &Path, text: &str) -> Vec<String> {
         let (path, place) = link.split_once('#').unwrap_or((&link, ""));
         let target = if path.is_empty() { page.to_owned() } else { page.parent().unwrap().join(path) };
         if !target.exists() {
-            broken.push(format!("{}: no file behind {link}", page.display()));
+            broken.push(format!("{}: missing file for {link}", page.display()));
         } else if !place.is_empty() {
             let text = fs::read_to_string(&target).unwrap();
-            // In a code block, `#` starts a comment.
+            // Skip code blocks, where `#` starts a comment instead of a heading.
             let outside_blocks = text.split("\n```").step_by(2).flat_map(str::lines);
             let headings = outside_blocks.filter_map(|line| line.strip_prefix('#'));
             let mut anchors = headings.map(|line| anchor(line.trim_start_matches('#')));
             if !anchors.any(|anchor| anchor == place) {
-                broken.push(format!("{}: no heading behind {link}", page.display()));
+                broken.push(format!("{}: missing heading for {link}", page.display()));
             }
         }
     }
@@ -117,7 +117,7 @@ fn sources(directory: &Path) -> Vec<PathBuf> {
     files
 }
 
-/// The pages of the manual that a message or a comment names by their path in the repository.
+/// Returns the paths of the manual pages that a source file mentions.
 fn mentioned_pages(source: &str) -> Vec<&str> {
     let is_in_link = |c: char| c.is_ascii_alphanumeric() || "/-_.#".contains(c);
     let words = source.split(|c| !is_in_link(c)).map(|word| word.trim_end_matches('.'));

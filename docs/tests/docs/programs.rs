@@ -1,5 +1,5 @@
-//! Cargo builds every test binary that has tests, and no empty ones.
-#![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
+//! Checks that Cargo is configured to build every test binary that has tests, and no empty ones.
+#![expect(clippy::unwrap_used, reason = "a panic fails the test")]
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -23,7 +23,7 @@ fn test_programs(package: &Value) -> Vec<&str> {
     tests.map(|target| target["name"].as_str().unwrap()).collect()
 }
 
-/// Each program is linked separately, and Cargo runs them one after the other, so their waits do not overlap.
+/// Extra test binaries slow down CI, because each is linked separately and Cargo runs them sequentially.
 #[test]
 fn crates_have_at_most_one_test_program() {
     let packages = packages();
@@ -60,7 +60,7 @@ fn has_doctests(source: &str) -> bool {
     let lines = source.lines().map(str::trim_start);
     let comments = lines.filter_map(|line| line.strip_prefix("///").or_else(|| line.strip_prefix("//!")));
     let fences = comments.filter_map(|comment| comment.trim_start().strip_prefix("```"));
-    // Every second fence closes a block.
+    // Look only at opening fences, which are every second fence.
     let mut attributes = fences.step_by(2).flat_map(|attributes| attributes.split(','));
     attributes.any(|attribute| ["", "rust", "no_run", "should_panic", "compile_fail"].contains(&attribute))
 }

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use crate::layers::packages;
 
-/// True if the code names the file as a path. Comments, messages and unit tests may mention it.
+/// True if the code refers to the path of `results.json`, outside of comments and unit tests.
 fn names_the_file(code: &str) -> bool {
     let product = code.split("#[cfg(test)]\nmod tests {").next().unwrap();
     let mut lines = product.lines().filter(|line| !line.trim_start().starts_with("//"));

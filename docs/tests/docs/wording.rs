@@ -1,4 +1,4 @@
-//! The manual uses the terms that a reader would search for.
+//! Checks that the manual uses standard terms.
 
 use docs::discouraged_terms;
 

@@ -14,16 +14,18 @@ use mimalloc::MiMalloc;
 #[global_allocator]
 static ALLOCATOR: ByProgramName = ByProgramName;
 
-/// Decided at the first allocation, so that all memory is freed by the allocator that it came from.
+/// True if this process uses mimalloc. The choice is fixed at the first allocation, so that memory is always
+/// freed by the allocator that it came from.
 static USES_MIMALLOC: LazyLock<bool> = LazyLock::new(|| {
     unsafe extern "C" {
-        /// The file name of the first argument. Asking the standard library for it would allocate.
+        /// The file name in `argv[0]`, set by libc. `std::env::args` can't be used here, because it
+        /// allocates.
         static program_invocation_short_name: *const c_char;
     }
     // SAFETY: The C library sets the variable before any code of this program runs, and nothing changes it
     // later.
     let name = unsafe { program_invocation_short_name };
-    // SAFETY: Unless it is null, it points to a string that lasts as long as the process.
+    // SAFETY: A non-null `name` points to a NUL-terminated string that lives as long as the process.
     !name.is_null() && matches!(unsafe { CStr::from_ptr(name) }.to_bytes(), b"raft-node" | b"event-store")
 });
 
@@ -32,17 +34,17 @@ struct ByProgramName;
 // SAFETY: Every call goes unchanged to one allocator, which is the same for the whole run of the process.
 unsafe impl GlobalAlloc for ByProgramName {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
-        // SAFETY: The caller keeps the same contract.
+        // SAFETY: The caller upholds the `GlobalAlloc` contract, and the arguments are forwarded unchanged.
         unsafe { if *USES_MIMALLOC { MiMalloc.alloc(layout) } else { System.alloc(layout) } }
     }
 
     unsafe fn alloc_zeroed(&self, layout: Layout) -> *mut u8 {
-        // SAFETY: The caller keeps the same contract.
+        // SAFETY: The caller upholds the `GlobalAlloc` contract, and the arguments are forwarded unchanged.
         unsafe { if *USES_MIMALLOC { MiMalloc.alloc_zeroed(layout) } else { System.alloc_zeroed(layout) } }
     }
 
     unsafe fn realloc(&self, block: *mut u8, layout: Layout, size: usize) -> *mut u8 {
-        // SAFETY: The caller keeps the same contract.
+        // SAFETY: The caller upholds the `GlobalAlloc` contract, and `block` came from the same allocator.
         unsafe {
             if *USES_MIMALLOC {
                 MiMalloc.realloc(block, layout, size)
@@ -53,7 +55,7 @@ unsafe impl GlobalAlloc for ByProgramName {
     }
 
     unsafe fn dealloc(&self, block: *mut u8, layout: Layout) {
-        // SAFETY: The caller keeps the same contract.
+        // SAFETY: The caller upholds the `GlobalAlloc` contract, and `block` came from the same allocator.
         unsafe {
             if *USES_MIMALLOC { MiMalloc.dealloc(block, layout) } else { System.dealloc(block, layout) }
         }

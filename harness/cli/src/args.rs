@@ -1,5 +1,5 @@
-//! The arguments of the larger commands. Nothing here runs anything. A small command has its arguments next
-//! to its code.
+//! The command-line arguments of the larger commands. Small commands define their arguments next to their
+//! implementation.
 
 mod common;
 pub(crate) mod help;

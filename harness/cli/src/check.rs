@@ -42,14 +42,14 @@ use report::Checked;
 pub(crate) fn check(args: &CheckArgs) -> Result<Exit, Refusal> {
     threads::use_threads(args.threads)?;
     let time = match args.time_limit {
-        // With no time for a search, contradictions that need no search are still found.
+        // Allow a limit of 0, because the checker still finds the violations that need no search.
         0.0 => Duration::ZERO,
         limit => seconds("--time-limit", limit, LONGEST)?,
     };
     args.output.reports.check()?;
     args.html.as_deref().map(|page| writable_file("--html", page)).transpose()?;
     let budget = Budget { time, memory: args.max_memory.saturating_mul(1 << 20), ..Budget::default() };
-    // The files of each history.
+    // Group the files into histories: one for all files with `--together`, and otherwise one per file.
     let histories: Vec<&[PathBuf]> =
         args.files.chunks(if args.together { args.files.len() } else { 1 }).collect();
     if args.html.is_some() && histories.len() > 1 {
@@ -83,7 +83,7 @@ pub(crate) fn check(args: &CheckArgs) -> Result<Exit, Refusal> {
     }
     if args.output.json {
         let error = objects.iter().find_map(|file| file.get("error")).cloned();
-        // A file that cannot be read leaves the whole command without a verdict.
+        // The overall verdict is unknown if any file could not be checked.
         let verdict = if error.is_some() {
             Some(engine::Verdict::Unknown)
         } else {
@@ -94,7 +94,8 @@ pub(crate) fn check(args: &CheckArgs) -> Result<Exit, Refusal> {
     args.output.report("harness check", cases, Ok(worst))
 }
 
-/// The data type decides how the ops of the file are parsed.
+/// Checks one history, which may be merged from several files. Selects the model first, because it determines
+/// how the ops are parsed.
 fn check_files(files: &[PathBuf], args: &CheckArgs, budget: &Budget) -> Result<Checked, Refusal> {
     let unit = args.time_unit.map(Into::into);
     let mut source = if args.together {
@@ -112,7 +113,8 @@ fn check_files(files: &[PathBuf], args: &CheckArgs, budget: &Budget) -> Result<C
     if args.expect.iter().any(|expected| expected.level().is_some()) {
         return Err(Refusal::wrong("--expect: to check an isolation level, use --isolation"));
     }
-    // With `--online`, the last lines of a pipe may not exist yet.
+    // Look ahead for final reads, which affect model detection. Skip this for a pipe with `--online`, whose
+    // last lines may not exist yet.
     let is_complete = !args.online || source.path.is_file();
     if args.model_name == Model::Auto.name() && is_complete && args.initial.is_none() {
         source.look_for_final_reads()?;
@@ -124,7 +126,8 @@ fn check_files(files: &[PathBuf], args: &CheckArgs, budget: &Budget) -> Result<C
     if args.isolation.is_some() && model != Model::Transactions {
         return Err(no_levels());
     }
-    // Detection reports a CAS register even if the history has no compare-and-set.
+    // Look up a CAS register as `register`, because detection reports a CAS register even if the history has
+    // no compare-and-set.
     let name = if model == Model::CasRegister { Model::Register.name() } else { model.name() };
     let has_flags = |workload: &&'static Entry| {
         !args.flags().is_empty() || !source.as_recorded(workload).flags().is_empty()
@@ -294,7 +297,8 @@ impl Context<'_> {
         workload.visit(AsWorkload { choice, context: self, source })
     }
 
-    /// Returns a hint to append to the error for a flag that the inferred model doesn't support.
+    /// Returns a hint that suggests `--model`, if a given flag belongs to a different model than the inferred
+    /// one. `takes` says whether the inferred model supports a flag.
     fn hint_about_model(&self, takes: impl Fn(Flag) -> bool) -> String {
         let flag = self.args.flags().into_iter().find(|flag| !takes(*flag));
         let flag = flag.filter(|_| self.args.model_name == Model::Auto.name());
@@ -314,7 +318,8 @@ impl Context<'_> {
         let model = runner::model_of(command, errors.path(), self.budget.time);
         let model = model.map_err(|error| Refusal::wrong(format_args!("--model-program: {error}")))?;
         self.report(model.name(), source, |source, run| {
-            // The whole file is needed to tell which field holds the results of each kind of op.
+            // Load the whole file even with `--online`, because `calls_of` needs it to infer which field
+            // holds each op's result.
             let Loaded { path, history, lines, remarks } =
                 load::<Plain>(model.name(), self.args, source, |_| true)?;
             let loaded = Loaded { path, history: application::calls_of(history), lines, remarks };
@@ -322,7 +327,8 @@ impl Context<'_> {
         })
     }
 
-    /// Like `check`, but the file may have no real time, and a valid history may never be unpacked.
+    /// Like `check`, but for transactions. Also accepts files without real-time order, and first tries to
+    /// prove the history valid in its compact, packed form.
     fn check_transactions(&self, check: &Check, source: Source) -> Result<Checked, Refusal> {
         let Context { args, budget } = *self;
         self.report(check.name(), source, |source, run| {
@@ -344,7 +350,7 @@ impl Context<'_> {
                     if args.initial.is_some() { "; --initial counts as a use of every key" } else { "" };
                 return Err(terminal::source::refuse(&loaded.path, format_args!("{why}{hint}")));
             }
-            // Our own runs begin with an empty database.
+            // Don't suggest `--initial` for a run of the harness, which always starts with an empty database.
             let may_have_initial = args.initial.is_none() && run.is_none();
             let likely = if may_have_initial { Check::likely_initial(&loaded.history) } else { None };
             let mut found = at_once(check, args, loaded, run, budget)?;
@@ -380,7 +386,9 @@ impl Context<'_> {
         mut source: Source,
         check: impl FnOnce(Source, Option<&RunRecord>) -> Result<Findings, Refusal>,
     ) -> Result<Checked, Refusal> {
-        let (format, format_name, reading) = (source.format, source.format_name(), source.reading);
+        let format = source.format;
+        let format_name = source.format_name();
+        let reading = source.reading;
         let run = source.run.take();
         let began = Instant::now();
         let memory = Mark::set();

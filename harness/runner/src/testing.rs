@@ -11,7 +11,7 @@ use workload::PATIENCE;
 /// The time after which a test is considered hung.
 pub(crate) const DEADLINE: Duration = Duration::from_mins(2);
 
-/// While this exists, no timer of the runtime expires by itself, unless the test hangs.
+/// A guard that keeps Tokio's paused clock from auto-advancing, until it is dropped or `DEADLINE` has passed.
 pub(crate) struct StoppedClock {
     _release: mpsc::Sender<()>,
 }
@@ -19,7 +19,8 @@ pub(crate) struct StoppedClock {
 /// Stops the clock of a single-threaded runtime.
 pub(crate) fn stop_clock() -> StoppedClock {
     tokio::time::pause();
-    // A paused clock jumps to the next timer whenever all tasks wait, but not while a blocking task runs.
+    // Keep a blocking task running. Without it, Tokio advances a paused clock to the next timer whenever all
+    // tasks are idle.
     let (release, released) = mpsc::channel();
     tokio::task::spawn_blocking(move || released.recv_timeout(DEADLINE));
     StoppedClock { _release: release }

@@ -1,8 +1,8 @@
-//! The machine in which a run in virtual time is made.
+//! Executes a run in virtual time.
 //!
-//! The machine traces one program, which makes the run with
-//! [`Overrides::is_virtual`](crate::Overrides::is_virtual) and so starts the nodes. It moves the clock, and
-//! executes that run's requests for the network, the disks and the clocks.
+//! The [`Machine`] is the tracer process. It traces a second copy of the current executable, which performs
+//! the run with [`Overrides::is_virtual`](crate::Overrides::is_virtual) and starts the nodes. The machine
+//! advances the virtual clock, and handles the run's requests to change the network, disks and clocks.
 
 use std::io::{self, Write as _};
 use std::net::Ipv4Addr;
@@ -32,26 +32,29 @@ use crate::settings::overrides::Overrides;
 use crate::settings::plan::{MOST_NODES, Plan};
 use crate::systems::supplied_secrets;
 
-/// A fresh start moves the clock to a multiple of this, however long the program has taken so far.
+/// `start_afresh` advances the virtual clock to a multiple of this interval, so that the run's start time
+/// doesn't depend on earlier work.
 const FRESH_START: Duration = Duration::from_mins(1);
 
-/// Calls `work` in such a way that nothing that the traced program has done so far changes it, such as
-/// reading other flags. It must create its own async runtime, whose timers count from then.
+/// Reseeds the tracer, aligns the virtual clock, and calls `work` on a new thread. This makes `work`
+/// independent of what the traced program did before, such as parsing different flags.
+///
+/// `work` must create its own async runtime, so that its timers start from the aligned clock.
 pub fn start_afresh<T: Send>(work: impl FnOnce() -> T + Send) -> io::Result<T> {
     Request::Begin.send::<()>()?;
-    // A new thread draws new keys for its hash maps.
+    // Use a new thread, so that `HashMap` gets new random keys from the reseeded generator.
     let ended = thread::scope(|scope| {
         thread::Builder::new().stack_size(8 << 20).spawn_scoped(scope, work).map(ScopedJoinHandle::join)
     });
     Ok(ended?.unwrap_or_else(|panic| panic::resume_unwind(panic)))
 }
 
-/// Returns the executables that have run in this machine so far. Only the traced program can call this.
+/// Returns the executables that have run under the tracer so far. Only the traced program can call this.
 pub fn programs() -> io::Result<Vec<PathBuf>> {
     Request::Programs.send()
 }
 
-/// What a machine must know of its run.
+/// The tracer's settings for a run in virtual time: the seed, and the simulated network and disks.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Machine {
     seed: u64,
@@ -64,7 +67,7 @@ pub struct Machine {
 }
 
 impl Machine {
-    /// The machine for this run.
+    /// Takes the tracer's settings from a run's plan and overrides.
     pub fn new(plan: &Plan, overrides: &Overrides) -> Machine {
         Machine {
             seed: plan.seed,
@@ -77,7 +80,7 @@ impl Machine {
         }
     }
 
-    /// The folder for the files of an unfinished run.
+    /// Returns the directory to which the history and logs are copied if the run is aborted.
     pub fn rescue_folder(&self) -> &Path {
         &self.rescue
     }
@@ -88,17 +91,18 @@ impl Machine {
         redact_output(&self.rescue, &layout.secrets);
     }
 
-    /// The same machine, with another [folder](Machine::rescue_folder) for them.
+    /// Returns a copy that saves the files of an aborted run to a different
+    /// [directory](Machine::rescue_folder).
     #[must_use]
     pub fn rescuing_to(&self, rescue: PathBuf) -> Machine {
         Machine { rescue, ..*self }
     }
 
-    /// Makes this process the machine, and runs its own program with these arguments there. The output of
-    /// that program becomes this one's. Returns why the tracer has ended it, if so.
+    /// Runs the current executable with `arguments` in virtual time, with this process as its tracer, and
+    /// forwards its output. Returns `None` if the program exited, or else the reason why it was stopped.
     ///
-    /// The process must have a single thread. It exits, with all that it has started, when its standard input
-    /// ends.
+    /// This process must have a single thread. When its stdin is closed, it exits together with all processes
+    /// that it started.
     pub fn run(&self, arguments: &[String]) -> io::Result<Option<String>> {
         self.run_with_input(arguments, &[])
     }
@@ -133,7 +137,7 @@ impl Machine {
             for output in run.take_output() {
                 match output.stream {
                     Stream::Stdout => unfinished.extend(output.bytes),
-                    // Progress that cannot be shown does not end the run.
+                    // Ignore write errors, because failing to show progress must not end the run.
                     _ => drop(io::stderr().write_all(&output.bytes)),
                 }
             }
@@ -156,7 +160,8 @@ impl Machine {
         Ok(Some(why))
     }
 
-    /// Copies the history and the output of the nodes so far. The run may not have begun, and then has none.
+    /// Copies the history and the nodes' output of an aborted run to the `rescue` directory. Does nothing if
+    /// the run hasn't started.
     fn rescue_files(&self) {
         let run = PathBuf::from_iter(RUN_FOLDER);
         if run.exists() {

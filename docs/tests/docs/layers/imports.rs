@@ -1,25 +1,23 @@
-//! Finds which top-level modules of a crate name each other.
+//! Builds the import graph of a crate's top-level modules.
 //!
-//! Each path that begins with `crate`, `super` or `self` counts, in a `use` or anywhere else. A name that
-//! `lib.rs` re-exports counts for the module that it comes from. Comments, strings and items with
-//! `#[cfg(test)]` do not count, as dev-dependencies do not among crates.
+//! Any path that begins with `crate`, `super` or `self` counts as an import, even outside a `use`. A name
+//! that `lib.rs` re-exports is attributed to the module that defines it. Comments, strings and `#[cfg(test)]`
+//! items are ignored, and so are method calls, which only the compiler can resolve.
 //!
-//! A `#[doc(hidden)] pub use crate::released::…` only keeps a released path working, so it is not an
-//! import. Any path to that alias counts as an import of `released`.
-//!
-//! Left out: calls of methods, which only the compiler can resolve.
+//! A `#[doc(hidden)] pub use crate::released::…` only keeps a released path working, so it is not an import.
+//! Any path to that alias counts as an import of `released`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A path from the root of the crate, without `crate`.
 type ItemPath = Vec<String>;
 
-/// One file names something in a top-level module other than its own.
+/// A reference from `file`, in the top-level module `from`, to an item in a different top-level module.
 #[derive(PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(super) struct Import {
     pub(super) file: String,
     pub(super) from: String,
-    /// `*` if the file imports the whole root of the crate, which would hide what it uses.
+    /// The imported module, or `*` if the file imports the whole crate root, as in `use crate::*`.
     pub(super) to: String,
 }
 
@@ -29,7 +27,8 @@ pub(super) struct Graph {
     pub(super) imports: BTreeSet<Import>,
 }
 
-/// `read` returns the text of a file below `src`, if it exists.
+/// Builds the import graph of a crate. `read` takes a path relative to `src`, and returns the file's contents
+/// if it exists.
 pub(super) fn graph(read: &dyn Fn(&str) -> Option<String>) -> Graph {
     let mut scanner = Scanner {
         read,
@@ -45,7 +44,8 @@ pub(super) fn graph(read: &dyn Fn(&str) -> Option<String>) -> Graph {
         let is_alias = scanner.aliases.iter().any(|alias| path.starts_with(alias));
         let first = if is_alias { "released" } else { path.first().map_or("*", String::as_str) };
         let to = scanner.reexports.get(first).map_or(first, String::as_str);
-        // The root may also re-export an item of another crate.
+        // Skip names that aren't modules of this crate, such as items that the root re-exports from another
+        // crate.
         if to != from && (to == "*" || scanner.modules.contains(to)) {
             imports.insert(Import { file, from, to: to.to_owned() });
         }
@@ -60,7 +60,7 @@ struct Scanner<'a> {
     reexports: BTreeMap<String, String>,
     /// The paths under which other modules re-export items of `released`.
     aliases: Vec<ItemPath>,
-    /// The file, its top-level module, and a path that it names.
+    /// All paths found so far, as (file, the file's top-level module, path).
     paths: Vec<(String, String, ItemPath)>,
 }
 
@@ -119,8 +119,8 @@ impl Scanner<'_> {
     }
 }
 
-/// Reads a path or a tree of them, such as `super::{a, b::c as d}`, relative to `base`. Returns each whole
-/// path with the name that it gets, and the tokens after the tree.
+/// Parses a path or a use tree, such as `super::{a, b::c as d}`, relative to the module `base`. Returns each
+/// full path with its imported name, and the remaining tokens.
 fn leaves<'a, 'b>(mut rest: &'a [&'b str], base: &[String]) -> (Vec<(ItemPath, String)>, &'a [&'b str]) {
     let mut path = base.to_vec();
     loop {
@@ -160,7 +160,8 @@ fn item_length(tokens: &[&str]) -> usize {
             "}" | ")" | "]" => depth -= 1,
             _ => {}
         }
-        // An attribute on a field or a variant ends with the block around it.
+        // The depth becomes negative for a field or variant, which has no `;`. Stop at the end of the
+        // enclosing block in that case.
         if depth < 0 || (depth == 0 && matches!(*token, ";" | "}")) {
             return index + 1;
         }
@@ -168,7 +169,7 @@ fn item_length(tokens: &[&str]) -> usize {
     tokens.len()
 }
 
-/// The words and signs of Rust code, without comments and literals of text.
+/// Splits Rust code into words and punctuation. Skips comments, and string and character literals.
 fn tokens(mut text: &str) -> Vec<&str> {
     let mut tokens = Vec::new();
     loop {
@@ -192,7 +193,7 @@ fn comment_length(text: &str) -> Option<usize> {
     text.starts_with("/*").then(|| text.find("*/").unwrap() + 2)
 }
 
-/// The length of the string or character with which the text begins.
+/// Returns the byte length of the string or character literal at the start of `text`, if there is one.
 fn literal_length(text: &str) -> Option<usize> {
     // A raw string ends with as many `#` as it begins with.
     if let Some(raw) = text.strip_prefix("br").or(text.strip_prefix('r')) {

@@ -1,4 +1,4 @@
-//! A module of `runner` or of the program imports from lower layers only, so there is no circle among them.
+//! Checks that the modules of `runner` and of the CLI import only from lower layers, which rules out cycles.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -29,7 +29,7 @@ const PROGRAM: Layered = Layered {
 /// A module's row in the table of layers.
 struct Row {
     layer: u8,
-    /// Empty if all higher layers may use it.
+    /// The only modules that may import this module. Empty if all higher layers may.
     users: Vec<&'static str>,
 }
 
@@ -50,7 +50,7 @@ fn graph_of(layered: &Layered) -> Graph {
     graph(&|file| fs::read_to_string(source.join(if file == "lib.rs" { layered.root } else { file })).ok())
 }
 
-/// What is wrong with these imports, as sentences.
+/// Returns a message for each import that breaks the layering rules.
 fn violations(layered: &Layered, graph: &Graph) -> Vec<String> {
     let table = table(layered);
     let mut violations = Vec::new();

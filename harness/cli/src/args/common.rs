@@ -42,7 +42,7 @@ pub(crate) struct Common {
     #[serde(rename = "nodes")]
     pub(crate) node_counts: Vec<NodeCount>,
 
-    /// The number of nodes without `--nodes`, if the system decides.
+    /// The system's default number of nodes, used if `--nodes` is not given.
     #[arg(skip)]
     #[serde(skip)]
     pub(crate) usual_nodes: Option<u16>,
@@ -88,7 +88,7 @@ pub(crate) struct Destination {
     pub(crate) output: Output,
 }
 
-/// The most nodes that a schedule can name.
+/// The largest supported cluster. Used to check whether a rejected schedule only needs more nodes.
 const MAX_NODES: u16 = 15;
 /// The default time limit.
 const TIME_LIMIT: Duration = Duration::from_secs(30);
@@ -108,15 +108,16 @@ impl Common {
             let known: Vec<&str> = registry::entries().iter().map(Entry::name).collect();
             return registry::find(name).ok_or_else(|| unknown("--workload", "workload", name, &known));
         }
-        // An unknown system is reported elsewhere.
+        // Ignore an unknown system here, because it is reported when the system is validated.
         let system = runner::system::find(self.system()).ok();
         let first = system.and_then(|system| system.protocol().workloads().first().copied());
         Ok(first.unwrap_or(workload::Name::Register).entry())
     }
 
-    /// The name by which the simulator knows that workload.
+    /// Returns the simulator's name for the chosen workload. Fails if the simulator doesn't support the
+    /// workload.
     pub(crate) fn workload(&self) -> Result<&'static str, Refusal> {
-        // The simulator's locks are leases, and its released name for them is `lock`.
+        // Map `lease` to `lock`, which is the simulator's name for its lease workload.
         let name = match self.registered_workload()?.name() {
             "lease" => "lock",
             name => name,
@@ -140,12 +141,12 @@ impl Common {
         self.chosen_nodes().or(self.usual_nodes).unwrap_or(3)
     }
 
-    /// The number that `--nodes` gives without a role.
+    /// Returns the count from the last `--nodes N` that has no role prefix.
     pub(crate) fn chosen_nodes(&self) -> Option<u16> {
         self.node_counts.iter().rfind(|nodes| nodes.role.is_none()).map(|nodes| nodes.count)
     }
 
-    /// The numbers that `--nodes` gives for roles.
+    /// Returns the counts from all `--nodes ROLE=N` flags, by role.
     pub(crate) fn role_nodes(&self) -> BTreeMap<String, u16> {
         self.node_counts.iter().filter_map(|nodes| Some((nodes.role.clone()?, nodes.count))).collect()
     }
@@ -169,7 +170,8 @@ impl Common {
         }
     }
 
-    /// The schedule for a cluster whose nodes are all alike.
+    /// Reads the `--schedule` file for a simulated cluster. Rejects roles, and steps that need real
+    /// processes.
     pub(crate) fn schedule(&self) -> Result<Option<Schedule>, Refusal> {
         if let Some(role) = self.role_nodes().keys().next() {
             return Err(Refusal::wrong(format_args!(
@@ -191,7 +193,8 @@ impl Common {
         Ok(Some(schedule.built_in()))
     }
 
-    /// The time limit, at most `most`; by default, until the last fault of the schedule is healed.
+    /// Returns `--time-limit`, which must not exceed `most`. The default is one second after the schedule's
+    /// last heal, or `TIME_LIMIT` without a schedule.
     pub(crate) fn time_limit(
         &self,
         schedule: Option<&Schedule>,
@@ -200,7 +203,7 @@ impl Common {
         self.time_limit_for(schedule.and_then(Schedule::last), most)
     }
 
-    /// The same for a schedule whose last fault is healed at this time, if that is known.
+    /// Like `time_limit`, but takes the time of the schedule's last heal instead of the schedule.
     pub(crate) fn time_limit_for(
         &self,
         last_heal: Option<Time>,
@@ -208,7 +211,7 @@ impl Common {
     ) -> Result<Duration, Refusal> {
         match (self.time_limit, last_heal) {
             (Some(limit), _) => seconds("--time-limit", limit, most),
-            // Clients get a second to see the end of that fault.
+            // Add a second, so that clients observe the system after the last heal.
             (None, Some(last_heal)) => Ok(last_heal.since(Time::default()) + Duration::from_secs(1)),
             (None, None) => Ok(TIME_LIMIT),
         }
@@ -225,7 +228,8 @@ impl Common {
     }
 }
 
-/// A line that names the faults of `all` that need more nodes; empty if there are none.
+/// Returns a line that lists the faults that `--nemesis all` omits because the cluster is too small, or an
+/// empty string if there are none.
 pub(crate) fn left_out_of_all(kinds: &Kinds, nodes: u16) -> String {
     if kinds.is_empty() {
         return String::new();
@@ -240,7 +244,8 @@ fn wrong_schedule(path: Option<&Path>, why: &dyn Display) -> Refusal {
     }
 }
 
-/// Parses a schedule that comes from the file at `path`, or else from a case.
+/// Parses a schedule. `path` is only used in error messages, and is `None` if the schedule comes from a case
+/// file.
 pub(crate) fn parse_schedule(text: &str, path: Option<&Path>, roles: &Roles) -> Result<AnySchedule, Refusal> {
     let wrong = |why: &dyn Display| wrong_schedule(path, why);
     let nodes = roles.nodes().len();
@@ -259,7 +264,7 @@ fn clients(text: &str, nodes: u16, most: usize) -> Result<usize, Refusal> {
     let times = if text.ends_with('n') { usize::from(nodes) } else { 1 };
     let number = match digits {
         "" if text == "n" => Some(1),
-        // A number that overflows is too large in any case.
+        // Treat an overflow as `usize::MAX`, so that it is reported as too many clients.
         digits if !digits.is_empty() && digits.bytes().all(|byte| byte.is_ascii_digit()) => {
             Some(digits.parse().unwrap_or(usize::MAX))
         }

@@ -96,7 +96,7 @@ pub(crate) struct CheckArgs {
 }
 
 impl CheckArgs {
-    /// The flags of workloads that were given.
+    /// Returns the workload-specific flags that the user gave, including the guarantees in `--expect`.
     pub(crate) fn flags(&self) -> Vec<Flag> {
         let guarantees = self.expect.iter().filter_map(|expected| expected.guarantee());
         self.workload_flags.0.iter().copied().chain(guarantees).collect()

@@ -7,8 +7,8 @@ use serde_json::{Map, Value};
 
 use super::RunFlags;
 
-/// If an upper layer has the first flag, it cancels the others in the layers below, which would contradict
-/// it.
+/// Conflicting flags. If the overriding layer sets an entry's first flag, the listed flags are removed from
+/// the lower layer. For example, `--nemesis` discards a saved `--schedule`.
 const CANCELS: [(&str, &[&str]); 5] = [
     ("nemesis", &["schedule"]),
     ("schedule", &["nemesis", "chain", "long-fault", "steer-elections"]),
@@ -27,7 +27,8 @@ impl RunFlags {
         flag_words::given_flags(self)
     }
 
-    /// Returns these flags, plus those of `lower` that they leave open.
+    /// Merges two layers of flags. `self` takes precedence, and `lower` supplies the flags that `self`
+    /// doesn't set.
     ///
     /// A repeatable flag is replaced by name: `--set a=1` over `--set a=2 --set b=3` gives
     /// `--set b=3 --set a=1`.
@@ -49,8 +50,7 @@ impl RunFlags {
         RunFlags::deserialize(Value::Object(merged)).expect("each value comes from valid flags")
     }
 
-    /// Returns these flags without those that `other` has. Each setting counts as a flag of its own, and
-    /// stays.
+    /// Returns a copy without the flags that `other` sets. All `--set` values are kept.
     pub(crate) fn without(&self, other: &RunFlags) -> RunFlags {
         let given = other.to_map();
         let mut flags = self.to_map();

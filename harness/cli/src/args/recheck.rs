@@ -39,8 +39,8 @@ pub(crate) struct RecheckArgs {
     pub(crate) destination: Destination,
 }
 
-// The flags that point a recheck at the changed system. clap would use a doc comment as the description of
-// the command.
+// The flags that tell a recheck how the system has changed. This is not a doc comment, because clap would use
+// it as the description of the command.
 #[derive(Args, Clone, Default, Debug)]
 pub(crate) struct Changes {
     /// Test this system or system file instead of the finding's
@@ -65,12 +65,12 @@ pub(crate) struct Changes {
 }
 
 impl Changes {
-    /// The known bugs to enable. None if they stay as they were.
+    /// Returns the known bugs to enable, or `None` if `--bug` was not given and the finding's bugs apply.
     pub(crate) fn bugs(&self) -> Option<Vec<String>> {
         (!self.bug.is_empty()).then(|| self.bug.iter().filter(|name| *name != "none").cloned().collect())
     }
 
-    /// The flags that are given.
+    /// Returns the names of the flags that the user gave.
     pub(crate) fn flags(&self) -> Vec<&'static str> {
         let flags = [
             ("--system", self.system.is_some()),

@@ -1,4 +1,5 @@
-//! Flags and choices that come from the registry, so that a new workload or place changes nothing here.
+//! Flags and flag values that are generated from the registry, so that a new workload or network needs no
+//! change in the CLI.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -18,8 +19,10 @@ use workload::registry::{Flag, Form, flags};
 
 use super::values::Network;
 
-/// The flags of workloads that were given. `IS_RUN` includes those that only change what clients do, and
-/// leaves out those that describe the clients of others.
+/// The workload-specific flags that the user gave.
+///
+/// `IS_RUN` selects the available flags. If true (`harness run`), flags that only describe third-party
+/// histories are omitted. If false (`harness check`), switches that only affect clients are omitted.
 #[derive(Clone, Default, PartialEq, Debug)]
 pub(crate) struct WorkloadFlags<const IS_RUN: bool>(pub(crate) Vec<Flag>);
 
@@ -94,7 +97,8 @@ impl<'de> Deserialize<'de> for WorkloadFlags<true> {
     }
 }
 
-/// Parses a duration, which workloads and the records of runs have in whole seconds.
+/// Parses a duration of at most `max` seconds. Rejects fractions, because workloads and run records store
+/// whole seconds.
 fn whole_seconds(text: &str, max: u32) -> Result<u32, String> {
     let seconds = in_seconds(text)?;
     if !(0.0..=f64::from(max)).contains(&seconds) {
@@ -103,7 +107,7 @@ fn whole_seconds(text: &str, max: u32) -> Result<u32, String> {
     if (seconds - seconds.round()).abs() > 1e-9 {
         return Err(format!("must be a whole number of seconds, such as {}s", seconds.ceil()));
     }
-    #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "it was compared")]
+    #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "the range was checked")]
     Ok(seconds.round() as u32)
 }
 
@@ -152,7 +156,8 @@ impl Expected {
         if let Expected::Guarantee(flag) = self { Some(flag) } else { None }
     }
 
-    /// The text of `--help`, which begins with this sentence.
+    /// Returns the help text for `--expect`: the sentence `first`, followed by a description of each
+    /// guarantee.
     pub(super) fn help(first: &str) -> String {
         let each = guarantees().map(|flag| format!("{}: {}", flag.name(), flag.help()));
         format!("{first}; repeatable. {}", each.format(". "))

@@ -18,7 +18,8 @@ use super::{RunFlags, help};
 Example:   harness run --workload register --nemesis partition,kill --time-limit 60"
 )]
 pub(crate) struct RunArgs {
-    // A flag that affects a run belongs in here. The other fields select runs, or say where their results go.
+    // Add any flag that affects a run to `RunFlags`, so that it is saved in the case. The other fields only
+    // select runs or say where their results go.
     #[command(flatten)]
     pub(crate) flags: RunFlags,
 
@@ -49,7 +50,7 @@ pub(crate) struct RunArgs {
 }
 
 impl RunArgs {
-    /// Returns the definition of these arguments, with the other spellings of their flags.
+    /// Returns the clap command for these arguments, including flag aliases.
     pub(crate) fn command() -> Command {
         help::with_all_spellings(RunArgs::augment_args(Command::new("run").no_binary_name(true)))
     }
@@ -59,7 +60,8 @@ impl RunArgs {
     pub(crate) fn parse(words: &[String]) -> Result<RunArgs, Refusal> {
         let matches = RunArgs::command().try_get_matches_from(words);
         matches.and_then(|matches| RunArgs::from_arg_matches(&matches)).map_err(|error| {
-            // The rest of clap's message is advice about the command line, which doesn't apply to a file.
+            // Keep only the first line of clap's message. The rest is advice about the command line, which
+            // doesn't apply to a file.
             let message = error.to_string();
             Refusal::wrong(message.lines().next().unwrap_or_default().trim_start_matches("error: "))
         })

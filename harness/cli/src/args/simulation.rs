@@ -1,4 +1,5 @@
-//! The flags of `harness sim` and `harness model`. Every build parses them, also one without these commands.
+//! The flags of `harness sim` and `harness model`. They are parsed even in builds without the `full` feature,
+//! which can't execute these commands.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -77,7 +78,8 @@ pub(crate) struct SimArgs {
 
 #[cfg(not(feature = "full"))]
 impl SimArgs {
-    /// Refuses what is certainly wrong, before the rest of the program is built.
+    /// Validates the flags in a build without the simulator, so that the user sees mistakes before waiting
+    /// for the full build.
     pub(crate) fn check(&self) -> Result<(), frontend::exit::Refusal> {
         frontend::series::seeds(&self.seeds)?;
         self.common.workload()?;

@@ -62,7 +62,7 @@ impl fmt::Display for Setting {
 /// A value of `--nodes`, such as `3` or `etcd=3`.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct NodeCount {
-    /// None for the role that clients use.
+    /// The role that the count applies to, or `None` for the role that clients connect to.
     pub(crate) role: Option<String>,
     pub(crate) count: u16,
 }

@@ -1,5 +1,5 @@
-//! The environment of a run in virtual time, which its case records so that a replay can restore or compare
-//! it.
+//! The environment variables and executables of a run in virtual time. They are saved in `case.json`, so that
+//! a replay can restore or compare them.
 //!
 //! A case may be published, so it never holds the value of a variable that could be a secret or a local path.
 
@@ -19,10 +19,10 @@ const RESTORED: &str = "GODEBUG GOGC GOMAXPROCS GOMEMLIMIT LANG LANGUAGE LC_ALL 
 /// them. An entry such as `SSH_` matches every variable with that prefix.
 const REMOVED: &str = "COLORTERM COLUMNS DBUS_ DISPLAY GNOME_ HARNESS_RUN_LOG ITERM_ KITTY_ KONSOLE_ LINES LS_COLORS \
     OLDPWD PWD SHLVL SSH_ STY TERM TERM_ TMUX TMUX_ VSCODE_ VTE_ WINDOW WINDOWID WT_ XDG_SESSION_ _";
-/// `PATH` is padded to a multiple of this length. Otherwise its length would move everything in a program's
-/// memory.
+/// `PATH` is padded to a multiple of this length. Otherwise, a different `PATH` would shift a program's
+/// memory addresses, and could change the replay.
 const PATH_LENGTH: usize = 2048;
-/// The number of names that a difference lists.
+/// The maximum number of program or variable names in one message about a changed environment.
 const MAX_LISTED: usize = 5;
 
 /// Environment variables by name.
@@ -31,7 +31,7 @@ pub(crate) type Variables = BTreeMap<OsString, OsString>;
 #[derive(Clone, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) struct Environment {
     variables: BTreeMap<String, String>,
-    /// The names of all other variables.
+    /// The names of the variables that are not in `RESTORED`. Their values may be secret, and are not saved.
     other_variables: BTreeSet<String>,
     /// The CRC-32C of each executable, by its file name. Several executables can have the same name.
     programs: BTreeMap<String, BTreeSet<String>>,
@@ -43,7 +43,8 @@ pub(crate) fn variables_for_run(mut variables: Variables, recorded: Option<&Envi
     variables.retain(|name, _| !is_listed(REMOVED, &name.to_string_lossy()));
     if let Some(recorded) = recorded {
         variables.retain(|name, _| !is_listed(RESTORED, &name.to_string_lossy()));
-        // A case from elsewhere must not be able to set a variable such as `LD_PRELOAD`.
+        // Restore only the variables in `RESTORED`, so that an untrusted case file can't set `LD_PRELOAD`,
+        // for example.
         let restored = recorded.variables.iter().filter(|(name, _)| is_listed(RESTORED, name));
         variables.extend(restored.map(|(name, value)| (name.into(), value.into())));
     }
@@ -72,7 +73,8 @@ impl Environment {
                 environment.other_variables.insert(name);
             }
         }
-        // A program that can't be read was created during the run, so it is not part of the environment.
+        // Skip programs that can't be read. They were created during the run, so they are not part of the
+        // environment.
         for (path, hash) in programs.iter().filter_map(|path| Some((path, hash(path).ok()?))) {
             let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
             environment.programs.entry(name).or_default().insert(format!("{hash:08x}"));

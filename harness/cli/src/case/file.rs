@@ -26,14 +26,15 @@ struct CaseFile {
     chosen: Option<Value>,
     #[serde(default)]
     generated: Option<Value>,
-    /// The generated and then the chosen flags as words, for programs that were written for version 1.
+    /// The flags of `generated` and `chosen` as command-line arguments, for tools that read format version 1.
     #[serde(default)]
     flags: Option<Vec<String>>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     password_variable: Option<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     schedule: Option<String>,
-    /// True if `--chain` generates crashes during recovery. Release 0.1.5 had neither them nor this key.
+    /// True if `--chain` may crash nodes while they recover. Files from 0.1.5 lack this key, and are replayed
+    /// without such crashes.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     recovery_crashes: bool,
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -67,7 +68,7 @@ impl Case {
     /// Returns the content of this case's file, with its paths unchanged.
     pub(crate) fn to_json_with_own_paths(&self) -> String {
         let mut case = self.clone().without_secrets();
-        // The file has the schedule itself.
+        // Drop the schedule's path, because `case.json` embeds the schedule's contents.
         case.chosen.common.schedule = None;
         case.generated.common.schedule = None;
 
@@ -110,7 +111,8 @@ impl Case {
     }
 
     pub(super) fn from_json(text: &str) -> Result<Case, Refusal> {
-        // A newer format may have keys that this version doesn't know, so its number is read first.
+        // Check the format version before deserializing, because a newer format would otherwise fail with a
+        // confusing error about unknown keys.
         let fields: Value = serde_json::from_str(text).unwrap_or_default();
         if let Some(format) = fields["format"].as_u64().filter(|format| *format > FORMAT) {
             return Err(Refusal::wrong(format_args!(
@@ -128,7 +130,8 @@ impl Case {
             let layer = |object: &Option<Value>| object.as_ref().map(RunFlags::deserialize).transpose();
             case.chosen = layer(&file.chosen).map_err(not_a_case)?.unwrap_or_default();
             case.generated = layer(&file.generated).map_err(not_a_case)?.unwrap_or_default();
-            // Someone has edited the file, and would not notice if the change had no effect.
+            // `flags` is ignored in this format. If it differs from the other fields, the user has edited the
+            // file, so fail instead of silently ignoring the edit.
             if file.flags.as_ref().is_some_and(|flags| !is_permutation(flags, &file.rendered_flags())) {
                 return Err(Refusal::wrong(
                     "`flags` differs from `chosen` and `generated`; make your change there, and delete `flags`",
@@ -143,13 +146,14 @@ impl Case {
     }
 }
 
-/// A tool that reformats JSON may sort its keys, and so change the order of the rendered flags.
+/// True if both lists have the same flags in any order. The order changes if a JSON formatter sorts the
+/// file's keys.
 fn is_permutation(one: &[String], other: &[String]) -> bool {
     itertools::sorted(one).eq(itertools::sorted(other))
 }
 
-/// A run or a bug report of an earlier release has the absolute path of its system file. If that path is
-/// gone, this looks for the file in the current checkout of the project, and then next to the case.
+/// Updates the system file's path in `flags` if the project has moved. Runs and older bug reports store an
+/// absolute path. If it no longer exists, this searches the current checkout, and then the case's directory.
 fn find_moved_system_file(flags: &mut RunFlags, case_file: &Path) {
     let system = Path::new(flags.common.system());
     if !runner::system::is_file(flags.common.system()) {
@@ -170,9 +174,8 @@ fn find_moved_system_file(flags: &mut RunFlags, case_file: &Path) {
     }
 }
 
-/// Returns the counterpart of `system` in the Git checkout that holds the case, if both checkouts have that
-/// case. A committed run must test the code next to it, even if the checkout in which it was made still
-/// exists.
+/// Returns the path of `system` in the Git checkout that contains `case_file`, if that is a different
+/// checkout and both contain the case. This way, a committed case tests the code in its own checkout.
 fn in_other_checkout(system: &Path, case_file: &Path) -> Option<PathBuf> {
     let root_of = |file: &Path| file.ancestors().find(|base| base.join(".git").exists()).map(Path::to_owned);
     let case_file = case_file.canonicalize().ok()?;
@@ -183,7 +186,8 @@ fn in_other_checkout(system: &Path, case_file: &Path) -> Option<PathBuf> {
     (is_committed && file.is_file()).then_some(file)
 }
 
-/// Finds `/old/checkout/db/system.toml` as `db/system.toml`, for example. It must have the same name as the
+/// Searches the current project for a moved system file by trying each suffix of its old path, such as
+/// `db/system.toml` for `/old/checkout/db/system.toml`. A match must have the same `name` key as the saved
 /// `copy`.
 fn find_in_project(system: &Path, copy: &Path) -> Option<PathBuf> {
     let copy = copy.canonicalize().ok()?;

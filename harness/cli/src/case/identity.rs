@@ -19,13 +19,15 @@ pub(super) const SNAPSHOT: &str = "system.toml";
 pub(crate) struct Identity {
     /// The system's name in the catalog or in its file, or the scheme of its URL.
     name: Option<String>,
-    /// The directory that names a system file without a `name`. `None` if it is unknown.
+    /// The name of the system file's directory, if known. It identifies the system if the file has no `name`
+    /// key.
     directory: Option<String>,
     /// The value of each setting, or `None` for a secret.
     settings: BTreeMap<String, Option<String>>,
     /// The names of the settings that the user chose. A search sampled the others.
     chosen: Vec<String>,
-    /// False if a run matches whatever a search sampled for this case.
+    /// If true, `matches` also compares the settings that a search sampled for this case. If false, it
+    /// compares only settings that the user chose.
     pub(crate) requires_sampled: bool,
 }
 
@@ -60,7 +62,8 @@ impl Identity {
         if runner::system::is_file(case.chosen.common.system()) && copy.exists() {
             identity.name = declared_name(&copy);
         }
-        // The directory of the project's own file is the best name. The directory of a copy means nothing.
+        // If the system file is missing or is only the report's copy, its directory doesn't identify the
+        // system. Use the directory of the recorded original instead.
         let own_directory = directory.canonicalize().map_err(Refusal::wrong)?;
         let system = Path::new(case.chosen.common.system()).canonicalize();
         if !system.is_ok_and(|system| !system.starts_with(own_directory)) {
@@ -70,7 +73,8 @@ impl Identity {
         Ok(identity)
     }
 
-    /// True if a `run` tests the system of this saved case, and differs at most in further sampled settings.
+    /// True if `run` tests the same system with the same settings as this saved case. `run` may have
+    /// additional settings that a search sampled.
     pub(crate) fn matches(&self, run: &Identity) -> bool {
         let has_same_value = |name: &String| match (self.settings.get(name), run.settings.get(name)) {
             (Some(None), _) | (_, Some(None)) => true,
@@ -85,7 +89,8 @@ impl Identity {
     }
 }
 
-/// Returns the `name` key of a system file. It works on a copy that can't be loaded without the project.
+/// Returns the `name` key of a system file. Only parses the TOML, so it also works on a copy whose other
+/// files are missing.
 pub(super) fn declared_name(file: &Path) -> Option<String> {
     let table: toml::Table = toml::from_str(&history::read_text(file).ok()?).ok()?;
     Some(table.get("name")?.as_str()?.to_owned())

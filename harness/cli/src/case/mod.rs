@@ -32,43 +32,45 @@ pub(crate) use self::roles::schedule_of_run;
 pub(crate) use self::secrets::{PASSWORD_VARIABLE, resolved_value, variable_for};
 use crate::args::{RunArgs, RunFlags};
 
-/// Everything that decides a run.
+/// All inputs that are needed to repeat a run.
 #[derive(Clone, Default, PartialEq, Debug, Serialize, Deserialize)]
 pub(crate) struct Case {
     /// The flags that the user gave.
     pub(crate) chosen: RunFlags,
-    /// The flags that the harness added. They apply only where the user left a choice open.
+    /// The flags that the harness generated, such as the seed. `chosen` overrides them.
     pub(crate) generated: RunFlags,
     /// The faults, in the format of `--schedule`.
     pub(crate) schedule: Option<String>,
-    /// True if the case was saved before chains had crashes during recovery. Its seed must still give the
-    /// same steps.
+    /// True if the case was saved by a release whose `--chain` didn't crash recovering nodes. A replay then
+    /// omits those crashes, so that the seed generates the same faults.
     #[serde(default)]
     pub(crate) has_old_chain: bool,
     /// The only operations to execute, instead of those that the workload generates.
     pub(crate) ops: Option<Vec<ScriptedOp>>,
     /// The extra seconds that invariants with `eventually` get, because a recheck has lengthened the faults.
     pub(crate) catch_up_s: Option<u16>,
-    /// The faults at requests that earlier runs have injected. Case files omit them, because `schedule.toml`
-    /// repeats a run.
+    /// The request faults that earlier runs have injected, so that this run prefers others. Not saved in
+    /// `case.json`, because `schedule.toml` records the faults that were chosen.
     #[serde(default)]
     pub(crate) earlier_requests: engine::RequestTable,
-    /// The checksum of the run that saved the case, if that run repeats exactly.
+    /// The checksum of the original run, if it ran in virtual time and is therefore deterministic.
     pub(crate) checksum: Option<String>,
-    /// The environment of that run.
+    /// The environment variables and executables of the original run, if it ran in virtual time.
     pub(crate) environment: Option<Environment>,
     /// The environment variable that can supply the password of the system's URL, if the URL had one.
     pub(crate) password_variable: Option<String>,
     /// The file that the case was read from or saved to.
     pub(crate) file: Option<PathBuf>,
-    /// Says which system file the case of a bug report has chosen.
+    /// A note that tells the user whether the replay of a bug report uses the project's system file or the
+    /// report's copy.
     pub(crate) note_on_system: Option<String>,
-    /// The files to use in place of the system file, if that is in a bug report and has placeholders.
+    /// A temporary copy of a bug report's files with their placeholders filled in. If set, it is used instead
+    /// of the system file in the report.
     pub(crate) unpacked: Option<Unpacked>,
 }
 
 impl Case {
-    /// Returns the case of a command line, with `--replay` and `--schedule` read.
+    /// Builds a case from the command line, and reads the files given with `--replay` and `--schedule`.
     pub(crate) fn from_args(args: &RunArgs) -> Result<Case, Refusal> {
         args.flags.check_limits()?;
         let saved = match &args.replay {
@@ -79,7 +81,8 @@ impl Case {
         case.apply(&args.flags)?;
         if args.flags.common.schedule.is_none() {
             let retargeted = case.retarget(&saved);
-            // A replay on an unrelated system keeps the node numbers.
+            // Ignore a retargeting error if the user passed `--system`. That system may have different roles,
+            // so the schedule keeps its node numbers.
             if args.flags.common.system.is_none() {
                 retargeted?;
             }
@@ -96,7 +99,7 @@ impl Case {
 
     /// Overrides the case's flags with the user's flags.
     fn choose(&mut self, flags: &RunFlags) -> Result<(), Refusal> {
-        // Any case can be replayed in real time, so only the command line can ask for virtual time.
+        // Clear the saved `--virtual-time`. A replay runs in real time unless the user passes the flag again.
         self.chosen.virtual_time = false;
         self.generated.virtual_time = false;
         self.chosen = flags.over(&self.chosen);
@@ -114,7 +117,7 @@ impl Case {
         Ok(())
     }
 
-    /// Returns the flags of both layers.
+    /// Returns the effective flags: `chosen` merged over `generated`.
     pub(crate) fn flags(&self) -> RunFlags {
         self.chosen.over(&self.generated)
     }
@@ -154,7 +157,8 @@ impl Case {
     /// Returns the arguments of `harness run` that repeat this case.
     pub(crate) fn words(&self) -> Vec<String> {
         let flags = self.flags();
-        // No flag can give a list of operations, an old chain, or a schedule that has no file of its own.
+        // Use `--replay` if flags can't express the case: it has a list of operations, a chain from an
+        // earlier release, or an embedded schedule.
         let needs_file = self.ops.is_some()
             || self.has_old_chain
             || self.schedule.is_some() && flags.common.schedule.is_none();

@@ -1,7 +1,8 @@
-//! The case in a bug report, whose paths are relative and whose directory has a copy of the system's files.
+//! Resolves the files of a case that is stored in a bug report. A report has relative paths, and copies of
+//! the system's files.
 //!
-//! A replay tests the files that the user is working on. That is the project's system file if it can be
-//! found, so that a committed finding tests today's code. It is the copy only if the project isn't there.
+//! A replay prefers the project's own system file, so that a committed finding tests the current code. It
+//! uses the report's copy only if the project can't be found.
 //!
 //! The copies have placeholders instead of secrets. Before a run, they are [unpacked](Unpacked) into a
 //! temporary directory.
@@ -19,14 +20,15 @@ use serde::{Deserialize, Serialize};
 
 use super::Case;
 
-/// Stands for the directory of the copies, where a script had the absolute path of the project.
+/// Replaces the project's absolute path in the files that are copied into a bug report. A replay substitutes
+/// the directory of the unpacked copies.
 pub(crate) const DIRECTORY_PLACEHOLDER: &str = "__REPORT_DIRECTORY__";
 
-/// The `setup` in the `finding.json` of a bug report.
+/// The files that were copied into a bug report. Stored under `setup` in its `finding.json`.
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct ReportFiles {
-    /// The copy of the system file.
+    /// The path of the system file's copy, relative to the report.
     pub(crate) system: Option<String>,
     /// The [portable] path of the original system file.
     pub(crate) origin: Option<String>,
@@ -34,28 +36,31 @@ pub(crate) struct ReportFiles {
     pub(crate) copies: BTreeMap<String, u32>,
     /// The environment variables whose [placeholder] is in a copy.
     pub(crate) variables: BTreeSet<String>,
-    /// The portable paths among the flags of the case.
+    /// The flag values in the case that are [portable] paths, and must be resolved before a replay.
     pub(crate) paths: BTreeSet<String>,
 }
 
-/// Returns the word that stands for a secret in a copy. It needs no quoting in any language.
+/// Returns the placeholder that replaces a secret in a copied file, such as `__SECRET_TOKEN__`. It needs no
+/// quoting in any language.
 pub(crate) fn placeholder(variable: &str) -> String {
     format!("__{variable}__")
 }
 
-/// Returns the checksum of a text file. Git may change its line endings, which is not an edit.
+/// Returns the checksum of a text file. Line endings are normalized first, because Git may convert them.
 pub(crate) fn checksum(text: &str) -> u32 {
     crc32c::crc32c(text.replace("\r\n", "\n").as_bytes())
 }
 
-/// Returns an absolute path in a form that names no user, and that is valid in another checkout of the
-/// project: relative to the working directory, to a directory that it shares with the `report`, or to the
-/// home directory.
+/// Converts an absolute path to a form that contains no user name and works in another checkout, such as
+/// `./db/system.toml` or `~/bin/db`.
+///
+/// The result is relative to the first of these that contains `file`: the working directory, an ancestor of
+/// `report`, or the home directory.
 pub(crate) fn portable(file: &Path, report: &Path) -> Option<String> {
     let depth =
         |directory: &Path| directory.components().filter(|part| matches!(part, Component::Normal(_))).count();
     let here = env::current_dir().ok().filter(|here| depth(here) > 0);
-    // A directory such as /home or /tmp is not a project.
+    // Skip top-level directories such as `/home` and `/tmp`, which are not project roots.
     let shared = report.ancestors().filter(|ancestor| depth(ancestor) > 1).map(Path::to_owned);
     let bases =
         here.into_iter().chain(shared).map(|base| (".", base)).chain(env::home_dir().map(|home| ("~", home)));
@@ -65,21 +70,23 @@ pub(crate) fn portable(file: &Path, report: &Path) -> Option<String> {
     paths.next()
 }
 
-/// Finds the file that a [portable] path names, starting next to the `report`.
+/// Resolves a [portable] path. Searches the ancestors of `report`, and then the working directory.
 pub(super) fn find(portable: &str, report: &Path) -> Option<PathBuf> {
     if let Some(rest) = portable.strip_prefix("~/") {
         return Some(env::home_dir()?.join(rest)).filter(|file| file.exists());
     }
     let relative = portable.strip_prefix("./").unwrap_or(portable);
     let bases = report.ancestors().skip(1).map(Path::to_owned).chain(env::current_dir().ok());
-    // `reduce` writes its report into the run directory, whose `system.toml` is only a redacted copy.
+    // Skip run directories, whose `system.toml` is only a redacted copy. They can be ancestors, because
+    // `reduce` writes its report inside the run directory.
     let is_run = |base: &Path| base.join("run.json").exists() && base.join(super::FILE).exists();
     let bases = bases.filter(|base| base != report && !is_run(base));
     bases.map(|base| base.join(relative)).find(|file| file.exists())
 }
 
 impl ReportFiles {
-    /// Returns None unless the directory is a bug report.
+    /// Reads the file list of the bug report in `directory`. Returns `None` if it is not the bug report of a
+    /// real run.
     pub(super) fn read(directory: &Path) -> Result<Option<ReportFiles>, Refusal> {
         match SavedFinding::read(directory)? {
             Some(saved) if saved.engine == SavedEngine::Run => saved.setup(),
@@ -96,7 +103,7 @@ impl ReportFiles {
 }
 
 impl Case {
-    /// Makes the paths of the case valid here, if `directory` is a bug report.
+    /// If `directory` is a bug report, resolves the case's relative paths to files on this machine.
     pub(super) fn locate_files(&mut self, directory: &Path) -> Result<(), Refusal> {
         let Some(files) = ReportFiles::read(directory)? else { return Ok(()) };
         let report = directory.canonicalize().map_err(Refusal::wrong)?;
@@ -124,9 +131,10 @@ impl Case {
     /// Fills in the placeholders, if the system file is the copy in a bug report.
     pub(super) fn unpack_system(&mut self) -> Result<(), Refusal> {
         let name = self.chosen.common.system();
-        let Some(system) = path::absolute(name).ok().filter(|_| runner::system::is_file(name)) else {
+        if !runner::system::is_file(name) {
             return Ok(());
-        };
+        }
+        let Ok(system) = path::absolute(name) else { return Ok(()) };
         let Some(report) = system.ancestors().find(|ancestor| ancestor.join(SavedFinding::FILE).exists())
         else {
             return Ok(());
@@ -144,7 +152,8 @@ impl Case {
         let scratch = Scratch::create(&env::temp_dir(), "harness-report-").map_err(Refusal::broken)?;
         let root = scratch.path().join(report.file_name().unwrap_or("report".as_ref()));
         let mut values = vec![(DIRECTORY_PLACEHOLDER.to_owned(), root.to_string_lossy().into_owned())];
-        // A report may come from a stranger, and must not name any variable it likes.
+        // Read only `SECRET_` variables, so that an untrusted report can't access arbitrary environment
+        // variables.
         for variable in files.variables.iter().filter(|variable| variable.starts_with("SECRET_")) {
             let value = env::var(variable).map_err(|_| {
                 Refusal::wrong(format_args!(
@@ -161,8 +170,9 @@ impl Case {
     }
 }
 
-/// Recreates the directory `inner` of a report below `root`. The copies get their `values`, and all else is
-/// linked, such as a key file that the reader has supplied.
+/// Recreates the report's subdirectory `inner` under `root`. In the files listed in `files.copies`, each
+/// placeholder in `values` is replaced by its value. Other files, such as a key that the user added, are
+/// symlinked.
 fn unpack(
     report: &Path,
     root: &Path,
@@ -200,8 +210,8 @@ pub(crate) fn escaped(text: &str) -> String {
     quoted[1..quoted.len() - 1].to_owned()
 }
 
-/// The files of a bug report with their secrets. They are deleted when the process that unpacked them is
-/// done.
+/// A temporary copy of a bug report's files with the secrets filled in. It is deleted when the process that
+/// created it drops its last clone.
 #[derive(Clone, Serialize, Deserialize)]
 pub(crate) struct Unpacked {
     /// The path of the system file.

@@ -17,16 +17,18 @@ use super::{Case, resolved_value};
 use crate::args::parse_schedule;
 
 impl Case {
-    /// Aims the schedule at the roles that it hit in `saved`, which is this case before the user's flags were
-    /// applied. Fails if a target no longer exists.
+    /// Updates the schedule so that its faults hit the same roles as in `saved`, even if node numbers have
+    /// changed. `saved` is this case before the user's flags were applied. Fails if a target no longer
+    /// exists.
     pub(crate) fn retarget(&mut self, saved: &Case) -> Result<(), Refusal> {
         let Some(text) = &self.schedule else { return Ok(()) };
         let chosen = self.chosen.common.system();
         let system = self.unpacked.as_ref().map_or(chosen, |unpacked| &unpacked.system);
-        // Planning the run gives a better message for a system that can't be loaded.
+        // Ignore a system that fails to load, because planning the run reports it with a better message.
         let Ok(new) = self.roles_in(system) else { return Ok(()) };
         match saved.original_roles(&new) {
-            // A schedule that doesn't fit the original roles was edited to fit the new ones.
+            // Keep the schedule if the roles are unchanged. Also keep it if it is invalid for the old roles,
+            // because the user has then edited it for the new ones.
             Ok(old) if old == new || AnySchedule::parse(text, &old).is_err() => {}
             Ok(old) => self.schedule = Some(retargeted(text, &old, &new)?.to_toml_by_role(&new)),
             Err(_) if new.as_slice().len() == 1 || !has_node_numbers(text) => {}
@@ -52,7 +54,8 @@ impl Case {
             Some(copy) => self.roles_in(&directory.join(copy).to_string_lossy()),
             None => self.roles_in(self.chosen.common.system()),
         };
-        // The copy may need a file that reports leave out, such as a Compose `env_file`.
+        // Fall back to the roles in the history. The copied system file can fail to load, because reports
+        // omit files such as a Compose `env_file`.
         loaded
             .or_else(|error| roles_in_history(directory).map(|nodes| current.with_nodes(nodes)).ok_or(error))
     }
@@ -65,7 +68,8 @@ impl Case {
         let system = runner::system::find_with(system, &overrides).map_err(Refusal::wrong)?;
         let mut settings = BTreeMap::new();
         for setting in &flags.settings {
-            // A missing secret doesn't change the roles.
+            // Keep the unresolved value if a secret's variable is not set, because secrets don't affect the
+            // roles.
             let value = resolved_value(setting, &*system).unwrap_or_else(|_| setting.value.clone());
             settings.insert(setting.name.clone(), value);
         }

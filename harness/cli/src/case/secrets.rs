@@ -34,8 +34,8 @@ fn is_redacted(value: &str) -> bool {
     value.contains("[redacted]") || value.split("secret-").skip(1).any(starts_with_hash)
 }
 
-/// Returns the value of a setting for the runner. The case keeps the variable's name, because it gets
-/// printed.
+/// Returns a setting's value, reading `env:SECRET_NAME` from the environment. Options that the system
+/// declares secret are returned unchanged, because the runner resolves them itself.
 pub(crate) fn resolved_value(
     Setting { name, value }: &Setting,
     system: &dyn System,
@@ -49,7 +49,7 @@ pub(crate) fn resolved_value(
 }
 
 impl Case {
-    /// Returns the settings whose values the saved case leaves out.
+    /// Returns the settings that look like secrets, whose values are omitted from `case.json`.
     pub(crate) fn unsaved_settings(&self) -> Vec<Setting> {
         self.chosen.settings.iter().filter(|setting| looks_secret(setting)).cloned().collect()
     }
@@ -61,11 +61,11 @@ impl Case {
         self
     }
 
-    /// Checks that the settings that a saved case leaves out are available.
+    /// Checks that each secret setting that `case.json` omits is available, either from the environment or
+    /// from `run.json`.
     pub(super) fn resolve_secrets(&mut self) -> Result<(), Refusal> {
         let Some(file) = self.file.clone() else { return Ok(()) };
-        // The runner resolves the options that the system file declares secret, and keeps them out of all
-        // output.
+        // Skip the options that the system file declares secret, because the runner resolves those itself.
         let system = runner::system::find(self.chosen.common.system()).ok();
         let is_declared = |name: &str| system.as_ref().is_some_and(|system| system.is_secret_setting(name));
 
@@ -77,8 +77,8 @@ impl Case {
             {
                 continue;
             }
-            // `run.json` keeps values that are trivial or only suspected to be secret. Earlier releases kept
-            // all values.
+            // Fall back to `run.json`. It has the value if that is trivial or only suspected to be secret, or
+            // if an earlier release wrote the file.
             let recorded = || RunSetup::read(file.parent()?).ok()?.settings.remove(name);
             *value = recorded().filter(|value| !is_redacted(value)).ok_or_else(|| {
                 Refusal::wrong(format_args!(
@@ -91,15 +91,16 @@ impl Case {
         Ok(())
     }
 
-    /// Returns the password for the system's URL: the one that was `given` on the command line, or else that
-    /// of the case's variable. Without either, the client looks in its usual places, such as `PGPASSWORD`.
+    /// Returns the password for the system's URL: the `given` password from the command line, or else the
+    /// value of `PASSWORD_VARIABLE` if the saved case had a password. With `None`, the client uses its
+    /// defaults, such as `PGPASSWORD`.
     pub(crate) fn take_password(&mut self, given: Option<Password>) -> Option<Password> {
         if given.is_some() {
             self.password_variable = Some(PASSWORD_VARIABLE.to_owned());
             return given;
         }
-        // A case file is untrusted. It must not be able to send an arbitrary environment variable to its
-        // host.
+        // Always read `PASSWORD_VARIABLE`, whatever name the case file gives. Otherwise, an untrusted file
+        // could send any environment variable to a host of its choice.
         self.password_variable.as_ref()?;
         env::var(PASSWORD_VARIABLE).ok().map(Password::from)
     }

@@ -22,7 +22,7 @@ fn saved_and_loaded(case: &Case) -> Case {
     Case::from_json(&case.to_json()).unwrap()
 }
 
-/// Returns a use of this flag that clap accepts.
+/// Returns the flag with an example value that clap accepts, such as `--seed 7`.
 fn example(flag: &clap::Arg) -> String {
     let name = flag.get_long().unwrap();
     if matches!(flag.get_action(), ArgAction::SetTrue) {
@@ -40,7 +40,7 @@ fn example(flag: &clap::Arg) -> String {
 fn every_flag_of_a_run_survives_saving_and_loading() {
     let command = RunArgs::command();
     let is_in_case = |name: &str| {
-        // The content of a schedule has a test of its own.
+        // Skip `--schedule`, which needs a file and has its own test.
         name != "schedule"
             && !NOT_IN_A_CASE.contains(&name)
             && !frontend::formats::flags().any(|own| own == name)
@@ -61,7 +61,7 @@ fn every_flag_of_a_run_survives_saving_and_loading() {
 fn schedule_is_saved_as_text_and_paths_become_absolute() {
     let schedule = tempfile::NamedTempFile::new().unwrap();
     fs::write(schedule.path(), "until = '3s'").unwrap();
-    // Tests run in the directory of their package.
+    // Use `Cargo.toml` as an existing relative path, since tests run in their package's directory.
     let case =
         case(&format!("--schedule {} --system Cargo.toml --bin db=Cargo.toml", schedule.path().display()));
     let loaded = saved_and_loaded(&case);
@@ -160,7 +160,8 @@ fn wrong_files_are_rejected_with_a_reason() {
     }
 }
 
-/// Replays a saved kill of n2, which was `db`, in a project that now has these roles.
+/// Loads a saved case that kills n2, originally the `db` node, in a project that now has `roles`. `files` are
+/// added to the case's directory.
 fn replay_with_roles(files: &[(&str, &str)], roles: [(&str, u16); 2]) -> Result<Case, Refusal> {
     let system = |roles: [(&str, u16); 2]| {
         let roles =
@@ -216,7 +217,7 @@ fn saved_run_belongs_to_the_checkout_that_holds_it() {
     let [first, second] = ["first/known", "second/known"].map(|run| Case::read(&root.join(run)).unwrap());
     assert_eq!(Path::new(second.chosen.common.system()), root.join("second/system.toml"));
 
-    // Without a `name`, the directory tells two systems apart.
+    // The system files have no `name` key, so their different directories make them different systems.
     let saved = Identity::read(&root.join("second/known")).unwrap();
     assert!(saved.matches(&Identity::from_case(&second)));
     assert!(!saved.matches(&Identity::from_case(&first)));

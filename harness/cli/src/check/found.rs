@@ -37,7 +37,7 @@ pub(super) struct Findings {
     pub(super) took: Duration,
     /// How far the verdict was behind the input, if the history was checked line by line.
     pub(super) lag: Option<Lag>,
-    /// Remarks that belong to the verdict.
+    /// Notes to print with the verdict.
     pub(super) notes: Vec<String>,
     /// The weaker properties that hold although the verdict is unknown.
     pub(super) verified: Vec<Property>,
@@ -63,19 +63,21 @@ impl Findings {
 pub(super) struct Loaded<O: Operation> {
     pub(super) path: PathBuf,
     pub(super) history: History<O, O::Ret>,
-    /// How many lines of the file belong to it.
+    /// The number of history lines that were read.
     pub(super) lines: u64,
     pub(super) remarks: Remarks,
 }
 
-/// Reads the whole history.
+/// Reads the whole history. Fails if `knows` returns false for an op, which means that the model doesn't
+/// support it.
 pub(super) fn load<O: Operation>(
     model: &str,
     args: &CheckArgs,
     source: Source,
     knows: impl Fn(&O) -> bool,
 ) -> Result<Loaded<O>, Refusal> {
-    let (path, mut pairing) = (source.path.clone(), Pairing::default());
+    let path = source.path.clone();
+    let mut pairing = Pairing::default();
     let (lines, mut reader, remarks) = read_lines::<O>(model, args, source, &mut |line| pairing.push(line))?;
     let history = reader.finish(pairing);
     if let Some(unknown) = history.attempts.iter().find(|attempt| !knows(&attempt.op)) {
@@ -84,17 +86,19 @@ pub(super) fn load<O: Operation>(
     Ok(Loaded { path, history, lines, remarks })
 }
 
-/// Passes each line to `keep`. Returns how many there were, the reader at its end, and the remarks about the
-/// file.
+/// Passes each parsed line to `keep`. Returns the number of lines, the exhausted reader, and the remarks
+/// about the file.
 pub(super) fn read_lines<O: Operation>(
     model: &str,
     args: &CheckArgs,
     source: Source,
     keep: &mut dyn FnMut(Line<O, O::Ret>),
 ) -> Result<(u64, Reader<impl BufRead + use<O>, O>, Remarks), Refusal> {
-    let (path, format, mut remarks) = (source.path.clone(), source.format, source.remarks());
-    let (mut reader, mut lines) =
-        (source.reader::<O>().with_impossible_answers().ahead_on(threads::count()), 0);
+    let path = source.path.clone();
+    let format = source.format;
+    let mut remarks = source.remarks();
+    let mut reader = source.reader::<O>().with_impossible_answers().ahead_on(threads::count());
+    let mut lines = 0;
     for line in reader.by_ref() {
         keep(line.map_err(|error| source::unfit_ops(&path, format, model, args.model(), &error))?);
         lines += 1;
@@ -103,7 +107,7 @@ pub(super) fn read_lines<O: Operation>(
     Ok((lines, reader, remarks))
 }
 
-/// Reads a whole file of transactions without real time.
+/// Reads a whole file of transactions in a format that has no real-time order.
 pub(super) fn load_untimed(args: &CheckArgs, source: Source) -> Result<Loaded<Txn>, Refusal> {
     let path = source.path.clone();
     let (history, lines, mut remarks) = source.read_untimed()?;
@@ -126,7 +130,8 @@ pub(super) fn at_once<O: Operation>(
     guesses::require_times(checker.name(), &path, times, &remarks)?;
     let unchecked = audit(checker, &path, &history)?;
     let started = Instant::now();
-    // A line without a timestamp may be much later than the previous line, which makes durations unreliable.
+    // If timestamps are optional and some are missing, ignore all of them, because durations would be
+    // unreliable.
     let ignores_times = times == TimeUse::Optional && remarks.lacks_some_times;
     let assess = |history: &mut History<O, O::Ret>| {
         if args.together {
@@ -141,11 +146,12 @@ pub(super) fn at_once<O: Operation>(
     let took = started.elapsed();
     let unchecked = unchecked.or(refuse_if_unfit(assessment.caveat.clone(), checker.name(), &path)?);
 
-    // Runs always record nanoseconds. If the times look too short even though that smallest unit was assumed,
-    // the verdict hasn't relied on them.
+    // If the time unit was guessed, verify that the verdict doesn't depend on the guess. Skip this for runs
+    // of the harness, which always record nanoseconds. Also skip it if the times are implausibly short as
+    // nanoseconds, because the verdict then didn't rely on them.
     let are_too_short = remarks.doubt.is_some() && matches!(remarks.units, Some((TimeUnit::Nanoseconds, _)));
     let may_depend_on_unit = times != TimeUse::None && run.is_none() && !ignores_times && !are_too_short;
-    if let Some(units) = remarks.units.filter(|_| may_depend_on_unit) {
+    if may_depend_on_unit && let Some(units) = remarks.units {
         guesses::require_same_verdict(
             &path,
             as_read.as_ref().unwrap_or(&history),
@@ -155,7 +161,8 @@ pub(super) fn at_once<O: Operation>(
         )?;
     }
     if remarks.impossible_answer.is_some() {
-        // The rest of the assessment describes the history without the impossible response.
+        // Keep only the verdict and the initial state. The other fields would mislead, because the checker
+        // never saw the impossible response.
         let Assessment { verdict, initial, .. } = assessment;
         assessment = Assessment::new(verdict, Vec::new());
         assessment.initial = initial;
@@ -211,7 +218,8 @@ pub(super) fn at_once<O: Operation>(
     if let Some(page) = &args.html {
         write_page(page, &path, &history.untyped(), &found, of_checker, &assessment, run)?;
     }
-    // The program ends after its only history. Freeing millions of ops one by one would only delay that.
+    // Leak the history if it is the only one. The program is about to exit, and freeing millions of ops would
+    // only delay that.
     if args.together || args.files.len() == 1 {
         std::mem::forget(history);
     }
@@ -229,7 +237,8 @@ fn with_impossible_answer(verdict: Verdict, remarks: &Remarks) -> Verdict {
     Verdict::Invalid { witness: Box::new(Witness::of_rule(by, sentence, &[op])) }
 }
 
-/// Says why reads that agree with writes of an unknown outcome are not enough for *valid*.
+/// Returns a note if reads succeeded but no write was acknowledged. Such a history can't be *valid*, because
+/// a write with an unknown outcome may be lost without a violation.
 fn unanswered_writes_note<O: Operation>(history: &History<O, O::Ret>) -> Option<String> {
     let mut writes = history.attempts.iter().filter(|attempt| attempt.op.is_write());
     let is_unanswered = writes.clone().all(|write| write.ret().is_none()) && writes.any(Attempt::is_open);
@@ -257,7 +266,7 @@ fn refuse_if_unfit(caveat: Option<Caveat>, model: &str, path: &Path) -> Result<O
     }
 }
 
-/// A model in a sentence: `the model queue`, or `the user's model`.
+/// Formats a model's name for use in a sentence, as in `the model queue` or `the user's model`.
 pub(super) fn the_model(name: &str) -> String {
     if name.ends_with(" model") { format!("the {name}") } else { format!("the model {name}") }
 }
@@ -310,8 +319,11 @@ pub(super) fn by_line<O: Operation>(
     budget: &Budget,
     knows: impl Fn(&O) -> bool,
 ) -> Result<Findings, Refusal> {
-    let (path, format, mut remarks) = (source.path.clone(), source.format, source.remarks());
-    let (mut unknown, mut times) = (None, TimeUse::None);
+    let path = source.path.clone();
+    let format = source.format;
+    let mut remarks = source.remarks();
+    let mut unknown = None;
+    let mut times = TimeUse::None;
     let look = |line: &Line<O, O::Ret>| {
         let Line::Client(Observation { kind: Kind::Invoke(op), index, .. }) = line else { return };
         times = times.max(checker.time_use(op));
@@ -329,8 +341,12 @@ pub(super) fn by_line<O: Operation>(
     }
     remarks.add(&path, &reader)?;
     guesses::require_times(checker.name(), &path, times, &remarks)?;
-    // The lines are gone, so they cannot be checked again in the other unit.
-    if let Some(units) = remarks.units.filter(|_| times != TimeUse::None && run.is_none()) {
+    // Ask for `--time-unit` if the unit is ambiguous. An online check discards its lines, so it can't repeat
+    // the check with the other unit.
+    if let Some(units) = remarks.units
+        && times != TimeUse::None
+        && run.is_none()
+    {
         return Err(source::refuse(&path, guesses::ask_for_unit(units)));
     }
     watched.verdict = with_impossible_answer(watched.verdict, &remarks);

@@ -34,7 +34,8 @@ pub(super) fn ignored_field(
     }
     let mut unread = remarks.unread_modifiers.iter();
 
-    // Final reads come last, and would have chosen another model.
+    // Final reads suggest the eventually consistent model, but they come last, so model detection may not
+    // have seen them. Ask the user to choose.
     if may_be_eventual(model, args) && unread.clone().any(|(name, _)| name == FINAL_READ) {
         return Some(format!(
             "it has final reads, so the other reads may be stale: choose --model {model} or eventual-{model}"
@@ -62,7 +63,7 @@ pub(super) fn require_times(
     }
 }
 
-/// The verdict as the user will see it.
+/// Returns the verdict to report. A valid history with a caveat counts as unknown.
 fn earned(assessment: &Assessment) -> engine::Verdict {
     let is_unchecked = matches!(assessment.verdict, Verdict::Valid { .. }) && assessment.caveat.is_some();
     if is_unchecked { engine::Verdict::Unknown } else { (&assessment.verdict).into() }
@@ -102,7 +103,8 @@ pub(super) fn require_same_verdict<O: Operation>(
     if earned(&assess(&mut history)) == earned(assessment) {
         return Ok(());
     }
-    // The first remark on a valid history names the durations that the model has assumed.
+    // For a valid history, add the checker's first remark to the error, because it lists the durations that
+    // the model assumed.
     let assumed = assessment.remarks.first().filter(|_| earned(assessment) == engine::Verdict::Valid);
     let notes = assumed.map(|remark| format!("; {remark}"));
     Err(source::refuse(path, itertools::chain([ask_for_unit((guessed, other))], notes).collect::<String>()))

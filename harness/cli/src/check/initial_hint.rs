@@ -7,8 +7,8 @@ use serde_json::Value;
 
 type Op<'a> = Attempt<Untyped<'a>, ()>;
 
-/// Returns the hint if a client saw a value that no op can have written yet, before any write had replaced
-/// the initial value.
+/// Returns a hint to use `--initial` if an op saw a value that no write could have produced. Only ops invoked
+/// before the first acknowledged write are considered.
 pub(super) fn initial_value_hint(history: &History<Untyped<'_>, ()>, witness: &Witness) -> Option<String> {
     let has_effect = |op: &&Op<'_>| !op.failed() && !op.op.is_refused(&());
     let of_key = history.attempts.iter().filter(|op| op.key == witness.key).filter(has_effect);

@@ -16,7 +16,7 @@ pub(crate) struct Watched<O: Operation> {
     pub(crate) lines: u64,
     /// The number of ops.
     pub(crate) ops: usize,
-    /// Enough of the history to tell whether the verdict holds.
+    /// The part of the history that is needed to decide whether a valid verdict is conclusive.
     pub(crate) excerpt: History<O, O::Ret>,
     /// How long lines waited for their verdict.
     pub(crate) lag: Lag,
@@ -30,7 +30,9 @@ pub(crate) fn watch<O: Operation>(
     mut look: impl FnMut(&Line<O, O::Ret>),
 ) -> Result<Watched<O>, ReadError> {
     let pending = std::cell::RefCell::new(Pending::default());
-    let (mut broken, mut count, mut ops) = (None, 0, 0);
+    let mut broken = None;
+    let mut count = 0;
+    let mut ops = 0;
     let mut excerpt = if checker.audit().is_some() { Excerpt::whole() } else { Excerpt::small() };
     let mut sound = lines.map_while(|line| match line {
         Ok(line) => {
@@ -71,7 +73,8 @@ pub(crate) fn watch<O: Operation>(
 /// The arrival times of lines that are not checked yet.
 #[derive(Default)]
 struct Pending {
-    /// Sorted by line index. The time is `None` if the line was checked before an earlier one.
+    /// The index and arrival time of each line, sorted by index. A checked line has `None`, and is removed
+    /// once all earlier lines are checked.
     arrived: VecDeque<(u64, Option<Instant>)>,
     lag: Lag,
 }
@@ -99,7 +102,7 @@ pub(crate) struct Lag {
     longest: Duration,
 }
 
-/// Eight buckets for each doubling, from 1 ns.
+/// The number of histogram buckets: eight for each of the 64 powers of two, in nanoseconds.
 const STEPS: usize = 8 * 64;
 
 impl Default for Lag {
@@ -117,7 +120,7 @@ impl Lag {
         self.longest = self.longest.max(took);
     }
 
-    /// The percentile in thousandths: 990 is p99.
+    /// Returns a percentile of the durations. `of_thousand` is in thousandths, so 990 gives p99.
     pub(crate) fn percentile(&self, of_thousand: u64) -> Duration {
         let all: u64 = self.counts.iter().sum();
         let mut rest = all - all * of_thousand / 1000;

@@ -1,5 +1,5 @@
-//! Reads transactions in their packed form. Most histories of lists are proven valid in it, and are never
-//! unpacked.
+//! Reads transactions into the compact [`Packed`] form. Most list-append histories can be proven valid in
+//! that form, without building a full `History`.
 
 use std::ops::ControlFlow;
 use std::time::Instant;
@@ -23,7 +23,8 @@ pub(super) fn prove_or_load(
     budget: &Budget,
 ) -> Result<ControlFlow<Findings, Loaded<Txn>>, Refusal> {
     let path = source.path.clone();
-    let (mut packed, mut excerpt) = (Packed::default(), Excerpt::<Txn>::small());
+    let mut packed = Packed::default();
+    let mut excerpt = Excerpt::<Txn>::small();
     let (lines, reader, remarks) = read_lines::<Txn>(check.name(), args, source, &mut |line| {
         excerpt.push(&line);
         packed.push(line);

@@ -15,7 +15,8 @@ use transactions::Level;
 use super::found::Findings;
 use crate::run_summary::explain_problems;
 
-/// The fallback engine, used when no faster rule applies. Mentioning it wouldn't help a user.
+/// The internal name of the general search engine, which is used when no faster algorithm applies. The text
+/// output describes it instead of printing this name.
 const SEARCH: &str = "frontier";
 
 /// The result for one file.
@@ -50,14 +51,16 @@ impl Checked {
         }
     }
 
-    /// Remarks that belong to the verdict.
+    /// Returns the notes for the JSON output, including why the verdict is inconclusive or differs from the
+    /// run's.
     fn notes(&self) -> Vec<String> {
         let run = self.run.as_ref().and_then(|run| run_note(run, self.found.earned()));
         self.found.notes.iter().chain(&self.found.unproven).cloned().chain(run).collect()
     }
 }
 
-/// The verdict, and its reason if it is not the evidence in the history.
+/// Returns the overall verdict, and its reason unless the checker's own result explains it. For a run
+/// directory, a failure outside the history overrides a verdict that isn't invalid.
 pub(super) fn summary<'a>(
     found: &'a Findings,
     run: Option<&'a RunRecord>,
@@ -134,7 +137,8 @@ fn has_own_verdict(checked: &Checked) -> bool {
 
 fn explain_run(summary: &mut TerminalSummary, checked: &Checked) {
     let verdict = checked.verdict();
-    // An interrupted run has no directory in its record, and neither has a reduced simulation.
+    // Explain the run's problems in detail only if its record has a directory. Interrupted runs and reduced
+    // simulations have none, and get a one-line reason.
     if let Some(record) = checked.run.as_ref().map(RunRecord::record).filter(|record| record.folder.is_some())
     {
         explain_problems(record, summary);
@@ -149,7 +153,8 @@ fn explain_run(summary: &mut TerminalSummary, checked: &Checked) {
 /// Says what was read, and how it was checked.
 fn source(name: &str, checked: &Checked) -> String {
     let torn = if checked.found.torn { ", the last one incomplete" } else { "" };
-    // An unusual interpretation changes what the verdict means, so it is printed.
+    // Mention `--semantics` if it differs from the format's default, because it changes what the verdict
+    // means.
     let reading = if checked.reading == checked.format.reading() {
         String::new()
     } else {
@@ -187,7 +192,7 @@ pub(super) fn details(checked: &Checked) -> String {
     if matches!(verdict, Verdict::Invalid { .. }) {
         out.add_evidence_after("first contradiction: ", verdict);
     }
-    // The summary has only one line for each further anomaly.
+    // Print the remaining anomalies in full, because the summary gives each only one line.
     for other in checked.found.diagnosis.iter().flat_map(|diagnosis| diagnosis.synopses().skip(1)) {
         out.add(format_args!("{}: {}", other.headline, other.sentences.join(" ")));
         other.figure.lines().for_each(|line| out.add(format_args!("  {line}")));
@@ -195,7 +200,7 @@ pub(super) fn details(checked: &Checked) -> String {
     out.to_string()
 }
 
-/// The engines that decided, why each was chosen, and for how many keys.
+/// Returns the checker algorithms that produced the verdict, each with the number of keys that it checked.
 fn engines(verdict: &Verdict) -> BTreeMap<By, usize> {
     let mut engines = BTreeMap::new();
     match verdict {

@@ -1,4 +1,5 @@
-//! The result types that the record of a run has replaced, and the functions that return them.
+//! The result types of earlier releases, and the functions that return them. They are kept for compatibility,
+//! and are converted from [`RealRun`].
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -39,7 +40,7 @@ pub fn run(
     Box::pin(async { Ok(run.await?.report) })
 }
 
-/// Calls [`execute`], and converts its record.
+/// Calls [`execute`], and converts the run's record to [`Results`].
 pub fn run_with(
     plan: Plan,
     overrides: Overrides,
@@ -63,15 +64,15 @@ pub struct Report {
     pub checks: Vec<Check>,
     /// Responses with data that no client wrote; one is enough for `invalid`.
     pub violations: Vec<Violation>,
-    /// The requests that clients sent for the ops that contradict each other, if the ops don't already show
-    /// them.
+    /// The requests that clients sent for the ops of a consistency violation. Empty if the ops in the history
+    /// already show these requests.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub sent: Vec<Sent>,
     /// The seed that determines the ops and faults.
     pub seed: u64,
     /// The run directory.
     pub folder: PathBuf,
-    /// Failures of nodes that no client saw as a wrong result.
+    /// Node failures that don't show in the clients' results, such as crashes or diverged replicas.
     pub failings: Failings,
     /// All faults that were injected and healed, and whether they had an effect.
     #[serde(serialize_with = "with_texts")]
@@ -138,13 +139,15 @@ pub struct Results {
     pub writes: Writes,
     /// The result of each invariant of the system file.
     pub invariants: Vec<application::Finding>,
-    /// The faults of the system file that were injected and healed. In JSON, they are among the `faults`.
+    /// The custom faults, defined in the system file, that were injected and healed. In JSON, they are listed
+    /// under `faults`.
     pub own_faults: Vec<OwnFaultReport>,
     /// The faults and resources that the run could not clean up, with the command to retry.
     pub left: Option<String>,
     /// The test coverage of the run.
     pub coverage: Coverage,
-    /// For a contradiction in the history: the name of the anomaly, the leader and the faults.
+    /// The diagnosis of a consistency violation: the name of the anomaly, and the leader and faults at that
+    /// time.
     pub diagnosis: Option<Diagnosis>,
     /// The observed leaders over time.
     pub leadership: Leadership,
@@ -163,7 +166,7 @@ pub struct Results {
     /// All bugs that the run has found, the most serious first. A crash, a failed restart and a cluster that
     /// doesn't recover are listed even if they leave the verdict *unknown*.
     pub findings: Vec<Finding>,
-    /// The other reasons why the run can't be *valid*.
+    /// The reasons, apart from `findings`, why the run can't be *valid*.
     pub doubts: Vec<Finding>,
     /// The notes of the report that say what the run has not tested.
     pub coverage_notes: Vec<String>,
@@ -187,7 +190,8 @@ impl Results {
             details,
             ..
         } = record.clone();
-        // A custom fault can have the name of a built-in one, but never has this key.
+        // Recognize built-in faults by the `bite` key, which only their reports have. The name is not enough,
+        // because a custom fault can have the name of a built-in fault.
         let (built_in, custom): (Vec<_>, Vec<_>) =
             faults.into_iter().partition(|fault| fault.details.contains_key("bite"));
         let report = Report {
@@ -273,7 +277,8 @@ impl Serialize for Results {
             all[key] = value.clone();
         }
         all["faults"] = self.faults().map(|(_, keys)| keys).collect();
-        // The faults lack the newer keys, so this is the released format, which has no `format` key.
+        // Remove the `format` version, so that readers treat this JSON as the old, unversioned format. The
+        // faults written above lack keys that the current format has.
         all.as_object_mut().and_then(|all| all.shift_remove("format"));
         all["writes"] = json!(self.writes);
         all["invariants"] = json!(self.invariants);

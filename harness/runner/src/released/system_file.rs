@@ -40,7 +40,7 @@ pub struct SystemFile {
     pub one_port: bool,
     /// Whether a killed node loses its data.
     pub forgets: bool,
-    /// The number of nodes without `--nodes`.
+    /// The number of nodes if `--nodes` is not given.
     pub nodes: u16,
     /// The node that counts as the leader, if the protocol has no leader.
     pub primary: NodeId,

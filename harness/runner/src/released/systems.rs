@@ -31,13 +31,13 @@ pub fn systems() -> [Arc<dyn System>; 8] {
 }
 
 fn built_in(name: &str) -> Arc<dyn System> {
-    find(name).expect("it is in the catalogue")
+    find(name).expect("the system is in the catalog")
 }
 
 /// Defines a type that delegates to a system in the catalog.
 macro_rules! stands_for {
     ($type:ident, $name:literal) => {
-        #[doc = concat!("The system `", $name, "` of the catalogue.")]
+        #[doc = concat!("The system `", $name, "` from the catalog.")]
         pub struct $type;
 
         impl $type {

@@ -1,4 +1,4 @@
-//! The commands that check or repeat a run. The CLI renders their flags from its case.
+//! The shell commands that check or repeat a run. The CLI supplies their flags through `Overrides`.
 
 use std::path::Path;
 
@@ -21,7 +21,8 @@ pub struct Commands {
     pub repeat: String,
 }
 
-/// The fallback for library callers that supply no flags. `released` implements it for [`Plan`].
+/// Builds the command lines when a library caller supplies no flags. The `released` module implements this
+/// trait for [`Plan`].
 pub(crate) trait DefaultCommands {
     fn repeat_command(&self) -> String;
     fn flags_without_faults(&self, settings: &Settings) -> String;
@@ -39,7 +40,8 @@ impl Commands {
             Some(words) => format!("{} run {}", program(), join(words)),
             None => requested.repeat_command(),
         };
-        // A script of operations can't be expressed with flags.
+        // Offer no `same_faults` command for a run with a script of operations, because flags can't express
+        // the script.
         let can_repeat_faults = settings.has_faults() && settings.overrides.script.is_none();
         Commands::new(repeat, can_repeat_faults, &flags, folder)
     }

@@ -23,7 +23,8 @@ use crate::report::{Figures, Observed, RealRun, faults, html, note_on_service, s
 use crate::settings::Settings;
 use crate::settings::layout::{Layout, LeaderSource};
 
-/// Writes the record and the HTML report, and deletes data that is not needed. `commands` repeat the run.
+/// Decides the verdict, writes the run's record and HTML report, and deletes node data that is not needed.
+/// `commands` are the shell commands to check and repeat the run, and are stored in the record.
 pub(crate) fn conclude(
     outcome: Outcome,
     output: &[Growth],
@@ -68,7 +69,8 @@ pub(crate) fn conclude(
     let played = ending.played;
     let mut coverage_notes = ending.coverage_notes;
     coverage_notes.extend(note_on_leader(&ending.leaders, layout, &played));
-    // A finding, such as a crash or a stalled election, says more than this note.
+    // Mention an unfinished election only if there are no findings, because a finding such as a crash is more
+    // informative.
     if findings.is_empty() {
         coverage_notes.extend(played.elections.unfinished.clone());
     }
@@ -123,21 +125,21 @@ pub(crate) fn conclude(
         record.findings.push(finding);
     }
     record.doubts = doubts;
-    // A caller of the library may have passed no case, or one that isn't JSON.
+    // Store null if a library caller passed no case file, or a case file that isn't JSON.
     record.case = settings.overrides.case_file.as_deref().unwrap_or_default().parse().unwrap_or_default();
     record.faults = faults::recorded(&played).into_iter().map(|(_, fault)| fault).collect();
     record.coverage = ending.coverage;
     record.folder = Some(folder.path().to_owned());
     record.commands = commands;
 
-    // The record comes last, because it marks the run as finished.
+    // Save the record last, because its presence marks the run as finished.
     save_certificates(folder, &mut record.details.checks, checked.totals.is_none())?;
     html::write(&record, &history, &shown, settings, folder)?;
     record.save(&engine::Folder::open(folder.path())?)?;
     Ok(record)
 }
 
-/// Removes secrets from the errors of operations. The checkers have seen them, but the report must not.
+/// Redacts secrets in the error messages of operations, so that they don't appear in the report.
 fn redact_errors<Op, Ret>(history: &mut History<Op, Ret>, layout: &Layout) {
     for attempt in &mut history.attempts {
         if let history::Outcome::Fail(why) | history::Outcome::Info(why) = &mut attempt.outcome {
@@ -194,7 +196,8 @@ fn note_on_leader(leaders: &[LeaderChange], layout: &Layout, played: &Played) ->
         return None;
     }
     if let LeaderSource::Assumed(node) = layout.leader {
-        // The nodes of an application are usually all alike, and have no leader to find.
+        // Omit the note for an application (a system file that defines its own ops). Its nodes are usually
+        // identical and have no leader.
         if !layout.ops.is_empty() {
             return None;
         }
@@ -215,9 +218,11 @@ fn note_on_leader(leaders: &[LeaderChange], layout: &Layout, played: &Played) ->
 fn note_on_durability(layout: &Layout, played: &Played) -> Option<String> {
     const NOTE: &str = "not tested: whether acknowledged writes survive; add an [[invariant]] with \
                         `acknowledged = \"OP.ARGUMENT\"` and `appears-in.sql = \"SELECT …\"` or `appears-in.op = \"FINAL-OP\"`";
-    // A fault of the system file may be a kill too, especially on an external cluster.
+    // Find out whether any fault could have lost data. Custom faults count too, because they may kill nodes,
+    // especially on an external cluster.
     let can_lose_data = |fault: &Fault| fault.restarts_nodes() || matches!(fault, Fault::FailedSync { .. });
-    // Maintenance steps and faults at requests are reported in the same list, but lose no stored data.
+    // `own.reports` also lists request faults and maintenance steps. Exclude both, because they lose no
+    // stored data.
     let others =
         played.own.reports.iter().filter(|report| !played.requests.injected.contains_key(&report.began));
     let has_own_faults = others.count() > played.maintenance.started;
@@ -225,8 +230,8 @@ fn note_on_durability(layout: &Layout, played: &Played) -> Option<String> {
     (could_lose_data && !layout.can_check_durability).then(|| NOTE.to_owned())
 }
 
-/// Moves the certificates into a separate file, because they are as long as the history. Discards them if
-/// they cover only some of the keys.
+/// Moves the certificates (the linearizations of valid checks) from `checks` to `certificate.json`, because
+/// they are as long as the history. Discards them if they cover only some of the keys.
 fn save_certificates(folder: &Folder, checks: &mut [Check], are_complete: bool) -> Result<(), Error> {
     let mut certificates = BTreeMap::new();
     for check in checks {

@@ -1,4 +1,5 @@
-//! Says which data the faults before a finding have destroyed. That is often its cause.
+//! Describes the data that power failures and bit flips destroyed before a finding, because this damage is
+//! often the cause.
 
 use std::time::Duration;
 
@@ -9,8 +10,8 @@ use crate::cluster::disks::PowerLoss;
 use crate::report::findings::Timeline;
 
 impl Timeline<'_> {
-    /// Returns messages about the damage that may have caused a finding, which faults between these times can
-    /// explain.
+    /// Returns messages about the data loss and corruption that may have caused `finding`. `from` and `to`
+    /// bound the period in which faults are suspected.
     pub(super) fn damage(&self, finding: &Finding, from: Duration, to: Duration) -> Vec<String> {
         let mut messages: Vec<String> =
             self.suspect_losses(finding, from, to).into_iter().map(|loss| self.describe_loss(loss)).collect();
@@ -27,11 +28,13 @@ impl Timeline<'_> {
         let time = |loss: &PowerLoss| loss.at.saturating_duration_since(self.origin);
         let mut losses = self.played.power_losses.iter().filter(|loss| time(loss) <= to);
 
-        // A node's files stay damaged, however often it has tried to start since.
+        // For a crash or failed restart, report the node's last data loss even if it happened before `from`,
+        // because its files stay damaged across restarts.
         if matches!(finding.kind, engine::Kind::Crash | engine::Kind::Restart) {
             return losses.rfind(|loss| finding.nodes.contains(&loss.node.to_string())).into_iter().collect();
         }
-        // There is no room for all losses. So name one from the first power failure, and one from the last.
+        // The summary has no room for all losses, so report one from the first power failure and one from the
+        // last.
         let mut losses = losses.filter(|loss| time(loss) >= from);
         let Some(first) = losses.next() else { return Vec::new() };
         let is_from_later_fault = |loss: &&PowerLoss| {

@@ -75,7 +75,7 @@ fn mark_of_repair(Repair { at, node, exit }: &Repair, zero: Instant) -> Mark {
     Mark { seconds: at.saturating_duration_since(zero).as_secs_f64(), node: Some(*node), text }
 }
 
-/// The ends and restarts of processes, from the evidence of faults.
+/// Returns log markers for the process exits and starts that the nemesis recorded in the history.
 fn marks_of_processes(lines: &[NemesisOp]) -> Vec<Mark> {
     let mut marks = Vec::new();
     for (place, line) in lines.iter().enumerate() {
@@ -98,8 +98,9 @@ fn marks_of_processes(lines: &[NemesisOp]) -> Vec<Mark> {
                 format!("process {} exited ({})", process["pid"], process["status"].as_str()?),
             )
         }));
-        // A heal is recorded when the node answers, which is after its first lines. The line before is the
-        // request.
+        // A completed heal is recorded only when the restarted node responds, which is after its first log
+        // lines. Use the time of the heal request (the previous entry with the same `f`), so that the start
+        // marker precedes those lines.
         let request = lines[..place].iter().rfind(|earlier| earlier.f == line.f).unwrap_or(line);
         let time = if each("deaths").next().is_some() { line.time } else { request.time };
         let started = |process: &Value| mark(time, process, format!("process {} started", process["pid"]));

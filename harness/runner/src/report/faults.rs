@@ -1,4 +1,4 @@
-//! Merges the built-in and custom faults of a run into the list that its record has.
+//! Merges the built-in and custom faults of a run into one list for `results.json`.
 
 use std::fmt::Display;
 
@@ -9,7 +9,8 @@ use serde_json::json;
 
 use crate::execution::play::Played;
 
-/// Returns all faults in the order of their IDs, each with a short description such as `kill n1`.
+/// Returns all faults ordered by start time, each with a short description such as `kill n1`. A fault's ID is
+/// its index in this list.
 pub(super) fn recorded(played: &Played) -> Vec<(String, RecordedFault)> {
     let mut faults = Vec::new();
     for report in &played.faults {
@@ -31,7 +32,8 @@ pub(super) fn recorded(played: &Played) -> Vec<(String, RecordedFault)> {
     faults
 }
 
-/// Converts a report by way of JSON, so that all of its released keys end up in the record.
+/// Converts a fault report to a `RecordedFault`. Going through JSON preserves all keys that earlier releases
+/// wrote.
 fn convert(report: &(impl Serialize + Display), targets: &Targets) -> RecordedFault {
     let mut keys = json!(report);
     keys["targets"] = json!(targets);

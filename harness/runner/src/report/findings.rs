@@ -12,13 +12,13 @@ use crate::execution::findings::Check;
 use crate::execution::play::Played;
 use crate::logs::LogReport;
 
-/// A finding lists only the latest of the faults that may have caused it.
+/// The maximum number of possible causes that a finding lists. The latest faults are kept.
 const MAX_FAULTS: usize = 12;
 
 /// A finding, and the index of the check whose witness is its evidence.
 pub(crate) type CheckFinding = (Finding, Option<usize>);
 
-/// Places findings among the faults of a run.
+/// The faults of a run over time, used to add the time and the possible causes to each finding.
 pub(super) struct Timeline<'a> {
     pub(super) played: &'a Played,
     /// The time 0 of the history.
@@ -37,7 +37,8 @@ impl Timeline<'_> {
         finding.synopsis = Some(synopsis);
     }
 
-    /// Sets the time and the faults of a finding, which scripts read.
+    /// Sets the machine-readable fields of a finding: its time (`to`), and the faults that were active
+    /// between `from` and `to`.
     pub(super) fn list_faults(&self, finding: &mut Finding, from: Duration, to: Duration) {
         let period = Time::default().after(from)..=Time::default().after(to);
         let faults = super::faults::recorded(self.played).into_iter().enumerate();
@@ -49,7 +50,7 @@ impl Timeline<'_> {
         finding.at_millis = u64::try_from(to.as_millis()).ok();
     }
 
-    /// Places a finding that any earlier fault may have caused.
+    /// Returns the finding with its time set, and with the faults up to that time as possible causes.
     pub(super) fn placed_at(&self, mut finding: Finding, time: Duration) -> Finding {
         self.place(&mut finding, Duration::ZERO, time);
         finding
@@ -71,7 +72,7 @@ impl Timeline<'_> {
         finding
     }
 
-    /// Returns a finding for each pattern of the system file that a node has printed.
+    /// Returns a finding for each `output.findings` pattern of the system file that matched a node's output.
     pub(super) fn of_logs(&self, logs: &LogReport) -> Vec<Finding> {
         let findings = logs.findings().iter().map(|line| self.placed_at(line.finding(), line.time()));
         findings.collect()

@@ -100,7 +100,8 @@ fn title_of(program: &Program, settings: &Settings) -> String {
 }
 
 fn title(Program { system, path, .. }: &Program, workload: &str, faults: &str, seed: u64) -> String {
-    // A file without the key `name` is named after its directory, which may have several system files.
+    // Add the system file's name to the title. A system without a `name` key is named after its directory,
+    // which may contain several system files.
     let file = path.as_deref().map(Path::new).filter(|path| path.extension() == Some("toml".as_ref()));
     let file = file.and_then(Path::file_name).filter(|name| *name != "system.toml");
     let file = file.map(|name| format!(" ({})", name.display())).unwrap_or_default();
@@ -117,7 +118,8 @@ fn drop_outdated_findings(record: &mut RealRun, verdict: &str, assessment: &Asse
     if matches!(&assessment.verdict, Verdict::Invalid { witness } if Some(&witness.sentence) != stored) {
         record.findings.retain(|finding| finding.kind != Kind::History);
     }
-    // Earlier releases stored no synopsis. The new diagnosis explains their contradiction better.
+    // Drop history findings without a synopsis, which earlier releases wrote. The report then uses the new
+    // diagnosis, which explains the violation better.
     record.findings.retain(|finding| finding.synopsis.is_some() || finding.kind != Kind::History);
 }
 
@@ -137,7 +139,8 @@ fn render(
         _ => diagnosis.and_then(Focus::of_contradiction),
     };
 
-    // A new check repeats some of the run's notes. They keep their place.
+    // Rechecking a history repeats some of the run's notes as remarks. Drop these remarks, so that the notes
+    // keep their original order.
     let remarks = summary.remarks.iter().filter(|remark| !observed.notes.contains(remark));
     let notes = remarks.chain(&observed.notes).cloned().chain(observed.logs.lines());
     summary.remarks = notes.unique().filter(|note| !repeats_finding(record, note)).collect();
@@ -158,7 +161,8 @@ fn repeats_finding(record: &RealRun, note: &str) -> bool {
 }
 
 fn reported(finding: &Finding, has_witness: bool) -> ReportedFinding {
-    // A response that no client can have written is a finding of the history too, but has no witness.
+    // Classify by signature instead of `finding.kind`, because an invalid response also has `Kind::History`
+    // but has no witness to draw.
     let kind = match finding.signature.split_once(':') {
         Some(("history", _)) if has_witness => FindingKind::Contradiction,
         Some(("invariant", _)) => FindingKind::Invariant,
@@ -171,7 +175,8 @@ fn reported(finding: &Finding, has_witness: bool) -> ReportedFinding {
     reported
 }
 
-/// Lists every kind of fault. A summary shortens that list, but the report has room for all.
+/// Returns the coverage lines for the HTML report. Unlike the terminal summary, they list every kind of
+/// fault.
 fn coverage_lines(coverage: &Coverage) -> Vec<String> {
     let (tested, untested): (Vec<_>, Vec<_>) = coverage.faults().partition(|(_, count)| *count > 0);
     let tested = tested.iter().map(|(kind, count)| format!("{count} × {kind}")).join(", ");

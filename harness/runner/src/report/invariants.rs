@@ -20,14 +20,14 @@ use crate::report::findings::{CheckFinding, Timeline};
 use crate::report::story::{Explanation, Sources, outcome_and_result};
 use crate::settings::layout::Layout;
 
-/// A summary has room for this many operations.
+/// The maximum number of operations that the summary lists for a violation.
 const MAX_OPS: usize = 5;
 /// Arguments, results and errors are cut after this many characters.
 const MAX_VALUE: usize = 44;
 /// A summary cuts the rows of a figure after this many characters.
 const MAX_ROW: usize = 98;
-/// All stories of a run together search at most this much output. Each violation and node gets an equal
-/// share.
+/// The maximum amount of node output that a run searches for the IDs that violate invariants. It is split
+/// evenly among violations and output files.
 const MAX_SEARCHED_BYTES: u64 = 2 << 30;
 
 /// The results of all invariants of a run.
@@ -35,8 +35,7 @@ pub(super) struct Invariants<'a> {
     pub(super) results: &'a [application::Finding],
     /// The record of each query, by the name of its invariant.
     pub(super) queries: &'a BTreeMap<String, QueryRecord>,
-    /// The index of the check that has read the results, and its witness. That shows only the first
-    /// violation.
+    /// The index of the check that evaluated `results`. Its `witness` shows only the first violation.
     pub(super) check: usize,
     pub(super) witness: &'a Witness,
     pub(super) layout: &'a Layout,
@@ -58,8 +57,9 @@ impl Timeline<'_> {
             let mut finding = Finding::new(Kind::Invariant, signature, format!("\"{name}\": {reason}"));
             finding.former_signatures.push(format!("history: {}", application::NAME));
 
-            // An invariant may name either line of an operation. The witness adds those that have the values
-            // of a row.
+            // Collect the operations involved. The violation may refer to an operation by its invocation or
+            // its completion index. For the first violation, the witness adds operations that contain the
+            // values of an offending row.
             let is_first = findings.is_empty();
             let mut indexes = violation.ops.clone();
             if is_first {
@@ -104,7 +104,8 @@ impl Timeline<'_> {
         let mut synopsis = explain(violation, at, query);
         self.list_faults(finding, Duration::ZERO, time);
 
-        // The history doesn't have the offending rows.
+        // Prefer the copy of the violation in the query record, because the copy in the history lacks the
+        // offending rows.
         let with_rows =
             query.and_then(|query| query.violations.iter().find(|one| one.anomaly == violation.anomaly));
         let explanation = self.follow_ids(with_rows.unwrap_or(violation), at, invariants, history);
@@ -114,15 +115,17 @@ impl Timeline<'_> {
         let mut involved = finding.ops.clone();
         if let Some(Explanation { story, sentences, names_request, ops }) = explanation {
             if names_request {
-                // A crowded summary gives each entry one row, and its spare rows to the first entries.
-                // Joining the details leaves room for the whole sentence about the request.
+                // Put the sentence about the faulted request first, and join the other details into one
+                // entry. A full summary gives spare rows to its first entries, so that sentence is not
+                // truncated.
                 let details = synopsis.sentences.join(" ");
                 synopsis.sentences = sentences;
                 synopsis.sentences.push(details);
             } else {
                 synopsis.sentences.extend(sentences);
             }
-            // The log lines of a story already say when things went wrong.
+            // Drop the hint about how to find the time of the violation if the story has log lines, which
+            // already show that time.
             if story.events.iter().any(|event| event.op.is_none() && event.fault_id.is_none()) {
                 synopsis.hint = None;
             }
@@ -244,7 +247,7 @@ fn describe<O: Operation>(op: &Attempt<O, O::Ret>, width: usize) -> String {
     format!("{request} → {}{}", cut(&outcome), value(&result))
 }
 
-/// Returns a value after a space, or nothing if it is empty.
+/// Formats a value with a leading space. Returns an empty string for `null`, `[]` and `{}`.
 fn value(value: &Value) -> String {
     match value.to_string().as_str() {
         "null" | "[]" | "{}" => String::new(),

@@ -1,4 +1,5 @@
-//! Decides the verdict of a run from its findings and doubts.
+//! Decides the verdict of a run from its findings and doubts. A *doubt* is a reason why the run is
+//! inconclusive, for example that no fault had an effect.
 //!
 //! A violation makes a run *invalid*, whatever else went wrong. Without a violation, any doubt makes it
 //! *unknown*. A crash or a hang doesn't contradict the history. It is reported as a finding, but only makes
@@ -51,7 +52,8 @@ pub(super) struct Judgment {
     pub(super) findings: Vec<CheckFinding>,
     pub(super) doubts: Vec<Finding>,
     pub(super) untested: Vec<Untested>,
-    /// The doubts about an invalid run. They didn't decide the verdict, but may help to explain it.
+    /// For an invalid run, the messages that would otherwise have made it unknown. They are shown as notes,
+    /// because they may help to explain the violation.
     pub(super) unused_doubts: Vec<String>,
     pub(super) checker_gave_up: bool,
     /// The diagnosis of the first contradiction.
@@ -72,8 +74,8 @@ impl Facts<'_> {
         let untested = self.untested();
         let mut doubts = self.doubts(&untested, !contradictions.is_empty());
 
-        // A system that keeps its data in memory may lose it when all copies are killed. That exempts only
-        // the history: an invalid response, or a line in a log, is still a violation.
+        // An in-memory system may lose its data when all replicas are killed, so the checkers' violations
+        // then only make the run unknown. An invalid response or a log finding still makes it invalid.
         if let Some((exemption, _)) = &ending.played.excuse
             && let Some(first) = contradictions.first()
             && checked.is_excused
@@ -89,14 +91,16 @@ impl Facts<'_> {
         let mut findings = of_responses.chain(contradictions).collect_vec();
         findings.extend(self.violations_of_nodes(&timeline).into_iter().map(|finding| (finding, None)));
 
-        // The checker's limits are only worth naming if nothing else is in doubt.
+        // Set `checker_gave_up` only if the checker's time or memory limit is the sole reason for an unknown
+        // verdict.
         let undecided = undecided(&checked.checks);
         let has_only_given_up =
             doubts.is_empty() && ending.failings.ended.is_empty() && !checked.checks.is_empty();
         let checker_gave_up = undecided.is_some() && has_only_given_up && findings.is_empty();
         doubts.extend(undecided);
 
-        // If our own disk or tracer has failed, nothing that the nodes did is their fault.
+        // If the harness's own disk or tracer failed, the nodes are not to blame. Discard all findings and
+        // return unknown.
         if let Some(why) = &ending.own_failure {
             let doubts = vec![Reason::HarnessFailed.because(why).into()];
             let reason = Some(why.clone());
@@ -130,8 +134,8 @@ impl Facts<'_> {
         };
         sentences.retain(|sentence| verdict == Invalid && Some(sentence) != reason.as_ref());
 
-        // A node that is down explains why reads fail, or why the nodes can't be compared. The other doubts
-        // must stay, so that ignoring the crash doesn't hide them.
+        // If a node is down, drop the doubts that follow from the outage, such as failed final reads. Keep
+        // all other doubts, so that a user who ignores the crash still sees them.
         if failures.iter().any(|failure| failure.signature != NO_LEADER) || ending.failed_recovery.is_some() {
             doubts.retain(|doubt| !doubt.reason.follows_from_outage());
         }
@@ -213,7 +217,8 @@ impl Facts<'_> {
         failed_recovery.into_iter().chain(disagreement).chain(timeline.of_logs(self.logs)).collect()
     }
 
-    /// Returns the crashes, the failed restarts, or else the outages.
+    /// Returns findings for crashes, failed restarts and a stalled election. An outage is included only if no
+    /// node failed.
     fn failures_of_nodes(&self, timeline: &Timeline<'_>) -> Vec<Finding> {
         let Ending { node_failures, failed_recovery, outage, harness_failure, .. } = self.ending;
         // The system is not to blame if one of our links or disks has broken down.
@@ -224,7 +229,7 @@ impl Facts<'_> {
             let finding = Finding::new(Kind::Liveness, NO_LEADER, sentence);
             timeline.placed_at(finding, time.since(Time::default()))
         });
-        // A node that is down explains an outage.
+        // If a node is down, report its failure instead of the resulting outage.
         if !node_failures.is_empty() || failed_recovery.is_some() {
             return node_failures
                 .iter()
@@ -300,7 +305,8 @@ impl Facts<'_> {
             return doubts;
         }
 
-        // One of the two checks is wrong, or ran out of time or memory.
+        // The online check found a violation, but the final check didn't. Either one of them is wrong, or the
+        // final check ran out of time or memory.
         let found = checked.found_online.iter();
         add(
             Reason::ChecksDisagree,
@@ -312,8 +318,8 @@ impl Facts<'_> {
             let has_undecided_invariant = checked.invariants.iter().any(|one| one.verdict == Ruling::Unknown);
             let reason =
                 if has_undecided_invariant { Reason::InvariantUndecided } else { Reason::ResultsUnchecked };
-            // A checker can't say much about a history without operations, and that is no reason for
-            // suspicion.
+            // Skip the checker's caveat if the run had too few operations. The caveat is then expected, and
+            // would make the run look suspicious.
             if checked.unproven.is_none() || has_undecided_invariant {
                 add(reason, &mut checked.caveat.iter().cloned());
             }
@@ -322,10 +328,10 @@ impl Facts<'_> {
     }
 }
 
-/// Keeps one finding for each bug, and gives it the names of its duplicates.
+/// Keeps one finding for each bug, and adds the signatures of its duplicates to its `former_signatures`.
 ///
-/// A crash duplicates a failed restart with the same error, because a node may or may not respond before it
-/// exits.
+/// A crash and a failed restart with the same error count as one bug. They differ only in whether the node
+/// responded before it exited.
 fn merge_duplicates(findings: Vec<CheckFinding>, roles: &Roles) -> Vec<CheckFinding> {
     let all = findings.iter().map(|(finding, _)| finding);
     let restarts = all.filter(|finding| finding.kind == Kind::Restart).cloned().collect_vec();
@@ -348,7 +354,8 @@ fn merge_duplicates(findings: Vec<CheckFinding>, roles: &Roles) -> Vec<CheckFind
     merged
 }
 
-/// True for a crash with the same exit on the same node, or with the same error message in the same role.
+/// True if `finding` is a crash that duplicates the failed `restart`. On the same node, both must have exited
+/// in the same way. Different nodes must have the same role and error message.
 fn duplicates_restart(finding: &Finding, restart: &Finding, roles: &Roles) -> bool {
     if finding.kind != Kind::Crash {
         return false;
@@ -379,13 +386,14 @@ fn undecided(checks: &[Check]) -> Option<Doubt> {
     Some(Reason::CheckUndecided.because(why))
 }
 
-/// A doubt for each node that may have printed a finding in output that was too long to be searched.
+/// Returns a message for each node that has `output.findings` patterns, but whose output was too long to
+/// search completely.
 fn unsearched_for_findings(logs: &LogReport, layout: &Layout) -> Vec<String> {
     let has_findings = |node| layout.output_patterns.get(&node).is_some_and(OutputPatterns::has_findings);
     logs.unsearched().filter(|(node, _)| has_findings(*node)).map(|(_, doubt)| doubt).collect()
 }
 
-/// Names a kind of op that clients invoked often and that never succeeded.
+/// Returns a message if some kind of op was invoked often and never succeeded.
 pub(super) fn never_acknowledged(tally: &Tally) -> Option<String> {
     let never = tally
         .by_f

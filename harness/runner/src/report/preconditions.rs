@@ -20,7 +20,8 @@ const POSIX_MODEL: &str = "in the posix crash model";
 const POSIX_HINT: &str = "the posix crash model is stricter than ext4; `--crash-model journal` turns it off";
 
 impl Timeline<'_> {
-    /// Adds the precondition to the name and the headline of a finding, if it has one.
+    /// If a finding followed a bit flip or a lost directory change, adds this precondition to its signature
+    /// and headline.
     pub(super) fn name_precondition(&self, finding: &mut Finding, model: NameModel) {
         let precondition = if self.follows_flipped_bit(finding) {
             FLIPPED_BIT
@@ -45,11 +46,10 @@ impl Timeline<'_> {
         finding.precondition = Some(precondition.to_owned());
     }
 
-    /// True if a node read a flipped bit before the finding.
+    /// True if a node read a flipped bit before the finding, and the bit may have caused the finding.
     ///
-    /// If the node exits, the harness restores the bit, which then can't explain wrong data. It can still
-    /// explain a crash, because the node may have made the damage permanent, for example by truncating its
-    /// log at that bit.
+    /// The harness restores the bit when the node exits. A restored bit can't explain wrong data, but it can
+    /// still explain a crash: the node may have made the damage permanent, for example by truncating its log.
     fn follows_flipped_bit(&self, finding: &Finding) -> bool {
         self.played.faults.iter().any(|report| {
             let Fault::BitFlip { nodes } = &report.fault else { return false };
@@ -74,7 +74,8 @@ impl Timeline<'_> {
     }
 }
 
-/// Returns a time by which the finding had been detected. The finding's own time is rounded down.
+/// Returns an upper bound on the time at which the finding was detected. Adds 1 ms, because `at_millis` is
+/// rounded down.
 fn detected_by(finding: &Finding) -> Duration {
     finding.at_millis.map_or(Duration::MAX, |millis| Duration::from_millis(millis.saturating_add(1)))
 }

@@ -1,4 +1,5 @@
-//! The part of a run's record that only real processes have. To report something new, add a field here.
+//! The fields of `results.json` that exist only for runs of real processes, as opposed to simulations. To
+//! report something new, add a field here.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -36,10 +37,11 @@ pub struct Observed {
     pub checker_gave_up: Option<bool>,
     pub outage: Option<String>,
     pub harness_failure: Option<String>,
-    /// The keys of `full_diagnosis` that scripts read. They aren't enough to restore it.
+    /// The JSON form of `full_diagnosis`, for scripts. It omits too much to be parsed back into a
+    /// `Diagnosis`.
     pub(super) diagnosis: Value,
 
-    // The extent of the test.
+    // Test coverage and statistics.
     pub skipped: Vec<String>,
     pub untested: Vec<Untested>,
     #[serde(skip_serializing_if = "RequestTable::is_empty")]
@@ -57,7 +59,7 @@ pub struct Observed {
     pub leaders: Vec<LeaderChange>,
     pub leader: Option<LeaderSource>,
 
-    // The system, and what remains of the run.
+    // The system under test, and the data and resources that the run left behind.
     pub program: Program,
     pub(crate) roles: BTreeMap<String, Nodes>,
     pub calls: Vec<nemesis::Link>,
@@ -68,7 +70,8 @@ pub struct Observed {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub recheck: Option<String>,
 
-    /// True if a fault stopped or isolated the leader. Only the process that made the run knows this.
+    /// True if a fault stopped or isolated the leader. Not serialized, so it is false in a record read from
+    /// disk.
     #[serde(skip)]
     pub has_hit_leader: bool,
     #[serde(skip)]
@@ -104,7 +107,8 @@ impl Observed {
         record
     }
 
-    /// Reads the record in a run directory. A run of another engine has no observations.
+    /// Reads the record in a run directory. The observations are empty if the run didn't use real processes,
+    /// as in a simulation.
     pub fn read(directory: &Path) -> Result<RealRun, RecordError> {
         let record = RunRecord::read(directory)?;
         let is_real = record.engine == Some(SavedEngine::Run);
@@ -112,7 +116,8 @@ impl Observed {
         Ok(record.with_details(observed))
     }
 
-    /// Returns the check whose witness shows this finding. Only the process that made the run knows it.
+    /// Returns the check whose witness shows this finding. Always `None` for a record read from disk, because
+    /// the mapping is not saved.
     pub fn check_of(&self, finding: &Finding) -> Option<&Check> {
         self.checks.get(*self.checks_of_findings.get(&finding.signature)?)
     }
@@ -127,7 +132,8 @@ impl Observed {
 }
 
 impl VirtualTime {
-    /// Describes the result of the second run, if there was one.
+    /// Describes whether a second run of the same case was identical. Returns `None` if there was no second
+    /// run.
     pub fn repetition(&self) -> Option<String> {
         match &self.difference {
             Some(difference) => Some(format!("a second run was different: {difference}")),
@@ -136,7 +142,7 @@ impl VirtualTime {
     }
 }
 
-/// Names the nodes at which no request succeeded, if there are any.
+/// Returns a coverage note about the nodes at which no read succeeded, or `None` if `nodes` is empty.
 pub fn note_on_service(nodes: &Nodes) -> Option<String> {
     let nodes = nodes.iter().join(" and ");
     (!nodes.is_empty()).then(|| format!("not tested: the data of {nodes}, where no read succeeded"))

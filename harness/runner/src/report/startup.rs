@@ -1,4 +1,4 @@
-//! Tells a crash during the first startup from a setting that the server has rejected.
+//! Classifies a node's exit during the first startup as either a crash or a rejected setting.
 
 use std::path::Path;
 
@@ -17,7 +17,7 @@ impl Error {
     /// A node that dies from a fatal signal or a panic has crashed. Any other error exit is how a server
     /// [rejects a setting](Error::is_rejected_setting).
     ///
-    /// The finding has none of the secrets that the `layout` of the run knows.
+    /// The secrets in `layout` are redacted from the finding.
     pub fn finding(&self, layout: &Layout) -> Option<Finding> {
         if let Some((node, crash)) = self.startup_exit(&layout.secrets) {
             let mut finding = finding_of(&crash, false, format!("{node} crashed during the first startup"));
@@ -30,7 +30,8 @@ impl Error {
             finding.synopsis = Some(synopsis);
             return crash.is_signal_or_panic().then_some(finding);
         }
-        // The built-in systems start without any help, so it is their fault if they don't.
+        // A built-in system needs no setup from the user, so report a bug if it never becomes ready. Errors
+        // of user-defined systems are wrapped in `OwnSystem`, and don't match here.
         let is_stuck = matches!(self, Error::NotReady { .. });
         is_stuck.then(|| Finding::new(Kind::Liveness, "the cluster did not start", self.to_string()))
     }
@@ -57,7 +58,7 @@ impl Error {
     fn startup_exit(&self, secrets: &Secrets) -> Option<(NodeId, Crash)> {
         match self {
             Error::OwnSystem(error) => error.startup_exit(secrets),
-            // The error names one of the node's two output files, and the trace may be in either.
+            // Read both stderr and stdout, because the stack trace may be in either file.
             Error::Start { node, status, stderr, .. } => {
                 let [stderr, stdout] = ["stderr", "stdout"]
                     .map(|name| secrets.concealed(&output_since(&stderr.with_file_name(name), 0)));
@@ -67,7 +68,7 @@ impl Error {
         }
     }
 
-    /// Returns the same error after the run's directory has moved.
+    /// Updates the file path in this error after the run directory has moved from `from` to `to`.
     pub(crate) fn moved(self, from: &Path, to: &Path) -> Error {
         match self {
             Error::OwnSystem(error) => Error::OwnSystem(Box::new(error.moved(from, to))),

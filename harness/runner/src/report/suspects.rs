@@ -1,7 +1,7 @@
-//! Keeps a report from blaming a fault for a finding, and also saying that the fault was not tried.
+//! Counts suspected faults as tested, so that a report never blames a fault and also lists it as untested.
 //!
-//! A fault counts only with direct evidence of its effect. For example, a power failure must lose data. But
-//! one that loses nothing still kills its node, and that may be what causes a finding.
+//! Normally, a fault counts as tested only with direct evidence of its effect. For example, a power failure
+//! must lose data. But a power failure that loses nothing still kills its node, which may cause a finding.
 
 use engine::{Coverage, Finding};
 use itertools::Itertools as _;
@@ -11,8 +11,8 @@ use super::findings::CheckFinding;
 use crate::execution::findings::Untested;
 use crate::execution::play::Played;
 
-/// Counts each fault as tested that a finding names as a possible cause, or that an interruption has cut
-/// short.
+/// Counts a fault as tested if a finding lists it as a possible cause, or if the run was interrupted before
+/// the fault was healed.
 pub(super) fn count_as_tried(
     findings: &[CheckFinding],
     roles: &Roles,
@@ -39,7 +39,8 @@ pub(super) fn count_as_tried(
         untested.retain(|untested| untested.fault != kind);
     };
 
-    // The evidence of an effect is collected during the heal, which these faults never got.
+    // Count unhealed faults without evidence of an effect, because that evidence is only collected during the
+    // heal.
     for fault in played.unhealed_faults() {
         count(fault.kind().name(), &fault.nodes());
     }
@@ -48,8 +49,8 @@ pub(super) fn count_as_tried(
             continue;
         }
         count(report.fault.kind().name(), &report.fault.nodes());
-        // Only a restart is an effect for certain. Any other fault may have had nothing to do with the
-        // finding.
+        // Mark the fault as effective only if it restarted a node, which is a definite effect. Other faults
+        // may be unrelated to the finding.
         if report.fault.restarts_nodes() {
             let because = format!("a finding followed the restart, although {}", report.because);
             report.set_effect(Effect::Observed(because));

@@ -34,7 +34,7 @@ pub struct Layout {
     pub(crate) roles: Roles,
     /// The nodes that clients connect to. They have the lowest node IDs.
     pub(crate) clients: Nodes,
-    /// Whether clients connect only to the leader of these nodes.
+    /// True if clients connect only to the current leader among the `clients` nodes.
     pub(crate) follows_leader: bool,
     pub(crate) leader: LeaderSource,
     /// True if the system file has a `leader` check, or clients follow the leader. The run then doesn't begin
@@ -57,13 +57,13 @@ pub struct Layout {
     pub(crate) ops: Arc<Ops>,
     /// The secret values that must not be recorded.
     pub(crate) secrets: Arc<Secrets>,
-    /// False if the system file has ops that write, but no invariant that knows which writes were
-    /// acknowledged.
+    /// False if the system file defines write ops, but has no invariant that can detect the loss of an
+    /// acknowledged write.
     pub(crate) can_check_durability: bool,
     pub(crate) has_deadlines: bool,
-    /// The requirement of each invariant in the system file, by name.
+    /// A description of each invariant in the system file, keyed by the invariant's name.
     pub(crate) requirements: BTreeMap<String, String>,
-    /// The files next to the system file that defines each node's start command.
+    /// For each node, the location of the scripts that come with its system file.
     pub(crate) start_files: BTreeMap<NodeId, Files>,
     /// The nodes that accept no connections.
     pub(crate) without_port: Nodes,
@@ -86,7 +86,7 @@ impl Layout {
         self.has_deadlines
     }
 
-    /// A cluster whose nodes are all alike.
+    /// Creates the layout of a cluster with `count` nodes that all have the same role.
     pub(crate) fn of_one_role(count: u16, ports: Ports, start_timeout: Duration) -> Layout {
         let nodes = ids::cluster(count);
         let mut timeouts = Timeouts::default();
@@ -122,12 +122,14 @@ impl Layout {
         !self.running.is_empty()
     }
 
-    /// True if the nodes are containers. Their processes then belong to the engine, and not to the harness.
+    /// True if the nodes are containers. The container engine then owns their processes, instead of the
+    /// harness.
     pub fn has_containers(&self) -> bool {
         self.containers.is_some()
     }
 
-    /// Returns the files and directories of the Compose project, each with true if it holds secrets or data.
+    /// Returns the files and directories of the Compose project. The bool is true if the path holds secrets
+    /// or data.
     pub fn compose_paths(&self) -> Vec<(PathBuf, bool)> {
         self.containers.as_ref().map(|deployment| deployment.project.paths()).unwrap_or_default()
     }
@@ -145,12 +147,13 @@ impl Layout {
         matches!(files, Files::BuiltIn { .. }).then(|| files.folder(run))
     }
 
-    /// Returns the names of the nodes, such as `db (n2)`. They have a role only if the cluster has several.
+    /// Returns the display names of the nodes, such as `db (n2)`. The role is omitted if the cluster has only
+    /// one role.
     pub(crate) fn node_names(&self) -> Names {
         self.names(0)
     }
 
-    /// Returns the names of the nodes, and of this many clients.
+    /// Returns the display names of the nodes and clients. `clients` is the number of clients.
     pub(crate) fn names(&self, clients: u64) -> Names {
         let roles = self.roles.as_slice();
         let roles = if roles.len() > 1 { roles } else { &[] };

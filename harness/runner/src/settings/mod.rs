@@ -1,9 +1,10 @@
-//! All that decides a run.
+//! The settings of a run.
 //!
-//! The user's choices come as a [`Plan`] and its [`Overrides`], which are two types only because `Plan` is
-//! released and can get no new field. The system adds its [`Layout`]. [`Settings`] joins the three once, and
-//! all later steps read that. A new flag is a field of `Overrides`; a new key of system files is a field of
-//! `Layout`.
+//! [`Plan`] and [`Overrides`] hold the user's choices. They are separate types only because adding a field to
+//! `Plan` would break the released API. [`Layout`] holds the system's settings. [`Settings`] combines all
+//! three, and is what the rest of the run reads.
+//!
+//! Add new command-line flags to `Overrides`, and new system file keys to `Layout`.
 
 pub(crate) mod layout;
 pub(crate) mod overrides;
@@ -19,14 +20,14 @@ use self::layout::Layout;
 use self::overrides::Overrides;
 use self::plan::Plan;
 
-/// The settings of one run, after the user's choices have been laid over those of the system.
+/// The effective settings of a run: the system's defaults with the user's choices applied.
 #[derive(Clone, Debug)]
 pub(crate) struct Settings {
     pub(crate) plan: Plan,
     pub(crate) overrides: Overrides,
-    /// Its time limits include those of the overrides.
+    /// The system's layout, with the timeouts from `overrides` applied.
     pub(crate) layout: Layout,
-    /// With the ops of the system file, if that has any.
+    /// The selected workload, including any custom ops from the system file.
     pub(crate) workload: Choice,
     pub(crate) faults: Faults,
 }
@@ -45,7 +46,7 @@ impl Settings {
         (self.faults.kinds(), self.faults.own())
     }
 
-    /// The names that evidence gives to the clients and nodes of this run.
+    /// Returns the display names of the clients and nodes, for use in reports.
     pub(crate) fn names(&self) -> checker::Names {
         self.layout.names(self.plan.concurrency() as u64)
     }
@@ -55,7 +56,7 @@ impl Settings {
         !self.faults.is_empty()
     }
 
-    /// All of them as `--nemesis` names them.
+    /// Returns the requested faults in the syntax of `--nemesis`.
     pub(crate) fn fault_names(&self) -> String {
         self.faults.to_string()
     }

@@ -30,10 +30,11 @@ pub struct Overrides {
     pub upgrade_to: Option<PathBuf>,
     /// Time limits.
     pub timeouts: Timeouts,
-    /// The faults and their targets, which replace the plan's faults. Systems read the plan, so it must still
-    /// list the built-in kinds.
+    /// The faults and their targets, which replace the plan's faults. The plan must still list the built-in
+    /// kinds, because `System` implementations read them from there.
     pub faults: Option<Faults>,
-    /// The faults at requests that earlier runs have injected. `--nemesis requests` starts with the others.
+    /// The request faults that earlier runs have injected. `--nemesis requests` prefers faults that are not
+    /// in this table.
     pub earlier_requests: engine::RequestTable,
     /// The targets of the plan's faults. Kept for callers written for earlier releases.
     #[doc(hidden)]
@@ -52,8 +53,8 @@ pub struct Overrides {
     pub password: Option<Password>,
     /// Whether the run uses virtual time. It must then execute inside a [machine](crate::virtual_time).
     pub is_virtual: bool,
-    /// The result of [`System::prepare`](crate::system::System::prepare) in a parent process. This run then
-    /// builds nothing.
+    /// The container image ID of each Compose service, if a parent process already called
+    /// [`System::prepare`](crate::system::System::prepare). The run then builds no images.
     pub images: BTreeMap<String, String>,
     /// A fixed list of ops for clients to invoke, instead of generated ops.
     pub script: Option<Vec<ScriptedOp>>,
@@ -89,14 +90,14 @@ pub struct ScriptedOp {
 }
 
 impl Overrides {
-    /// The workload of a run with this plan.
+    /// Returns the effective workload: the override if there is one, or else the plan's workload.
     pub(crate) fn workload_of(&self, plan: &Plan) -> Choice {
         self.workload
             .clone()
             .unwrap_or_else(|| Choice::of_plan_fields(plan.workload, plan.fencing, plan.requests_progress))
     }
 
-    /// The faults of a run with this plan.
+    /// Returns the effective faults: the override if there is one, or else the plan's faults.
     pub fn requested_faults(&self, plan: &Plan) -> Faults {
         self.faults.clone().unwrap_or_else(|| self.targets.faults_with(&plan.nemesis, plan.schedule.as_ref()))
     }

@@ -27,7 +27,7 @@ pub struct Plan {
     pub rhythm: Rhythm,
     /// The number of nodes.
     pub nodes: u16,
-    /// The number of client slots; by default twice the number of nodes.
+    /// The number of concurrent clients. Defaults to twice the number of nodes.
     pub concurrency: Option<usize>,
     /// The total rate of all clients, in ops per second. 0 means unlimited.
     pub rate: f64,
@@ -73,7 +73,7 @@ pub struct Plan {
     pub direct: bool,
     /// The cores that all nodes share, for benchmarks; by default all.
     pub cores: Option<Cores>,
-    /// Whether the verdict is *unknown* if one kind of fault had no effect.
+    /// If true, the verdict is *unknown* when any requested kind of fault had no effect.
     pub strict: bool,
     /// The policy for keeping the nodes' data in the run directory.
     pub keep: Keep,
@@ -125,9 +125,9 @@ pub enum Keep {
     /// Keep the data if the run was not valid, because it may help to find the cause.
     #[default]
     Doubtful,
-    /// Always.
+    /// Always keep the data.
     Always,
-    /// Never.
+    /// Always delete the data.
     Never,
 }
 
@@ -187,12 +187,13 @@ pub const MOST_NODES: u16 = system_file::MAX_NODES;
 pub const MOST_CLIENTS: usize = 10_000;
 
 impl Plan {
-    /// The directories that may contain runs. A search gives its runs a subdirectory of the default one.
+    /// Returns the directories that may contain runs: `out` and the default output directory. Both are
+    /// needed, because a search sets `out` to a subdirectory of the default.
     pub(crate) fn run_directories(&self) -> [PathBuf; 2] {
         [self.out.clone(), Plan::default().out]
     }
 
-    /// The number of client slots.
+    /// Returns the number of concurrent clients.
     pub fn concurrency(&self) -> usize {
         self.concurrency.unwrap_or(2 * usize::from(self.nodes))
     }
@@ -219,7 +220,7 @@ impl Plan {
         common.into_iter().chain(own).map(|((_, name), value)| (name, value)).collect()
     }
 
-    /// The name of a run's group, such as `raft-register-partition+kill`.
+    /// Returns the name of the directory that groups similar runs, such as `raft-register-partition+kill`.
     pub fn title(&self, system: &str) -> String {
         title(system, self.workload.entry(), &self.faults().to_string())
     }

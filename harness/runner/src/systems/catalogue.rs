@@ -156,8 +156,8 @@ mod tests {
         }
     }
 
-    /// The X Plugin listens on all addresses. This test only reads the scripts, because only MySQL has the
-    /// plugin, and Debian doesn't package MySQL.
+    /// MySQL's X Plugin must be disabled, because it listens on all addresses. Debian doesn't package MySQL,
+    /// so this test reads the start scripts instead of running the server.
     #[test]
     fn x_plugin_is_switched_off() {
         for name in ["mariadb", "mysql"] {
@@ -165,8 +165,8 @@ mod tests {
         }
     }
 
-    /// The entry's own system file doesn't need this script, but system files that were written for 0.1.4 run
-    /// it.
+    /// The `booking` entry doesn't use `confirmed.py` itself, but must include it because system files
+    /// written for 0.1.4 run it.
     #[test]
     fn booking_includes_the_script_that_checks_confirmed_bookings() {
         let directory = tempfile::tempdir().unwrap();

@@ -20,7 +20,7 @@ pub(crate) fn read(path: &Path) -> Result<Description, Error> {
     let text = text_of(path)?;
     let files = Files::Folder(absolute.parent().unwrap_or(Path::new("/")).to_owned());
 
-    // The services of a Compose project are roles, which the rest of the file can refer to.
+    // Load the Compose project first, because the rest of the file can refer to its services as roles.
     let mut context = context();
     if let Some(source) =
         system_file::compose_source(&text, &files, &context).map_err(|error| refuse(&error))?

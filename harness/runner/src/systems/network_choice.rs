@@ -38,12 +38,13 @@ fn needs_private(plan: &Plan, system: &dyn System, overrides: &Overrides) -> Opt
     }
 }
 
-/// True if the plan's faults work better in the private network, and the plan is free to use it.
+/// True if the plan's faults work better in the private network, and nothing requires proxies. A system file
+/// must opt in, because its programs may rely on loopback.
 ///
-/// Proxies only approximate packet faults, and a proxy that several peers share must work out which one
-/// connected. However, one proxy per link can block messages in a single direction, which finds more bugs
-/// than a partition that also drops TCP acknowledgments. A system file must opt in, because its programs may
-/// rely on loopback.
+/// - With partitions, it is preferred only if peers would share a proxy, which must then work out which peer
+///   connected. One proxy per link finds more bugs, because it can block one direction without dropping TCP
+///   acknowledgments.
+/// - Without partitions, it is preferred for packet faults, which proxies only approximate.
 fn prefers_private(plan: &Plan, system: &dyn System) -> bool {
     let has = |kind| plan.faults().as_slice().contains(&kind);
     let is_free = plan.network.is_none() && plan.toxiproxy.is_none() && system.accepts_any_network();
@@ -95,8 +96,8 @@ fn virtual_conflict(plan: &Plan, system: &dyn System, overrides: &Overrides) -> 
     Some(format!("--virtual-time cannot be combined with {why}"))
 }
 
-/// Rejects a `--bin` that is not an executable. If a script starts it, the error would otherwise appear only
-/// later.
+/// Rejects a `--bin` that is not an executable. Without this check, a program that a script starts would only
+/// fail once the nodes start.
 fn reject_missing_program(plan: &Plan) -> Result<(), Error> {
     match &plan.bin {
         Some(bin) if !is_program(&find_program_of(bin)) => {

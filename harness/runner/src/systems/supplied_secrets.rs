@@ -10,7 +10,7 @@ use crate::paths::is_file;
 use crate::settings::layout::Layout;
 use crate::settings::plan::Plan;
 
-/// Every run scans the files again, so their number and size are limited.
+/// The maximum number of files to scan for secrets. The scan must be cheap, because every run repeats it.
 const MAX_FILES: usize = 50;
 const MAX_BYTES: u64 = 256 << 10;
 
@@ -32,7 +32,8 @@ pub(crate) fn learn(plan: &Plan, layout: &Layout) {
         let text = load::text_of(system).unwrap_or_default();
         files.extend(named_files(&text, system).chain([system.with_file_name(".env")]));
         files.extend(layout.compose_paths().into_iter().map(|(path, _)| path));
-        // A whole value can be a path that is absolute or has spaces. These files are scanned first.
+        // Also try each whole value as a path, because `named_files` misses absolute paths and paths with
+        // spaces. `scan_files` pops from the end, so it scans these files first.
         let mut table = text.parse().unwrap_or_default();
         for_each_named_value(&mut table, &layout.secrets.names, &mut |name, value| {
             classifier.scan_value(name, &text_of(value));
@@ -40,15 +41,16 @@ pub(crate) fn learn(plan: &Plan, layout: &Layout) {
         });
     }
     if is_file(&plan.system) || plan.bin.is_some() {
-        // The user's programs inherit these variables. Most are unrelated to the test, so short values don't
-        // count.
+        // Scan the environment, which the user's programs inherit. Skip short values, because most variables
+        // are unrelated to the test.
         for (name, value) in env::vars_os().filter(|(_, value)| value.len() >= 8) {
             classifier.scan_value(&name.to_string_lossy(), &value.to_string_lossy());
         }
     }
     scan_files(files, system, &mut classifier);
 
-    // A password in those files is trivial if it is also the name of a service, or of a service's user.
+    // Collect the names and users of the Compose services. A password that equals one of them, such as
+    // `postgres`, is not worth redacting.
     for service in layout.containers.iter().flat_map(|deployment| deployment.project.services.values()) {
         classifier.public.insert(service.name.clone());
         for (name, value) in &service.environment {
@@ -76,13 +78,13 @@ fn scan_files(mut pending: Vec<PathBuf>, system: &Path, classifier: &mut Classif
     }
 }
 
-/// Returns the paths that the words of a text may stand for. Commands run in the directory of the system
-/// file.
+/// Treats each word of `text` as a possible path relative to the system file's directory, where commands run.
+/// The paths may not exist.
 fn named_files(text: &str, system: &Path) -> impl Iterator<Item = PathBuf> {
     let lines = text.lines().filter(|line| !line.trim_start().starts_with('#'));
     let words = lines
         .flat_map(|line| line.split(|letter: char| !letter.is_alphanumeric() && !"._-/".contains(letter)));
-    // A leading slash often follows a variable, as in `"$DIR"/lib.sh`. Installed software isn't worth
-    // scanning.
+    // Strip a leading slash, because it often follows a variable, as in `"$DIR"/lib.sh`. Real absolute paths
+    // usually point to installed software, which isn't worth scanning.
     words.filter(|word| word.len() > 2).map(|word| system.with_file_name(word.trim_start_matches('/')))
 }

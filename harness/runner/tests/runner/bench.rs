@@ -88,8 +88,8 @@ async fn system_with_errors_or_changing_leaders_has_no_figures() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "night: the number of its clusters depends on the load"]
 async fn turn_with_a_leader_change_is_repeated() {
-    // Status requests trigger the term change. If one times out, the term changes before the measurement
-    // starts.
+    // Retry if no measurement was discarded. The mock changes its term in response to status requests, so a
+    // timed-out request can make the change happen before the measurement.
     let table = measured(&["second-term"], |row| row.discarded.is_empty()).await;
     assert!(table.is_complete(), "{table}");
     assert_eq!(reasons(&table.rows[0]), ["leadership changed from n1@t1 to n1@t2"]);
@@ -100,7 +100,8 @@ async fn turn_with_a_leader_change_is_repeated() {
 async fn benchmark_fails_if_a_node_ends() {
     let out = tempfile::tempdir().unwrap();
     let [script, end] = ["mortal", "end"].map(|name| out.path().join(name));
-    let (node, signal) = (forgetful(), end.display());
+    let node = forgetful();
+    let signal = end.display();
     // Only n2 exits. The other two nodes keep running, and could serve every request.
     let text = format!(
         "#!/bin/sh\ncase \"$*\" in *'--name n2 '*) ;; *) exec '{0}' \"$@\" ;; esac\n'{0}' \"$@\" &\n\

@@ -3,7 +3,8 @@
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-/// The server of `examples/forgetful.rs`, which cargo builds beside the tests.
+/// Returns the path of the in-memory test server from `examples/forgetful.rs`, which Cargo builds with the
+/// tests.
 pub(crate) fn forgetful() -> PathBuf {
     let tests = std::env::current_exe().unwrap();
     tests.ancestors().nth(2).unwrap().join("examples/forgetful")

@@ -1,5 +1,5 @@
 //! Runs and benchmarks of a small server, as real processes.
-#![expect(clippy::unwrap_used, reason = "in a test, what must not fail may panic")]
+#![expect(clippy::unwrap_used, reason = "a panic fails the test")]
 
 #[cfg(feature = "bench")]
 mod bench;

@@ -23,7 +23,7 @@ const LONG: Duration = Duration::from_secs(40);
 /// Nightly CI retries a test only if its panic message starts with this.
 const BAD_LUCK: &str = "bad luck: ";
 
-/// Two seconds of one forgetful node, at a rate that keeps the history short.
+/// Returns a plan for a two-second run of one `forgetful` node, at a rate that keeps the history short.
 fn plan(out: &TempDir) -> Plan {
     Plan {
         bin: Some(forgetful()),
@@ -75,7 +75,8 @@ fn assert_valid(report: &Report) {
     assert_eq!((report.verdict, report.exit_code()), ("valid", 0), "{}", reasons_and_notes(report));
 }
 
-/// Asserts that a short run is invalid. A run that is valid, or that only tested too little, is bad luck.
+/// Asserts that a short run is invalid. If the run merely missed the bug, the panic message starts with
+/// `BAD_LUCK`, so that nightly CI retries the test.
 #[track_caller]
 fn assert_invalid_with_luck(report: &Report) {
     let results = fs::read_to_string(report.folder.join("results.json")).unwrap();
@@ -212,7 +213,8 @@ async fn restart_of_a_node_that_must_be_killed_counts_only_with_a_finding() {
     let plan = Plan { bin: Some(script), schedule: Some(schedule), time_limit, ..plan(&out) };
     let report = go(plan).await.unwrap();
     let fault = &report.faults[0];
-    // This server loses its data, which the clients usually notice.
+    // A forced restart only counts as effective if a finding follows. That usually happens here, because the
+    // server loses its data.
     assert_eq!(fault.took_effect, report.verdict == "invalid", "{fault}");
     assert!(fault.because.ends_with("no process stopped when it was asked to") || fault.ops == 0, "{fault}");
     let death = &lines(&report.folder, "restart")[1]["value"]["evidence"]["deaths"][0];
@@ -416,8 +418,11 @@ impl Progress for EndNode {
 /// normally.
 fn mortal(folder: &TempDir) -> PathBuf {
     let [script, end, ended, pid] = ["mortal", "end", "ended", "pid"].map(|name| folder.path().join(name));
-    let (node, signal, mark) = (forgetful(), end.display(), ended.display());
-    let (node, pid) = (node.display(), pid.display());
+    let node = forgetful();
+    let signal = end.display();
+    let mark = ended.display();
+    let node = node.display();
+    let pid = pid.display();
     let text = format!(
         "#!/bin/sh\n[ -e '{mark}' ] && exec '{node}' \"$@\"\necho $$ > '{pid}'\n'{node}' \"$@\" &\n\
          until [ -e '{signal}' ]; do sleep 0.01; done\n: > '{mark}'\nkill -9 $!\nexit 3\n",

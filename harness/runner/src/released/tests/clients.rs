@@ -35,7 +35,8 @@ impl Client for Scripted {
     }
 }
 
-/// Invokes these ops in order. It borrows them, which release 0.1.1 allowed generators to do.
+/// A generator that invokes the given ops in order. It borrows them, to check that generators can still
+/// borrow data as in release 0.1.1.
 struct Listed<'a>(&'a [Op]);
 
 impl Generator for Listed<'_> {

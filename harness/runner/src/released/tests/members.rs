@@ -96,7 +96,8 @@ struct Running {
 }
 
 fn start(name: &'static str, protocol: &'static dyn Protocol, nodes: u16) -> Running {
-    let (runtime, out) = (Runtime::new().unwrap(), tempfile::tempdir().unwrap());
+    let runtime = Runtime::new().unwrap();
+    let out = tempfile::tempdir().unwrap();
     let plan = Plan { nodes, out: out.path().to_owned(), ..Plan::default() };
     let system = Arc::new(Sleepers { name, protocol });
     let folder = Folder::create(&plan, &*system, SystemTime::now()).unwrap();
@@ -200,7 +201,7 @@ fn nemesis_calls_the_overrides_of_a_protocol() {
         fault = "membership"
         nodes = ["n2"]
     "#;
-    // The name of a built-in system does not hide the overrides.
+    // The protocol's overrides must be called even if the system has the name of a built-in system (`cache`).
     for name in ["mine", "cache"] {
         let protocol: &Noting = Box::leak(Box::default());
         let running = start(name, protocol, 3);
@@ -250,7 +251,8 @@ fn name_of_a_built_in_system_decides_by_default() {
 
 #[test]
 fn cache_replaces_members_and_uses_disks() {
-    // First through the protocol of the cache, then by the name of the system.
+    // The cache's behavior can be selected in two ways: by using its protocol, or by naming the system
+    // `cache`.
     for (name, protocol) in [("mine", Cache.protocol()), ("cache", &Bare)] {
         let mut running = start(name, protocol, 2);
         let (sender, commands) = mpsc::channel();
@@ -286,7 +288,7 @@ async fn serve_cache(listener: TcpListener, n2: SocketAddr, commands: mpsc::Send
     }
 }
 
-/// etcd's list of members. A new member gets the id 8.
+/// A mock of etcd's membership API. A new member gets the ID 8.
 struct EtcdMembers(Mutex<Vec<pb::Member>>);
 
 type Answered<T> = Result<Response<T>, Status>;

@@ -1,4 +1,4 @@
-//! The rules by which a history without a contradiction is still not valid. No node runs here.
+//! Tests how the verdict and the findings follow from a run's observations. These tests start no nodes.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -25,13 +25,13 @@ use crate::report::judgment::never_acknowledged;
 use crate::settings::overrides::Overrides;
 use crate::settings::plan::Plan;
 
-/// All that is known at the end of a run.
+/// The settings and observations from which `conclude` decides a verdict.
 struct Scenario {
     plan: Plan,
     overrides: Overrides,
     ending: Ending,
     checked: Checked,
-    /// What n1 has printed, and the key `output` of its system file.
+    /// The stdout of n1. `patterns` is the `output` setting of its system file, as TOML.
     printed: &'static str,
     patterns: Option<&'static str>,
     can_check_durability: bool,
@@ -77,7 +77,7 @@ fn good_run() -> Scenario {
     }
 }
 
-/// The results of a good run after this change.
+/// Applies `change` to the scenario from `good_run`, and returns the results.
 fn results_after(change: impl FnOnce(&mut Scenario)) -> Results {
     let mut scenario = good_run();
     change(&mut scenario);
@@ -97,7 +97,8 @@ fn results_after(change: impl FnOnce(&mut Scenario)) -> Results {
     let outcome = Outcome { recorder, ending, checked };
     let record = conclude(outcome, &output, &settings, &folder, Commands::default()).unwrap();
 
-    // Whatever the scenario, the stored record and the released type say the same as the record.
+    // In every scenario, the record on disk and the legacy `Results` type must agree with the returned
+    // record.
     assert_eq!(json!(Observed::read(folder.path()).unwrap()), json!(record));
     let results = Results::new(record.clone());
     assert_eq!(json!(results)["faults"][0]["text"], json!(record.faults)[0]["text"]);
@@ -331,7 +332,8 @@ fn run_reports_all_findings_and_each_invariant_separately() {
             result("holds", Ruling::Valid),
             result(names[1], Ruling::Invalid),
         ];
-        (run.printed, run.patterns) = ("page 7 is torn\n", Some("output.findings = ['torn']"));
+        run.printed = "page 7 is torn\n";
+        run.patterns = Some("output.findings = ['torn']");
         crash(run);
         crash(run);
     });
@@ -435,7 +437,8 @@ fn each_rule_of_a_watch_is_a_finding_that_keeps_the_former_name() {
 #[test]
 fn logged_line_decides_only_if_it_is_a_finding() {
     let log = |run: &mut Scenario, patterns| {
-        (run.printed, run.patterns) = ("ready\nFATAL: page 7 is torn\n", patterns);
+        run.printed = "ready\nFATAL: page 7 is torn\n";
+        run.patterns = patterns;
     };
     let finding = Some("output.findings = ['torn']");
     assert_verdict("valid", "", |run| log(run, None));
@@ -502,7 +505,7 @@ fn fault_that_a_finding_names_counts_as_tried() {
     );
 }
 
-/// Three sales, of which one fails, then a violation at 2.5 s, and one more sale.
+/// Gives the run a history with three sales (one fails), an invariant violation at 2.5 s, and one more sale.
 fn violate_invariant(run: &mut Scenario, query: QueryRecord) {
     let violation = application::Finding::new("in stock", Ruling::Invalid, "its query found (-1)".to_owned());
     let sale = |millis: u64, outcome: &str| {
@@ -545,7 +548,8 @@ fn violated_invariant_says_when_it_failed_and_whether_it_lasted() {
     );
     assert!(synopsis(watched(FinalState::Holds)).sentences[1].contains("held again"));
 
-    // The last writes say nothing about a violation that may have begun at any time.
+    // If the invariant is only checked at the end, the violation may have begun at any time. The synopsis
+    // then omits the last writes.
     let unwatched = synopsis(QueryRecord { could_be_watched: true, ..QueryRecord::default() });
     assert_eq!(unwatched.sentences[0], "It failed at the end of the run (2.50 s): its query found (-1).");
     assert!(unwatched.figure.is_empty() && unwatched.hint.unwrap().contains("every"));

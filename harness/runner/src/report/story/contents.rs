@@ -1,7 +1,8 @@
-//! Finds IDs in the bytes of the exchanges that faults have hit.
+//! Searches for IDs in the bytes of the exchanges (requests and their responses) that faults have hit.
 //!
-//! A distinctive ID matches anywhere. A short ID such as 200 also occurs by chance, so it must be a whole
-//! value, appear soon after its operation, and be absent from all exchanges before that operation.
+//! A distinctive ID, such as a UUID, matches anywhere. A short ID such as 200 also occurs by chance, so it
+//! must be a whole value, appear soon after its operation, and be absent from all exchanges before that
+//! operation.
 
 use std::collections::{BTreeSet, HashMap};
 use std::time::Duration;
@@ -14,8 +15,11 @@ use crate::logs::is_distinctive;
 /// A short ID matches for this long after its operation, which allows for some time in a queue.
 const SHORT_ID_LIFETIME: Duration = Duration::from_secs(10);
 
-/// Returns the positions in `wanted` of the origins that each excerpt contains, directly or through an alias.
-/// The excerpts are ordered by time.
+/// Returns, for each excerpt, the wanted IDs that it contains, as positions in `wanted`. An alias of an ID
+/// counts as a match.
+///
+/// `wanted` holds indexes into `ids.origins`. `excerpts` holds the time and the bytes of each exchange,
+/// ordered by time.
 pub(super) fn search(
     ids: &Ids<'_>,
     wanted: &[usize],
@@ -39,7 +43,7 @@ pub(super) fn search(
             for &(position, alias) in patterns.get(window).into_iter().flatten() {
                 let origin = &ids.origins[alias];
                 if is_distinctive(&origin.field.text) {
-                    // `order-12` is not part of `order-123`.
+                    // Reject a match that a digit follows, so that `order-12` doesn't match `order-123`.
                     let is_prefix =
                         window.is_ascii() && bytes.get(start + window.len()).is_some_and(u8::is_ascii_digit);
                     if !is_prefix {
@@ -72,7 +76,7 @@ fn encodings(id: &str) -> Vec<Vec<u8>> {
         forms.push(uuid.to_be_bytes().to_vec());
         forms.extend([id.to_lowercase(), id.to_uppercase(), hex].map(String::into_bytes));
     } else if let Ok(number) = id.parse::<u64>() {
-        // PostgreSQL sends a binary integer after its length.
+        // Add PostgreSQL's binary encodings: a 4-byte length followed by the big-endian integer.
         let bytes = number.to_be_bytes();
         for width in [2_u8, 4, 8] {
             let (high, low) = bytes.split_at(usize::from(8 - width));
@@ -84,7 +88,8 @@ fn encodings(id: &str) -> Vec<Vec<u8>> {
     forms.into_iter().unique().collect()
 }
 
-/// False for a part of a longer token, an address or a time, and for a length such as `$36` in Redis.
+/// True if the match at `start` is a complete value. False if it is part of a longer token, an address or a
+/// time, or is protocol framing such as the length `$36` in Redis.
 fn is_whole_value(bytes: &[u8], start: usize, length: usize) -> bool {
     let (before, rest) = bytes.split_at(start);
     let is_binary = rest[0] == 0;

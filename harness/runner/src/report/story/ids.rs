@@ -1,8 +1,7 @@
 //! Finds the IDs that operations generated or received, and decides which of them a violation refers to.
 //!
 //! A distinctive value such as a UUID identifies itself. A short one also needs a matching name, because
-//! order 6 has nothing to do with user 6 or a quantity of 6. If the names leave a choice, the value isn't
-//! followed.
+//! order 6 has nothing to do with user 6 or a quantity of 6. A value that is still ambiguous is ignored.
 
 use std::collections::{BTreeSet, HashMap};
 
@@ -14,12 +13,12 @@ use super::Op;
 use crate::execution::invariants::Id;
 use crate::logs::{IdMatcher, is_distinctive, noun};
 
-/// Longer strings are content, not IDs.
+/// The maximum length of an ID. Longer strings are treated as content.
 const MAX_LENGTH: usize = 200;
-/// A buggy service may return an ID a few times. A value that more writes return is something like a tenant,
-/// and only counts if a column has its name.
+/// The number of later writes that may return an ID again, as a buggy service might. A more frequent value is
+/// probably shared, like a tenant ID, and is only traced if a column of the violation has its name.
 const MAX_REPEATS: usize = 4;
-/// A string with fewer digits may be a name, and not a random token.
+/// The minimum number of digits for a string to count as a random token instead of a name such as `worker-1`.
 const MIN_TOKEN_DIGITS: usize = 4;
 
 /// A string or number in the arguments or the result of an operation.
@@ -30,18 +29,19 @@ pub(super) struct Field {
     id: Id,
 }
 
-/// A value at the operation that introduced it.
+/// A possible ID, and the operation in which it first appeared.
 pub(super) struct Origin<'a> {
     pub(super) op: &'a Op<'a>,
     pub(super) field: Field,
     is_generated: bool,
-    /// False for a value such as a price, which only counts if a durability rule names it.
+    /// True if the value looks like an ID. Other values, such as prices, are only traced if a durability
+    /// invariant refers to them.
     is_id: bool,
     /// The number of later writes that returned the same value in the same field.
     repeats: usize,
 }
 
-/// The origins of a history, in the order of their operations.
+/// An index of all possible IDs in a history. `origins` is ordered by operation.
 pub(super) struct Ids<'a> {
     pub(super) origins: Vec<Origin<'a>>,
     by_value: HashMap<Id, Vec<usize>>,
@@ -58,7 +58,8 @@ pub(super) enum Fit {
     Value,
 }
 
-/// An origin that a violation refers to.
+/// An ID that violates an invariant. `origin` is an index into `Ids::origins`, and `column` is the column of
+/// the query result that contained the ID.
 pub(super) struct Offender {
     pub(super) origin: usize,
     pub(super) column: Option<(String, Fit)>,
@@ -78,7 +79,8 @@ impl Field {
 }
 
 impl Origin<'_> {
-    /// Origins of the same kind come from the same field of the same type of operation.
+    /// Returns a key that is equal for IDs of the same kind: the operation's name, the field's path, and
+    /// whether the client generated the value.
     pub(super) fn kind(&self) -> (&str, &[String], bool) {
         (&self.op.f, &self.field.path, self.is_generated)
     }
@@ -87,13 +89,14 @@ impl Origin<'_> {
         self.is_id && self.repeats <= MAX_REPEATS
     }
 
-    /// Returns `order` for an `id` inside of `order`, or in the result of `create_order` or `createOrder`.
+    /// Returns the possible names of the entity that a field named `id` identifies. For example, returns
+    /// `order` for `order.id`, or for an `id` in the result of `create_order`.
     fn owners(&self) -> Vec<String> {
         if noun(self.field.name()) != "id" {
             return Vec::new();
         }
         let parent = self.field.path.iter().rev().nth(1);
-        // An envelope says nothing about its content.
+        // Ignore generic wrapper keys, because they don't name the entity.
         let parent = parent.filter(|name| !["data", "result"].contains(&name.as_str()));
         let owner = parent.cloned().or_else(|| words(&self.op.f).pop()).unwrap_or_default();
         [owner.as_str(), owner.trim_end_matches('s')]
@@ -114,7 +117,8 @@ impl Origin<'_> {
         if self.is_named(column) {
             return Some(Fit::Name);
         }
-        // `checkout` may return any ID, and `book_seat` a `booking_id`, but `create_order` doesn't return a
+        // Guess from the operation's name whether its `id` can belong in this column. A one-word name such as
+        // `checkout` fits any ID column. `book_seat` fits `booking_id`, but `create_order` doesn't fit
         // `user_id`.
         let wanted = noun(column);
         let op_words = words(&self.op.f);
@@ -132,7 +136,8 @@ impl<'a> Ids<'a> {
         for origin in ops.iter().flat_map(origins_in) {
             let equal = by_value.entry(origin.field.id.clone()).or_default();
             if let Some(first) = equal.iter().find(|index| origins[**index].kind() == origin.kind()) {
-                // A retry is expected to have the IDs of its first attempt.
+                // Don't count a retry as a repeat, because it is expected to have the IDs of its first
+                // attempt.
                 let is_retry = origin.op.arguments.get(RETRY_OF).is_some();
                 origins[*first].repeats += usize::from(origin.op.is_write && !is_retry);
             } else if equal.is_empty() || !is_distinctive(&origin.field.text) {
@@ -155,7 +160,8 @@ impl<'a> Ids<'a> {
     /// Returns the IDs that a violation refers to. `named` are the operations that it lists.
     pub(super) fn offenders(&self, violation: &Finding, named: &[&Op<'_>]) -> Vec<Offender> {
         if !violation.rows.is_empty() {
-            // The first operation that a durability rule names is one of its writes.
+            // Only durability violations have an `anomaly`. Their first listed operation is a write, so
+            // consider only values from that type of operation.
             let write = violation.anomaly.and(named.first());
             let is_eligible = |origin: &Origin<'_>, column: &str| match write {
                 Some(write) => write.f == origin.op.f,
@@ -165,7 +171,8 @@ impl<'a> Ids<'a> {
             return offenders.unique_by(|offender| offender.origin).collect();
         }
 
-        // A program or a model has only its own words, and the operations that it names.
+        // A violation from a checker program or a model has no rows. Look for IDs in its message, and then in
+        // the operations that it lists.
         let mut matcher = IdMatcher::default();
         for (index, origin) in self.origins.iter().enumerate() {
             if origin.is_rare_id() && violation.reason.contains(&origin.field.text) {
@@ -174,7 +181,8 @@ impl<'a> Ids<'a> {
         }
         let mut found = matcher.find(&violation.reason).into_iter().map(|(index, _)| index).collect_vec();
         for op in named {
-            // The newest ID is the most specific one: an order, and not its customer.
+            // Take the newest ID that the operation used, because it is the most specific: for example, the
+            // order instead of its customer.
             let used =
                 self.used_by(op, op.is_write).into_iter().filter(|index| self.origins[*index].is_rare_id());
             found.extend(used.rev().max_by_key(|index| self.origins[*index].op.invoked.index));
@@ -198,8 +206,9 @@ impl<'a> Ids<'a> {
             is_clear.then_some((fit, origin, column))
         });
         let cells = cells.collect_vec();
-        // A row may also refer to its owner, such as a customer. The row's own ID is in `id` if the same
-        // operation sent that owner. Otherwise, it is the newer one.
+        // A row may contain several IDs, such as an order's and its customer's, so pick the row's own ID.
+        // Prefer the `id` column if its operation sent another of the row's IDs as an argument. Otherwise,
+        // prefer the newest ID that is not a guess.
         let (fit, origin, column) = cells.iter().copied().max_by_key(|(fit, index, column)| {
             let origin = &self.origins[*index];
             let sent = self.used_by(origin.op, false);
@@ -210,7 +219,7 @@ impl<'a> Ids<'a> {
         Some(Offender { origin, column: Some((column.clone(), fit)) })
     }
 
-    /// Returns the origins of an operation's arguments, and optionally of its result.
+    /// Returns the IDs in an operation's arguments, and optionally in its result, as indexes into `origins`.
     pub(super) fn used_by(&self, op: &Op<'_>, includes_result: bool) -> Vec<usize> {
         let result = if includes_result { fields(&op.result) } else { Vec::new() };
         let mut used: Vec<usize> = Vec::new();
@@ -229,7 +238,7 @@ impl<'a> Ids<'a> {
         used
     }
 
-    /// Returns the words that identify a short ID when they precede it.
+    /// Returns the words that can label a short ID in a log line or message, such as `order` in `order 6`.
     pub(super) fn labels(&self, origin: &Origin<'_>) -> Vec<String> {
         let name = noun(origin.field.name());
         let mut labels = origin.owners();
@@ -239,8 +248,8 @@ impl<'a> Ids<'a> {
         labels
     }
 
-    /// Returns an origin and the other IDs of the same thing. For example, a client may choose a reference
-    /// for its order, while the logs only have the number that the service returned.
+    /// Returns `index` and the indexes of other IDs for the same entity. For example, a client may choose a
+    /// reference for its order, while the logs only have the number that the service returned.
     pub(super) fn with_aliases(&self, index: usize) -> Vec<usize> {
         let invoked = self.origins[index].op.invoked.index;
         let start = self.origins.partition_point(|origin| origin.op.invoked.index < invoked);
@@ -248,8 +257,8 @@ impl<'a> Ids<'a> {
         let is_batch = !self.origins[start..end].iter().map(Origin::kind).all_unique();
         let is_alias = |other: &usize| {
             let origin = &self.origins[*other];
-            // A result such as `worker-1` or `sha256` may be rare, and still appear in the lines of other
-            // IDs.
+            // Accept only specific values as aliases. A result such as `worker-1` or `sha256` may occur once
+            // in the history, but still appear in log lines about other IDs.
             let has_many_digits = origin.field.text.matches(char::is_numeric).count() >= MIN_TOKEN_DIGITS;
             let is_specific = origin.is_generated || is_id_name(origin.field.name()) || has_many_digits;
             !is_batch && origin.is_id && origin.repeats == 0 && is_specific
@@ -268,7 +277,8 @@ fn origins_in<'a>(op: &'a Op<'a>) -> Vec<Origin<'a>> {
     };
     let mut received =
         if op.spec.is_some_and(|spec| spec.is_final) { Vec::new() } else { fields(&op.result) };
-    // A read returns the IDs of earlier writes, and a short one can't be told from a new ID.
+    // Drop results that only echo an argument. Also drop short values from reads, because they may be the IDs
+    // of earlier writes and would be mistaken for new IDs.
     received.retain(|field| !is_echo(field) && (op.is_write || is_distinctive(&field.text)));
 
     let generated =

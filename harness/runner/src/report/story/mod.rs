@@ -33,31 +33,36 @@ use self::narration::Narrator;
 use self::ranking::{Baseline, Contents, FaultSpan, Impact};
 use crate::logs::{IdMatcher, Mention, Mentions, Output};
 
-/// The number of offending IDs that are followed, and of other IDs that they are compared with.
+/// The maximum number of offending IDs to trace. `MAX_OTHERS` limits the non-offending IDs that are traced
+/// for comparison.
 const MAX_OFFENDERS: usize = 200;
 const MAX_OTHERS: usize = 100;
 /// The time of a log line can be off by about this much.
 const LOG_PRECISION: Duration = Duration::from_millis(50);
 
-/// The parts of a run that stories are made from, besides its history.
+/// The data of a run, besides its history, that is needed to build a story (the timeline of an ID that
+/// violates an invariant).
 pub(super) struct Sources<'a> {
     pub(super) specs: &'a Ops,
     pub(super) roles: &'a Roles,
     pub(super) names: &'a Names,
     pub(super) circumstances: &'a Circumstances,
     pub(super) faults: Vec<RecordedFault>,
-    /// The bytes that each fault at a request has hit, by the ID of the hit. They may contain secrets.
+    /// The bytes of the exchange that each request fault hit, keyed by the fault's `request.id`. They may
+    /// contain secrets.
     pub(super) excerpts: BTreeMap<u64, &'a [u8]>,
     pub(super) output: Output<'a>,
     /// True if the query reached its row limit, so that any other ID may be an offender too.
     pub(super) is_capped: bool,
 }
 
-/// A story, and its contribution to the summary.
+/// The timeline of an offending ID (`story`), and the sentences and operations to add to the finding's
+/// summary.
 pub(super) struct Explanation {
     pub(super) story: Story,
     pub(super) sentences: Vec<String>,
-    /// True if the sentences name the only request that got a fault.
+    /// True if all faults were the same fault at the same request, in which case `sentences` names that
+    /// request.
     pub(super) names_request: bool,
     /// The index of the operation that introduced each offending ID, unless that is a guess.
     pub(super) ops: Vec<u64>,
@@ -84,13 +89,13 @@ struct Trace<'a> {
     origin: &'a Origin<'a>,
     ops: Vec<&'a Op<'a>>,
     log: Mentions,
-    /// For each line, true if a read of the ID explains it.
+    /// For each line in `log`, true if its node was only serving reads of the ID at that time.
     is_from_read: Vec<bool>,
 }
 
 impl Sources<'_> {
-    /// Explains a violation that was recorded `at` this line. Returns `None` if it refers to no ID of an
-    /// operation.
+    /// Explains a violation. `at` is the position in the history at which it was recorded. Returns `None` if
+    /// the violation contains no ID that an operation used.
     pub(super) fn explain<O: Operation>(
         &self,
         violation: &application::Finding,
@@ -106,7 +111,7 @@ impl Sources<'_> {
         let offenders = ids.offenders(violation, &ops.iter().filter(is_named).collect_vec());
         let first = offenders.first()?;
 
-        // Acknowledged IDs of the same kind show what normally happens.
+        // Collect acknowledged, non-offending IDs of the same kind as a baseline for normal behavior.
         let offending: BTreeSet<u64> =
             offenders.iter().map(|one| ids.origins[one.origin].op.invoked.index).collect();
         let kind = ids.origins[first.origin].kind();
@@ -129,7 +134,8 @@ impl Sources<'_> {
         let baseline = Baseline::new(others);
         let suspects = baseline.suspects(traces, &faults);
 
-        // Show the ID that best represents the suspects.
+        // Choose the ID to show: prefer an ID that the top suspect affected, and break ties by the next
+        // suspects.
         let is_spared = |trace: &usize| suspects.iter().map(|one| !one.traces.contains(trace)).collect_vec();
         let shown = (0..traces.len()).min_by_key(is_spared)?;
         let narrator = Narrator {
@@ -152,8 +158,9 @@ impl Sources<'_> {
         })
     }
 
-    /// Records the IDs in each fault's exchange. `offending` has the operations of all offenders, followed or
-    /// not.
+    /// Sets each fault's `contents` to the IDs found in the request or response that it hit. `offending`
+    /// holds the invocation indexes of all offending IDs, including those that are not in the `followed`
+    /// sample.
     fn add_contents(
         &self,
         faults: &mut [FaultSpan],
@@ -216,7 +223,8 @@ impl Sources<'_> {
             }
         }
 
-        // A line can't be about an ID that didn't exist yet. An ID that a read has found may be of any age.
+        // Search the logs only from the start of the write that created the ID. If the ID first appeared in a
+        // read, its age is unknown, so search from the start of the run.
         let origins = wanted.iter().map(|offender| &ids.origins[offender.origin]).collect_vec();
         let created =
             |op: &Op<'_>| if op.is_write { op.start().saturating_sub(LOG_PRECISION) } else { Duration::ZERO };
@@ -242,7 +250,8 @@ impl Sources<'_> {
         let impact = match built_in {
             _ if restarts => Impact::Destroys,
             _ if fault.took_effect == Some(false) => Impact::Unclear,
-            // A custom fault may be a kill too.
+            // Assume that custom faults and request faults, except delays, destroy work. For example, a
+            // custom fault may kill a node.
             None if fault.kind != RequestFault::DelayRequest.name() => Impact::Destroys,
             Some(Fault::Clock { .. }) => Impact::Unclear,
             _ => Impact::Delays,
@@ -339,7 +348,8 @@ impl<'a> Trace<'a> {
         self.ops.iter().copied().filter(|op| op.is_write)
     }
 
-    /// Returns the lines that show work on the ID. A client that merely polls it must not prolong the trace.
+    /// Returns the log lines that show work on the ID. Lines caused by reads are excluded, so that a polling
+    /// client doesn't prolong the trace.
     fn work(&self) -> impl Iterator<Item = &Mention> {
         self.log.lines.iter().zip(&self.is_from_read).filter(|(_, is_read)| !**is_read).map(|(line, _)| line)
     }

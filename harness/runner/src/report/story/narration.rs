@@ -1,4 +1,5 @@
-//! Puts a trace and its faults into words. The sentences state observations, and never claim a cause.
+//! Describes the operations, log lines and faults of an offending ID in sentences and as a timeline. The
+//! sentences state observations, and never claim a cause.
 
 use std::time::Duration;
 
@@ -12,13 +13,14 @@ use super::ranking::{Baseline, FaultSpan, Relation, Suspect};
 use super::{MAX_OFFENDERS, Sources, Trace};
 use crate::logs::is_distinctive;
 
-/// A longer story keeps its beginning and its end.
+/// The maximum number of writes in a timeline. If there are more, the middle ones are omitted. `MAX_LINES`
+/// limits log lines in the same way.
 const MAX_OPS: usize = 6;
 const MAX_LINES: usize = 40;
-/// The limit for faults that overlap the story, but aren't suspects.
+/// The maximum number of faults to show that overlap the timeline but aren't suspected causes.
 const MAX_OTHER_FAULTS: usize = 4;
 const MAX_MISSING_LINES: usize = 3;
-/// A slower injection gets a second event for its completion.
+/// If injecting a fault takes longer than this, the timeline also shows when the fault took effect.
 const SLOW_INJECTION: Duration = Duration::from_millis(10);
 /// Requests and responses are cut after this many characters.
 const MAX_TEXT: usize = 200;
@@ -46,7 +48,8 @@ impl Narrator<'_> {
     pub(super) fn sentences(&self) -> Vec<String> {
         let mut sentences = self.assumption().into_iter().collect_vec();
         sentences.extend(self.fault_sentences());
-        // A repeated fault explains the finding, and its sentence needs the summary's space.
+        // If one request fault was injected repeatedly, it already explains the finding. Omit the log line to
+        // leave room in the summary.
         if self.repeated_request_fault().is_some() {
             return sentences;
         }
@@ -105,7 +108,7 @@ impl Narrator<'_> {
         ))
     }
 
-    /// Says how the suspect with this rank compares with the others.
+    /// Returns the phrase that introduces the suspected fault with this rank, such as "The next best match".
     fn introduce(&self, rank: usize) -> String {
         let suspect = &self.suspects[rank];
         let is_tied = |other: &Suspect| other.score == suspect.score;
@@ -131,7 +134,8 @@ impl Narrator<'_> {
         let clause = self.sources.circumstances.describe_fault(&fault.kind, fault.began);
         let clause = clause.unwrap_or_else(|| fault.label.clone());
         let relation = match suspect.relation {
-            // The request that got the fault may have been for a different ID.
+            // Say "overlapped" instead of "hit", because the request that got the fault may have been for a
+            // different ID.
             Relation::InFlight if fault.request.is_some() => "overlapped an operation on",
             Relation::InFlight => "hit a request in flight for",
             Relation::Contained => "hit an exchange that contained",
@@ -168,7 +172,8 @@ impl Narrator<'_> {
         story.events.extend(requests);
         let origin = self.trace.origin.op;
         for line in ends(&self.trace.log.lines, MAX_LINES) {
-            // A file's timestamp is coarse, and can put a line before the request that caused it.
+            // Never show a log line before the write that created the ID. Log times are coarse, and could
+            // otherwise reverse the order.
             let at = if origin.is_write { line.at.max(origin.start()) } else { line.at };
             story.events.push(event(at, self.sources.names.node(line.node), line.text.clone()));
         }
@@ -184,9 +189,11 @@ impl Narrator<'_> {
 
     fn fault_events(&self, id: usize) -> Vec<StoryEvent> {
         let FaultSpan { label, heal_label, began, effective, heal_requested, .. } = &self.faults[id];
-        // A node can resume its work before the heal is confirmed.
+        // Show the heal at the time it was requested, because a node can resume work before the heal is
+        // confirmed.
         let mut stages = vec![(*began, label.clone()), (*heal_requested, heal_label.clone())];
-        // On a busy machine, a process can keep working for a while after its kill has begun.
+        // Also show when a slow injection took effect. On a busy machine, a process can keep working for a
+        // while after the kill was requested.
         if *effective > *began + SLOW_INJECTION {
             stages.insert(1, (*effective, format!("in effect: {label}")));
         }

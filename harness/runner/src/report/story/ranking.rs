@@ -1,6 +1,7 @@
 //! Ranks the faults of a run by how well they match the offending IDs.
 //!
-//! A fault at a request comes first if its exchange contained an offending ID. Otherwise, timing decides.
+//! A fault that hit a request ranks first if the request or its response contained an offending ID.
+//! Otherwise, timing decides.
 //!
 //! Overlap alone isn't enough. A job that dies with its worker logs nothing afterward, so the kill comes
 //! after its last event. A retry can come a minute later, so many harmless faults lie between two events. The
@@ -19,12 +20,14 @@ use nemesis::{NodeId, Nodes, RequestFault};
 use super::{LOG_PRECISION, Trace};
 use crate::logs::Mention;
 
-/// Work on an ID may go on for this long without a log line, in addition to the usual length of a trace.
+/// The extra time for which work on an ID is assumed to continue after its last event, on top of the typical
+/// processing time.
 const GRACE: Duration = Duration::from_secs(1);
-/// A log line is usual if this share of the other IDs have it, and if there are enough of those.
+/// A log line is *usual* if it appears for at least this percentage of the non-offending IDs, and for at
+/// least `MIN_OTHERS` of them.
 const USUAL_PERCENT: usize = 80;
 const MIN_OTHERS: usize = 3;
-/// A fault is named if it reaches this share of the best score.
+/// The report mentions a fault if its score is at least this percentage of the best score.
 const CITED_PERCENT: usize = 45;
 const MAX_CITED: usize = 3;
 
@@ -53,12 +56,12 @@ pub(super) struct FaultSpan {
     pub(super) contents: Contents,
 }
 
-/// The IDs in the exchange that a fault has hit.
+/// The IDs found in the request or response that a fault hit.
 #[derive(Default)]
 pub(super) struct Contents {
     /// The indexes of the offending traces.
     pub(super) offenders: Vec<usize>,
-    /// The number of IDs that the violation doesn't name.
+    /// The number of non-offending IDs.
     pub(super) others: usize,
     pub(super) has_only_others: bool,
 }
@@ -80,7 +83,7 @@ pub(super) enum Relation {
     During,
     /// The fault stopped a node that had logged the ID.
     Logged,
-    /// The fault stopped a node that had a request for the ID, and never acknowledged it.
+    /// The fault hit a node while it was handling a write of the ID, and that write was never acknowledged.
     InFlight,
     /// The fault hit an exchange that contained the ID.
     Contained,
@@ -89,7 +92,7 @@ pub(super) enum Relation {
 /// The relation of each fault to one trace, and its weight.
 type Links = Vec<Option<(Relation, usize)>>;
 
-/// A fault that a report names.
+/// A fault that may have caused the violation. `fault` is its index in the run's list of faults.
 pub(super) struct Suspect {
     pub(super) fault: usize,
     pub(super) score: usize,
@@ -98,10 +101,11 @@ pub(super) struct Suspect {
     pub(super) traces: Vec<usize>,
 }
 
-/// The behavior of the IDs that the violation doesn't name.
+/// The normal behavior of the system, derived from the traces of IDs that don't violate the invariant.
 pub(super) struct Baseline<'a> {
     others: &'a [Trace<'a>],
-    /// An example of each usual line, and the number of other IDs that have such a line.
+    /// The log lines that most non-offending IDs have: an example of each line, and the number of IDs that
+    /// have it.
     usual: Vec<(&'a Mention, usize)>,
     /// The time after its last event during which an ID may still be in progress.
     reach: Duration,
@@ -116,12 +120,14 @@ impl FaultSpan {
         self.request.is_some() && self.kind != RequestFault::Kill.name()
     }
 
-    /// True if the fault only hit the work on other IDs. A kill also destroys the sender's concurrent work.
+    /// True if the fault hit a request that contained only non-offending IDs. Never true for a kill, which
+    /// also destroys the sender's concurrent work.
     fn is_unrelated(&self) -> bool {
         self.contents.has_only_others && self.affects_one_connection()
     }
 
-    /// Scores the offending IDs in this exchange and in all others with the same fault and request.
+    /// Scores this fault by the number of offending IDs in the bytes that it hit. Faults of the same kind at
+    /// the same request are counted together.
     fn content_score(&self, faults: &[FaultSpan]) -> usize {
         if self.contents.offenders.is_empty() {
             return 0;
@@ -152,7 +158,8 @@ impl<'a> Baseline<'a> {
                 others.iter().filter_map(|trace| trace.work().position(|line| line.shape == usual.shape));
             positions.sum::<usize>() * 1000 / count
         });
-        // Faults delay many IDs, so the median would overestimate the time that the work takes.
+        // Estimate the processing time from the lower quartile. Faults delay many IDs, so the median would be
+        // too high.
         let lengths = others.iter().map(|trace| trace.end().saturating_sub(trace.start()));
         let length = lengths.sorted().nth(others.len() / 4).unwrap_or_default();
         Baseline { others, usual: usual.collect(), reach: length + GRACE }
@@ -179,7 +186,9 @@ impl<'a> Baseline<'a> {
 
         let mut scored = Vec::new();
         for fault in 0..faults.len() {
-            // Nine kills of the API that each lose one order support each other.
+            // Give a fault partial credit for the IDs that are strongly linked to its repetitions. For
+            // example, if nine kills of the API each lose one order, each kill also scores for the other
+            // eight orders.
             let is_strong = |weight: &usize| *weight >= KILLED_SOON_AFTER;
             let weight = |links: &Links, fault: usize| links[fault].map_or(0, |(_, weight)| weight);
             let mut repetitions = Vec::new();
@@ -193,7 +202,8 @@ impl<'a> Baseline<'a> {
             let mean =
                 |traces: &[Links]| traces.iter().map(supported).sum::<usize>() * 1000 / traces.len().max(1);
 
-            // Even the responsible fault spares most IDs that it meets, so those count only half.
+            // Subtract only half of the score for non-offending IDs, because even the responsible fault
+            // leaves most IDs that it overlaps intact.
             let score = mean(&of_offenders).saturating_sub(mean(&of_others) / 2);
             let contained = &faults[fault].contents.offenders;
             if !contained.is_empty() {
@@ -227,7 +237,8 @@ impl<'a> Baseline<'a> {
         let end = trace.end();
         let unusual = self.unusual_times(trace);
         let mut links = Vec::new();
-        // Only the first kill of a node can destroy the work that it had in memory.
+        // Track the nodes killed since the trace ended, because only a node's first kill can destroy the work
+        // that it had in memory.
         let mut killed = Nodes::new();
         for fault in faults {
             let mut link = None;
@@ -254,8 +265,8 @@ impl<'a> Baseline<'a> {
             links.push(link);
         }
 
-        // A later kill explains little if an earlier one interrupted the work, or if the work visibly went
-        // wrong during a fault and then finished.
+        // Downgrade the faults after the trace if there is a better explanation: a fault interrupted the
+        // work, or the work showed unusual events during a fault and then finished.
         let strongest = links.iter().flatten().map(|(_, weight)| *weight).max().unwrap_or_default();
         let has_finished = !self.usual.is_empty() && self.missing(trace, end).is_empty();
         if strongest == INTERRUPTED || (has_finished && strongest >= DURING_UNUSUAL_EVENT) {
@@ -277,8 +288,8 @@ impl<'a> Baseline<'a> {
         times
     }
 
-    /// Returns how long work that was last seen at this time may have gone on. A fault can hold it up until
-    /// the heal.
+    /// Returns the latest time at which work may still have been in progress after `last_seen`. A fault that
+    /// was active at `last_seen` can delay the work until it is healed.
     fn deadline(&self, last_seen: Duration, faults: &[FaultSpan]) -> Duration {
         let delays =
             faults.iter().filter(|fault| fault.impact != Impact::Unclear && fault.is_active_at(last_seen));
@@ -299,7 +310,8 @@ impl<'a> Baseline<'a> {
         let own = earlier.iter().rfind(|line| is_hit(line.node))?;
         let missing = self.missing(trace, stopped);
         let owes_line = missing.iter().any(|(usual, _)| is_hit(usual.node));
-        // A node that has acknowledged its request has probably passed the work on.
+        // Check whether the node was the last to log the ID. This doesn't count if it acknowledged the write,
+        // because it has then probably passed the work on.
         let was_last = own.at + LOG_PRECISION >= latest && !requests.iter().any(|op| op.is_ok);
         let is_unfinished = self.usual.is_empty() || !missing.is_empty();
         let was_working = owes_line || (was_last && is_unfinished);
@@ -319,7 +331,8 @@ fn select_cited(mut suspects: Vec<Suspect>, faults: &[FaultSpan]) -> Vec<Suspect
         suspect.relation == Relation::Contained
             || (suspect.score > 0 && suspect.score * 100 >= best * CITED_PERCENT)
     });
-    // Cite equal faults at a request once, so that the reducer gets different steps to try.
+    // List repetitions of the same fault at the same request only once, so that the reducer gets distinct
+    // faults to try.
     let distinct = suspects.into_iter().unique_by(|suspect| {
         let fault = &faults[suspect.fault];
         (&fault.kind, &fault.request, fault.request.is_none().then_some(suspect.fault))
@@ -328,7 +341,8 @@ fn select_cited(mut suspects: Vec<Suspect>, faults: &[FaultSpan]) -> Vec<Suspect
 }
 
 fn overlap_weight(trace: &Trace<'_>, fault: &FaultSpan, unusual: &[Duration]) -> usize {
-    // A request that was caught before the ID existed belongs to other work, however long it is held.
+    // Give the lowest weight to a fault that intercepted a request before the ID existed. That request can't
+    // be about this ID, however long it was delayed.
     if fault.affects_one_connection() && fault.began < trace.start() {
         return NEARBY;
     }

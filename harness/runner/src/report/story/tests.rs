@@ -1,4 +1,4 @@
-//! Stories of made-up runs. All times are in milliseconds.
+//! Tests the explanations of invariant violations on synthetic runs. All times are in milliseconds.
 
 use std::fs::File;
 use std::io::Write as _;
@@ -202,7 +202,7 @@ fn received_number_is_followed_only_under_its_own_name() {
     for column in ["id", "cents", "count", "shop_id"] {
         assert_eq!(run.story(&rows(column, &[6])), None, "{column}");
     }
-    // A durability rule says which field identifies a write.
+    // `ticket` doesn't look like an ID, but is traced because a durability invariant identifies writes by it.
     let mut lost = rows("ticket", &[31]);
     lost.anomaly = Some(Anomaly::LostWrite);
     lost.ops = vec![2];

@@ -1,7 +1,8 @@
-//! Undoes the encodings in which a service may repeat a secret.
+//! Decodes text, so that a secret is found even if a service echoes it in an escaped form.
 //!
-//! Encoders disagree about which characters they escape, so no list of spellings is complete. Instead, the
-//! text is decoded, and the positions of its escape sequences lead back to the original.
+//! Encoders disagree about which characters they escape, so listing every encoded form of a secret is
+//! impossible. Instead, the text is decoded and searched, and each match is mapped back to its position in
+//! the original.
 
 use std::ops::Range;
 
@@ -21,12 +22,12 @@ enum Unescaped {
 /// Decodes the escape sequence at the start of the input, and returns its length too.
 type Decoder = fn(&[u8]) -> Option<(Unescaped, usize)>;
 
-/// Each decoder, with the bytes that can start its escape sequences. It is tried only if the input has the
-/// first.
+/// Each decoder, with two bytes that can start its escape sequences. A decoder is skipped unless the input
+/// contains the first of these bytes.
 const DECODERS: [([u8; 2], Decoder); 5] =
     [(*b"%%", percent), (*b"+%", form), (*b"&&", html), (*b"\\\\", backslash), (*b"''", apostrophe)];
 
-/// A text, after some of its encodings were undone.
+/// A partly decoded string, which can map its positions back to the original.
 pub(super) struct Decoded<'a> {
     pub(super) bytes: &'a [u8],
     /// The text before the last decoding. `None` if this is the original.
@@ -153,8 +154,8 @@ fn number(digits: &[u8], radix: u32) -> Option<u32> {
     u32::from_str_radix(str::from_utf8(digits).ok()?, radix).ok()
 }
 
-/// Returns the Base64 digits that depend only on this secret, for each alphabet and each alignment within
-/// other data.
+/// Returns the substrings to search for to find `secret` inside Base64 data: one for each of the two
+/// alphabets and three byte alignments. Characters that also depend on neighboring bytes are trimmed.
 pub(super) fn base64_spellings(secret: &[u8]) -> impl Iterator<Item = Vec<u8>> {
     itertools::iproduct!([&BASE64_STANDARD, &BASE64_URL_SAFE], 0..3_usize).map(move |(alphabet, offset)| {
         let data = [&[0; 2][..offset], secret].concat();

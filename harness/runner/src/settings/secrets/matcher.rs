@@ -1,11 +1,12 @@
-//! Finds known secrets in a text.
+//! Finds known secrets in a string.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::ops::Range;
 
 use super::encodings::{base64_spellings, for_each_decoding};
 
-/// A shorter secret could be a part of any text, so it is not searched for within other words.
+/// The minimum length in bytes for matching a secret as a substring. Shorter secrets occur by chance, so they
+/// only match as whole words.
 const MIN_LENGTH: usize = 8;
 /// A truncated secret is recognized if this many bytes of it remain.
 const PREFIX_LENGTH: usize = 12;
@@ -19,19 +20,21 @@ pub(super) struct Matcher {
     words: BTreeMap<char, BTreeSet<String>>,
 }
 
-/// Byte strings of at least [`MIN_LENGTH`]. Logs can be huge, so the search skips ahead as in the Wu-Manber
-/// algorithm. Every response can add a token, so rebuilding an Aho-Corasick automaton, or searching once per
-/// pattern, would make a run quadratic.
+/// A set of byte strings to search for, each at least [`MIN_LENGTH`] bytes long.
+///
+/// Logs can be huge, so the search skips ahead as in the Wu-Manber algorithm. Adding a pattern must be cheap
+/// too, because every response can add a token. Rebuilding an Aho-Corasick automaton each time would be
+/// quadratic.
 #[derive(Default)]
 struct Patterns {
-    /// The patterns by their last bytes: tokens often begin alike.
+    /// The patterns, keyed by their last bytes because tokens often share a prefix.
     by_ending: HashMap<[u8; MIN_LENGTH], Vec<Vec<u8>>>,
     /// For each pair of bytes, the minimum distance from it to the end of a pattern.
     skips: Vec<u8>,
 }
 
 impl Patterns {
-    /// Returns true if the pattern is new and long enough.
+    /// Adds a pattern. Returns false if it is too short or already present.
     fn add(&mut self, pattern: &[u8]) -> bool {
         let Some(ending) = pattern.last_chunk() else { return false };
         let known = self.by_ending.entry(*ending).or_default();
@@ -71,7 +74,8 @@ impl Matcher {
         self.long.by_ending.is_empty() && self.words.is_empty()
     }
 
-    /// Adds a secret that is found as a whole word, if it is short.
+    /// Adds a short secret, which only matches as a whole word. Ignores secrets of `MIN_LENGTH` bytes or
+    /// more.
     pub(super) fn add_word(&mut self, secret: &str) {
         if secret.len() < MIN_LENGTH
             && let Some(first) = secret.chars().next()
@@ -80,10 +84,10 @@ impl Matcher {
         }
     }
 
-    /// Adds a secret, unless it is short.
+    /// Adds a secret that matches anywhere. Ignores secrets shorter than `MIN_LENGTH`.
     pub(super) fn add(&mut self, secret: &str) {
-        // A secret may already be encoded, as cookies often are. Then the service may repeat its decoded
-        // form.
+        // Add the secret's decoded forms too. A secret such as a cookie may already be encoded, and the
+        // service may echo it decoded.
         for_each_decoding(secret, &mut |decoded| {
             if str::from_utf8(decoded.bytes).is_ok() && self.long.add(decoded.bytes) {
                 for spelling in base64_spellings(decoded.bytes) {
@@ -93,7 +97,7 @@ impl Matcher {
         });
     }
 
-    /// Returns the positions of the long secrets and of the words, in any encoding. They may overlap.
+    /// Returns the byte ranges of all secrets in `text`, in any supported encoding. The ranges may overlap.
     pub(super) fn find(&self, text: &str) -> Vec<Range<usize>> {
         let mut found = Vec::new();
         if !self.is_empty() {
@@ -111,7 +115,8 @@ impl Matcher {
         let is_digit = |byte: &&u8| byte.is_ascii_alphanumeric() || b"+/-_".contains(byte);
         let mut runs: Vec<Range<usize>> = Vec::new();
         for Range { start, end } in self.in_base64.find(bytes) {
-            // A run can repeat the secret many times, so measure it only once.
+            // Extend the match to the whole Base64 string. Skip matches inside the previous string, so that
+            // it is scanned only once.
             if runs.last().is_none_or(|run| run.end < end) {
                 let before = bytes[..start].iter().rev().take_while(is_digit).count();
                 let after = bytes[end..].iter().take_while(is_digit).count();
@@ -125,10 +130,11 @@ impl Matcher {
     fn find_words(&self, bytes: &[u8]) -> Vec<Range<usize>> {
         let mut found = Vec::new();
         let mut offset = 0;
-        // Decoding an escape such as `%ff` yields invalid UTF-8, which must not hide the rest.
+        // Search each valid UTF-8 chunk separately, because decoding an escape such as `%ff` can leave
+        // invalid bytes.
         for chunk in bytes.utf8_chunks() {
             let text = chunk.valid();
-            // MySQL's flag is attached to its password.
+            // A word can also start directly after `-p`, as in `mysql -pSECRET`.
             let is_start = |at: usize| !text[..at].trim_end_matches("-p").ends_with(char::is_alphanumeric);
             for (first, words) in &self.words {
                 for (start, _) in text.match_indices(*first).filter(|(start, _)| is_start(*start)) {

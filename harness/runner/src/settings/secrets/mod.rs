@@ -1,14 +1,13 @@
 //! Keeps the secrets of an application out of histories, reports and messages.
 //!
-//! A secret is replaced by a placeholder where it enters the harness, in the response to an op. The
-//! placeholder is replaced by the secret where it leaves: in the arguments of an op, and in the history that
-//! an invariant reads. So generators and reports never hold a secret. Equal values have equal placeholders,
-//! and each placeholder stands for exactly one spelling, so the replacement can be undone.
+//! A secret in a response is replaced by a placeholder, so generators and reports never see it. The real
+//! value is restored in the arguments of outgoing ops, and in the history that an invariant reads. Equal
+//! values have equal placeholders, and each placeholder maps back to exactly one value.
 //!
 //! A placeholder is a hash with a random key, so it does not help to guess a weak password.
 //!
-//! The passwords that the classifier finds in the configuration are only guesses, so they never change the
-//! values of ops. In messages and logs they become a constant marker, which is the same in every replay.
+//! Passwords that are detected in the configuration are only guesses, so they are not replaced in the values
+//! of ops. In messages and logs they become `[redacted]`, which is the same in every replay.
 
 mod encodings;
 mod matcher;
@@ -48,13 +47,14 @@ pub(crate) struct Secrets {
 struct Known {
     by_placeholder: HashMap<String, Value>,
     matcher: Matcher,
-    /// The short secrets in ops, which can be as common as `1`.
+    /// Short secret values from ops. They can be as common as `1`, so only `concealed_output` searches for
+    /// them.
     short: Matcher,
     passwords: Matcher,
-    /// Short words and numbers, such as `main` or `2024`. They stay in any text that the harness still has to
-    /// parse.
+    /// Passwords that are short words or numbers, such as `main` or `2024`. They are only redacted in text
+    /// for display, not in text that the harness still parses.
     weak_passwords: Matcher,
-    /// The hashes of the long strings that the history already has.
+    /// The hashes of long strings that already appear unredacted in the history.
     public: HashSet<u64>,
 }
 
@@ -73,23 +73,23 @@ impl Secrets {
         self.names.contains(name)
     }
 
-    /// True if the run has not met any secret yet.
+    /// True if no secret has been registered yet. Passwords from `learn_password` don't count.
     pub(crate) fn is_empty(&self) -> bool {
         let known = self.lock();
         known.matcher.is_empty() && known.by_placeholder.is_empty()
     }
 
-    /// From now on, this string is replaced wherever it occurs, unless it is short.
+    /// Registers a secret, so that it is replaced wherever it occurs. Ignores strings shorter than 8 bytes.
     pub(crate) fn learn(&self, secret: &str) {
         self.lock().matcher.add(secret);
     }
 
-    /// Learns a secret and each of its long lines.
+    /// Registers a secret, and each of its long lines as a separate secret.
     pub(crate) fn learn_with_lines(&self, secret: &str) {
         with_long_lines(secret).for_each(|part| self.learn(part));
     }
 
-    /// Learns a password from the configuration.
+    /// Registers a password from the configuration, to be redacted in logs and messages.
     pub(crate) fn learn_password(&self, password: &str) {
         let is_plain = password.chars().all(char::is_alphabetic) || password.chars().all(char::is_numeric);
         let known = &mut *self.lock();
@@ -98,13 +98,13 @@ impl Secrets {
         words.add_word(password);
     }
 
-    /// True if there is anything to look for in a log.
+    /// True if there are any secrets or passwords to redact in logs.
     pub(crate) fn affects_logs(&self) -> bool {
         let known = self.lock();
         !(known.matcher.is_empty() && known.passwords.is_empty() && known.weak_passwords.is_empty())
     }
 
-    /// Learns the password in the credentials of HTTP Basic authentication.
+    /// Decodes HTTP Basic credentials (`user:password` in Base64), and registers the password as a secret.
     pub(crate) fn learn_basic_password(&self, credentials: &str) {
         let decoded =
             BASE64_STANDARD_NO_PAD.decode(credentials.trim().trim_end_matches('=')).unwrap_or_default();
@@ -113,22 +113,23 @@ impl Secrets {
         }
     }
 
-    /// Learns a string if it is long enough to be a token.
+    /// Registers a string as a secret if it could be a token: it is long enough, and is not ordinary data
+    /// such as a timestamp.
     pub(crate) fn suspect(&self, text: &str) {
         if text.len() >= TOKEN_LENGTH && !is_ordinary_data(text) {
             self.learn_unless_public(text);
         }
     }
 
-    /// Learns the words of a text that look like tokens.
+    /// Registers the words in `text` that look like tokens as secrets.
     pub(crate) fn suspect_words(&self, text: &str) {
         for token in find_tokens(text) {
             self.learn_unless_public(token);
         }
     }
 
-    /// If the history already has the string, a placeholder would hide nothing, and would make equal values
-    /// look different.
+    /// Registers a secret, unless it already appears in the history. Replacing it then would hide nothing,
+    /// and would make equal values look different.
     fn learn_unless_public(&self, text: &str) {
         let is_public = self.lock().public.contains(&self.key.hash_one(text));
         if !is_public {
@@ -158,9 +159,10 @@ impl Secrets {
         placeholder
     }
 
-    /// Replaces the fields that are named as secret, and all known secrets within strings.
+    /// Replaces secrets with placeholders: the values of the fields listed in `names`, and known secrets
+    /// inside any string.
     pub(crate) fn conceal(&self, value: &mut Value) {
-        // Another field may repeat a secret before the field that names it.
+        // Register the secret fields first, because an earlier field may contain a copy of their values.
         self.conceal_named(value);
         for_each_text(value, &mut |text| {
             let found = self.lock().matcher.find(text);
@@ -191,7 +193,8 @@ impl Secrets {
         self.replace(text, found)
     }
 
-    /// Redacts text that is only shown, so that weak passwords can be replaced too.
+    /// Redacts text that is only displayed and never parsed. Unlike `concealed`, this also replaces weak
+    /// passwords such as `2024`.
     pub(crate) fn concealed_log(&self, text: &str) -> String {
         self.without_weak_passwords(&self.concealed(text))
     }
@@ -201,8 +204,8 @@ impl Secrets {
     pub(crate) fn concealed_name(&self, name: &str) -> String {
         let known = self.lock();
         let mut found = known.weak_passwords.find(name);
-        // Naming keeps the words at the start of a value, so it turns `correct-horse-9z` into
-        // `correct-horse-?`.
+        // Request names replace the variable end of a value with `?`, so `correct-horse-9z` becomes
+        // `correct-horse-?`. In that case, also search for truncated secrets.
         let may_be_truncated = ["…", "-?", "_?", ".?"].iter().any(|end| name.contains(end));
         for matcher in [&known.matcher, &known.passwords] {
             found.extend(matcher.find(name));
@@ -217,7 +220,8 @@ impl Secrets {
         replace(text, self.lock().weak_passwords.find(text), &|_| REDACTED.to_owned())
     }
 
-    /// Redacts one of our own messages, which may have shortened a quote in the middle of a secret.
+    /// Redacts a message of the harness. Also replaces truncated secrets, because messages may shorten the
+    /// text that they quote.
     pub(crate) fn concealed_message(&self, text: &str) -> String {
         let known = self.lock();
         let found = [known.matcher.find(text), known.matcher.find_truncated(text)].concat();
@@ -235,11 +239,13 @@ impl Secrets {
         self.without_weak_passwords(&self.replace(text, found))
     }
 
-    /// Redacts a text that may be JSON, whose fields can name further secrets.
+    /// Redacts a message body. If it is JSON, the values of the fields listed in `names` are registered as
+    /// secrets too.
     pub(crate) fn concealed_body(&self, text: &str) -> String {
         let Ok(original) = serde_json::from_str::<Value>(text) else { return self.concealed(text) };
         let mut value = original.clone();
-        // The caller may quote only a part of the body, so its strings don't become public.
+        // Don't call `conceal`, which would mark all other strings as public. The caller may record only part
+        // of the body.
         self.conceal_named(&mut value);
         self.concealed(&if value == original { text.to_owned() } else { value.to_string() })
     }
@@ -292,7 +298,8 @@ impl Secrets {
     }
 }
 
-/// Returns a secret and its long lines. Logs are redacted line by line, and a PEM key has several.
+/// Returns a secret and each of its long lines. Logs are redacted line by line, so a multi-line secret such
+/// as a PEM key would never match as a whole.
 fn with_long_lines(secret: &str) -> impl Iterator<Item = &str> {
     secret.lines().map(str::trim).filter(|line| line.len() >= TOKEN_LENGTH).chain([secret])
 }

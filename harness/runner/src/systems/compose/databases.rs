@@ -8,10 +8,11 @@ use system_url::Account;
 use crate::containers::databases::{DATABASES, Database, base_name, lists};
 use crate::containers::{Engine, Image, Service, Source};
 
-/// These images support a database, and are never an application.
+/// The images of proxies, dashboards and other services that support a database. They are never the user's
+/// application.
 const COMPANION_IMAGES: &str = "adminer grafana haproxy pd pgadmin4 phpmyadmin prometheus pushgateway redis-commander \
     redis_exporter redisinsight tidb-vision tikv tispark";
-/// These programs only start the next word of a command.
+/// Wrapper programs, which are skipped to find the actual program or subcommand in a command line.
 const WRAPPERS: &str = "cockroach cockroach.sh docker-entrypoint.sh dumb-init env exec tini --";
 /// With any of these variables, the Compose file doesn't reveal the root password.
 const HIDDEN_ROOT_PASSWORD: &str =
@@ -40,8 +41,8 @@ pub(super) struct Inspected<'a> {
 }
 
 impl<'a> Inspected<'a> {
-    /// If the file alone doesn't tell what the service runs, its image may, provided that it is on this
-    /// machine.
+    /// Determines what kind of program a service runs. If the Compose file is not enough, also uses the
+    /// entrypoint and command of the image, if it is available locally.
     pub(super) fn new(service: &'a Service, engine: &dyn Fn() -> Option<Engine>) -> Inspected<'a> {
         let inspected = Inspected::with_words(service, &service.words);
         let with_image = || {
@@ -58,17 +59,20 @@ impl<'a> Inspected<'a> {
 
     fn with_words(service: &'a Service, words: &[String]) -> Inspected<'a> {
         let statements = statements(words);
-        // A service that is built here only borrows the name of its image.
+        // Ignore the image name if the service has `build`, because the name is then only a tag for the
+        // user's own image.
         let image = service.image.as_deref().filter(|_| service.build.is_none()).unwrap_or_default();
         let image = base_name(image.split('@').next().unwrap_or(image)).split(':').next().unwrap_or_default();
         let programs =
             statements.iter().filter_map(|words| words.first()).map(|word| base_name(word)).collect_vec();
         let last = programs.last().copied().unwrap_or("-");
-        // The entrypoints of these images start the server if the command has only its arguments.
+        // A command that consists only of flags or a config file still starts the server, through the
+        // database image's entrypoint.
         let has_only_arguments = last.starts_with('-') || last.rsplit('.').next() == Some("conf");
 
         let of_image = DATABASES.iter().find(|database| lists(database.images, image));
-        // The subcommands of CockroachDB are ordinary words.
+        // Don't recognize CockroachDB by its command alone, because its subcommands are common words such as
+        // `start`.
         let by_program = || DATABASES.iter().filter(|database| database.name != "cockroach");
         let server = of_image.filter(|database| has_only_arguments || lists(database.servers, last));
         let server = server.or_else(|| by_program().find(|database| lists(database.servers, last)));
@@ -99,7 +103,8 @@ impl<'a> Inspected<'a> {
 
     /// The port for clients, if the service is a database or has only one port.
     pub(super) fn port(&self) -> Option<u16> {
-        // The value may be a URL, an address or a list of these.
+        // Take the port from the first address in the setting, which may be a URL, an address or a list of
+        // them.
         let configured = |names| {
             self.setting(names)?.split(',').next()?.rsplit(':').next()?.trim_end_matches('/').parse().ok()
         };
@@ -130,7 +135,8 @@ impl<'a> Inspected<'a> {
             }
             "cockroach" => (Account::new("root", "defaultdb"), ""),
             "tidb" => (Account::new("root", "test"), ""),
-            // The official Redis image ignores these variables.
+            // Only Bitnami's images read the password from environment variables. The official Redis image
+            // ignores them.
             "redis" if self.service.image.as_ref().is_some_and(|image| image.contains("bitnami")) => {
                 (Account::default(), "requirepass REDIS_PASSWORD VALKEY_PASSWORD")
             }
@@ -141,7 +147,8 @@ impl<'a> Inspected<'a> {
         Some(account)
     }
 
-    /// True if its configuration shows that it is part of a cluster of this database.
+    /// True if the service's command, environment or mounted files contain a clustering keyword of
+    /// `database`, such as `replicaof`.
     pub(super) fn mentions_cluster(&self, database: &Database) -> bool {
         let variables = self.service.environment.iter().map(|(name, value)| format!("{name}={value}"));
         let mut paths = Vec::new();
@@ -160,8 +167,9 @@ impl<'a> Inspected<'a> {
         lines.any(|line| database.cluster_words.split(' ').any(|word| line.to_lowercase().contains(word)))
     }
 
-    /// Returns the value of the first of these settings that the service has: as a flag, as a variable, or as
-    /// a line in a file that its command names. PostgreSQL's `-c name=value` counts as a flag.
+    /// Looks up a setting by any of its space-separated `names`. Tries command-line flags first, including
+    /// PostgreSQL's `-c name=value`, and then environment variables and the config files that the command
+    /// refers to.
     pub(super) fn setting(&self, names: &str) -> Option<String> {
         let words = self.statements.last().map_or(&[][..], Vec::as_slice);
         let environment = &self.service.environment;
@@ -170,7 +178,7 @@ impl<'a> Inspected<'a> {
             let parts = flags.iter().flat_map(|word| word.splitn(2, '='));
             let is_flag = |word: &str| word.starts_with('-') && word.trim_start_matches('-') == name;
             let (_, value) = parts.tuple_windows().filter(|(flag, _)| is_flag(flag)).last()?;
-            // A shell in the container may fill in a variable.
+            // Expand `$NAME` from the service's environment, as a shell in the container would.
             let variable =
                 value.strip_prefix('$').and_then(|name| environment.get(name.trim_matches(['{', '}'])));
             Some(variable.map_or(value, String::as_str).to_owned())

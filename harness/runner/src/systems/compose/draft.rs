@@ -1,5 +1,5 @@
-//! Writes a system file for a Compose project. It copies nothing but port numbers from the services'
-//! environment.
+//! Generates a system file for a Compose project. From the services' environment, which may contain secrets,
+//! it copies only port numbers.
 
 mod evidence;
 mod ranking;
@@ -21,7 +21,7 @@ use crate::containers::Project;
 /// A service whose name has one of these words is probably a one-shot service.
 const ONE_SHOT_WORDS: &str = "bootstrap init migrate migration migrations provision seed setup";
 
-/// Why it isn't certain what a project should be tested with.
+/// The reason why a complete system file can't be inferred from a Compose project.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum InferenceError {
     #[error("the service `{0}` is not a well-known database, and may be your application")]
@@ -58,15 +58,17 @@ pub(super) fn for_database(project: &Project, file_name: &str) -> Result<String,
             ));
         }
     };
-    // Unrelated servers would look like a cluster that loses writes.
+    // Check that the servers form one cluster. Unrelated servers would look like a cluster that loses writes.
     let count: u16 = servers.iter().map(|server| server.service.replicas).sum();
     let joined = servers.iter().filter(|server| server.mentions_cluster(database));
-    // A primary may not know about its replicas.
+    // Allow one server without cluster settings, because a primary's configuration may not mention its
+    // replicas.
     if joined.map(|server| server.service.replicas).sum::<u16>() + 1 < count {
         return Err(InferenceError::NoCluster(database.name));
     }
 
-    // If the other profiles don't even load, the user doesn't run them with this environment.
+    // A service in a disabled profile may be the application. Ignore errors, because the user can't be
+    // running a profile that fails to load.
     if let Ok(Some(name)) = project.inactive_build() {
         return Err(InferenceError::InactiveService(name));
     }
@@ -94,12 +96,12 @@ pub(super) fn for_application(project: &Project, file_name: &str) -> String {
         let is_named = has_word(&service.service.name, ONE_SHOT_WORDS);
         matches!(service.kind, Kind::Setup) || (is_named && service.service.ports.is_empty())
     };
-    // At least one service must be left to test.
+    // If all services look like one-shot jobs, treat them as long-running, so that something is left to test.
     let is_one_shot =
         |service: &Inspected<'_>| looks_one_shot(service) && !services.iter().all(looks_one_shot);
     let long_running = services.iter().filter(|service| !is_one_shot(service)).collect_vec();
 
-    // Services such as web1 and web2 are one role.
+    // Group services such as `web1` and `web2` into one role, if they have the same image and build.
     let key = |service: &&Inspected<'_>| {
         let stem = service
             .service
@@ -143,7 +145,7 @@ pub(super) fn for_application(project: &Project, file_name: &str) -> String {
         text += "# The login is unknown, so set `user`, `password` and `database` here.\n";
     }
     for (name, members) in &roles {
-        // Any other service is a role of its own anyway.
+        // Other roles need no table, because an unlisted service becomes its own role by default.
         if members.len() > 1 || name == client_role {
             text += &role_table(name, members);
         }
@@ -210,7 +212,8 @@ fn names(services: &[&Inspected<'_>]) -> Value {
     services.iter().map(|service| service.service.name.as_str()).collect_vec().into()
 }
 
-/// Returns a name for the role of these `members` that no other service needs for its own role.
+/// Returns a role name for `members`. This is `preferred`, or the first member's name if `preferred` would
+/// collide with another service.
 fn unused_name(preferred: &str, members: &[&Inspected<'_>], all: &[Inspected<'_>]) -> String {
     let is_other =
         |service: &&Inspected<'_>| members.iter().all(|member| member.service.name != service.service.name);

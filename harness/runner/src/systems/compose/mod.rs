@@ -1,9 +1,9 @@
 //! Turns a Compose project into the description of a system.
 //!
-//! A system file with the key `compose` is parsed as usual, and then [completed](roles) with what the
-//! services say about their ports and logins. A bare Compose file gets a [generated](draft) system file
-//! first. That only works for a cluster of a [well-known database](databases). An application's database must
-//! never be tested in its place, because *valid* would then say nothing about the application.
+//! A system file with the key `compose` is parsed as usual, and then [completed](roles) with the ports and
+//! logins of the services. For a bare Compose file, a system file is [generated](draft) first. This only
+//! works if the project is a cluster of a [well-known database](databases). A project that may contain an
+//! application is rejected, because testing only its database would give a misleading *valid*.
 
 mod databases;
 mod draft;
@@ -20,7 +20,8 @@ use system_file::ComposeSource;
 use crate::containers::{ContainerError, Project};
 use crate::error::Error;
 
-/// Returns the system file for a Compose file that needs no hints.
+/// Generates the system file for a Compose file. Fails unless the project is a cluster of one well-known
+/// database.
 pub(super) fn inferred_system_file(path: &Path) -> Result<String, Error> {
     let (project, file_name) = load(path, Project::load)?;
     draft::for_database(&project, &file_name).map_err(|why| {

@@ -1,4 +1,4 @@
-//! Fills in what a system file leaves to its Compose services, and assigns the services to nodes.
+//! Fills in a system file's ports and logins from its Compose services, and assigns the services to nodes.
 
 use std::cell::OnceCell;
 use std::collections::BTreeMap;
@@ -13,7 +13,8 @@ use super::databases::{Inspected, Kind};
 use crate::containers::{Deployment, Engine, Project};
 use crate::error::Error;
 
-/// Images often initialize a database in their first start.
+/// The default startup timeout for containers. It is long because images often initialize a database on their
+/// first start.
 const START_TIMEOUT: Duration = Duration::from_mins(2);
 
 /// Returns the long-running services of a project.
@@ -23,7 +24,7 @@ pub(super) fn inspect(project: &Project) -> Vec<Inspected<'_>> {
     project.long_running().map(|service| Inspected::new(service, &engine)).collect()
 }
 
-/// The services of a described system.
+/// The Compose services that a system file uses, and their ports.
 pub(crate) struct Services {
     pub(crate) project: Arc<Project>,
     /// The client port of each service that has a known one.
@@ -33,7 +34,7 @@ pub(crate) struct Services {
 }
 
 impl Services {
-    /// Completes the roles of a file with the ports, logins and restart policies of their services.
+    /// Completes the roles of a system file with the ports and logins of their services.
     pub(crate) fn complete(file: &mut Description, project: Arc<Project>) -> Result<Services, Error> {
         let inspected = inspect(&project);
         let client_role = file.default_client_role().name.clone();
@@ -49,7 +50,8 @@ impl Services {
                     .extend(member.database().and(port).map(|port| (member.service.name.clone(), port)));
             }
             file.warnings.extend(members.iter().find_map(|member| published_port_warning(role, member)));
-            // In a cluster, the file may give the password only to the first node.
+            // Prefer a login with a password, because the Compose file may set the password only on a
+            // cluster's first node.
             let logins = members.iter().filter_map(|member| member.login());
             role.login = logins.min_by_key(|login| login.password.is_empty());
 
@@ -65,8 +67,8 @@ impl Services {
                     role.name
                 )));
             }
-            // The file's own `user`, `password` and `database` are for the clients, and for the queries of
-            // invariants.
+            // The system file's `user`, `password` and `database` override the service's login. They apply to
+            // the built-in client if there is one, or else to the SQL queries of invariants.
             let speaks_sql = role.protocol.is_some_and(|protocol| ["postgres", "mysql"].contains(&protocol));
             if role.name == client_role && file.protocol.built_in().is_some() {
                 let default = role.login.clone().or(file.login.take()).unwrap_or_default();
@@ -119,14 +121,17 @@ impl Services {
     }
 }
 
-/// Decides how to tell that the nodes of a role without clients are ready.
+/// Sets the `protocol` and `listens` of a role that clients don't connect to. They determine its readiness
+/// check.
 fn complete_other_role(role: &mut RoleSpec, members: &[&Inspected<'_>]) {
-    // Invariants can query an SQL database. If none does, its probe tolerates a rejected login.
+    // Set the protocol of an SQL database, so that invariants can query it. A wrong login is harmless if no
+    // invariant does, because the probe then tolerates it.
     let protocols = members.iter().map(|member| member.database().map(|database| database.protocol));
     if let Ok(Some(protocol @ ("postgres" | "mysql"))) = protocols.unique().exactly_one() {
         role.protocol.get_or_insert(protocol);
     }
-    // A published port may only be for debugging, and a worker has none.
+    // Wait for a listening port only if the role is known to be a server. Other services may have no port, or
+    // only a debugging port.
     let are_servers = members.iter().all(|member| matches!(member.kind, Kind::Server(_) | Kind::Sentinel));
     role.listens &= are_servers || role.port.is_some() || role.protocol.is_some();
 }

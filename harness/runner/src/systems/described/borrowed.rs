@@ -34,7 +34,7 @@ pub(super) fn launch(roster: &Roster, node: NodeId, map: &ClusterMap, plan: &Pla
     system.launch(numbers[&node], &own_map, &own_plan(roster, node, system, plan))
 }
 
-/// The plan as the system of this node sees it.
+/// Returns the plan for the bundled system that `node` runs, as if the node's role were the whole cluster.
 fn own_plan(roster: &Roster, node: NodeId, system: &dyn System, plan: &Plan) -> Plan {
     let role = roster.role_of(node);
     let (_, settings) = roster.settings_of(node, &plan.settings);

@@ -68,7 +68,8 @@ fn references(system: &Described, roster: &Roster) -> Result<(), Unfit> {
         if node_number(name).is_some_and(|number| usize::from(number) > count) {
             return Err(Unfit::NoNode { placeholder: name.to_owned(), nodes: count });
         }
-        // A line with `each` may refer to an absent role. It is then repeated zero times.
+        // Allow `{ROLE.each.…}` for a disabled role. A template line with such a placeholder is repeated once
+        // per node, which here means zero times.
         if let Some((role, field)) = name.split_once('.')
             && is_absent(role)
             && !field.starts_with("each.")
@@ -83,7 +84,7 @@ fn references(system: &Described, roster: &Roster) -> Result<(), Unfit> {
 /// instructions.
 fn programs(system: &Described, roster: &Roster, plan: &Plan) -> Result<(), Unfit> {
     let path = SearchPath::with(&roster.path);
-    // The user can supply what is needed with `--bin`, or with a setting of that name.
+    // Skip a `needs` entry if the user supplies the program with `--bin`, or with a `--set` of the same name.
     let passed_on = || plan.settings.keys().filter(|name| !roster.options.contains_key(*name));
     let is_replaced = |name: &str| {
         roster.roles.iter().any(|role| role.program.is_some() && role.program_name() == Some(name))
@@ -102,7 +103,8 @@ fn programs(system: &Described, roster: &Roster, plan: &Plan) -> Result<(), Unfi
     });
     let of_invariants =
         system.file.application.invariants.iter().filter_map(|invariant| invariant.rule.command());
-    // A fault that cannot be healed must not begin.
+    // Include all commands of the requested custom faults, so that no fault is injected whose heal program is
+    // missing.
     let requested = system.overrides.requested_faults(plan);
     let faults = requested.own().into_iter().filter_map(|name| system.file.own_faults.get(name));
     let of_faults = faults.flat_map(|fault| fault.commands.with_keys());
@@ -128,17 +130,18 @@ fn clocks(roster: &Roster) -> Result<(), Error> {
     }
 }
 
-/// Returns the reason why no run of this system can have clock faults. Programs that bypass libc don't need
-/// libfaketime, so they are checked later, with the plan.
+/// Returns an error message if clock faults need libfaketime and it is not installed. Programs that bypass
+/// libc don't use libfaketime, and are checked in `clocks` instead.
 pub(super) fn clock_obstacle(roster: &Roster) -> Option<String> {
-    let (why, path) = (faketime::missing_library()?, SearchPath::with(&roster.path));
+    let why = faketime::missing_library()?;
+    let path = SearchPath::with(&roster.path);
     let mut programs = clocked_roles(roster).filter_map(|role| role.program(&path));
     programs.any(|program| !foreign_clock::bypasses_libc(&program)).then_some(why)
 }
 
-/// True if `all` should omit `clock` even though the file lists it, because libfaketime is missing or a
-/// program bypasses libc. A program named by the `program` key isn't inspected, because `--bin` is expected
-/// to replace it.
+/// True if `--nemesis all` should omit `clock` even though the file lists it, because libfaketime is missing
+/// or a program bypasses libc. A program named by the `program` key isn't inspected, because `--bin` is
+/// expected to replace it.
 pub(super) fn clock_is_only_by_name(roster: &Roster) -> bool {
     let path = SearchPath::with(&roster.path);
     clocked_roles(roster).any(|role| {

@@ -26,7 +26,7 @@ pub(super) fn write_files(
         if let Files::BuiltIn { name, .. } = files
             && files.needs_folder()
         {
-            let entry = catalogue::find(name).expect("built-in files are from the catalogue");
+            let entry = catalogue::find(name).expect("built-in files are from the catalog");
             let folder = files.folder(map.run_folder());
             entry.unpack(&folder).map_err(Error::file(&folder))?;
         }
@@ -51,7 +51,8 @@ pub(super) fn write_files(
 fn readiness_before_setup(role: &Role) -> Readiness {
     let Some(login) = &role.login_before_setup else { return Readiness::Listening };
     match role.spec.protocol {
-        // `setup` may create the user or the database of the workload, so the check can't use them yet.
+        // Probe with the pre-setup login, because `setup` may be what creates the workload's user or
+        // database.
         Some(name) if role.spec.ready.is_none() && role.system.is_none() => {
             Readiness::ServingClient((super::client(name).create)(login.clone().into()))
         }
@@ -99,7 +100,8 @@ pub(super) fn maintenance(
         let role = roster.role_of(*node);
         for (name, command) in &role.spec.maintenance {
             let mut launch = launcher.launch(command);
-            // With --bin, the admin tools may only be next to the server.
+            // Add the server's directory to `PATH`, because with `--bin` its admin tools may not be installed
+            // anywhere else.
             if let Some(program) = role.program(&launcher.search_path)
                 && let Some(path) = launcher.search_path.variable_with_siblings_of(&program)
             {

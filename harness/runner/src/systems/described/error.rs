@@ -1,4 +1,4 @@
-//! Why a system file that was read cannot be used for a run.
+//! Errors for a system file that parses, but can't be used for the requested run.
 
 use std::path::PathBuf;
 
@@ -7,14 +7,15 @@ use system_file::{BadNodeCount, MAX_NODES};
 
 use crate::error::Error;
 
-/// A file does not fit the files that it includes, the flags of the run, or this machine.
+/// A conflict between a system file and the files that it includes, the run's flags, or the installed
+/// programs.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum Unfit {
-    /// Another problem, after the line, role or key that has it.
+    /// Wraps an error with its location, such as a line, role or key.
     #[error("{place}: {why}")]
     At { place: String, why: Box<Unfit> },
 
-    // Included systems.
+    // Errors in included systems.
     #[error(transparent)]
     Unreadable(Box<Error>),
     /// `hint` suggests a similar name, or lists the known ones.
@@ -35,7 +36,7 @@ pub(super) enum Unfit {
     #[error("this file and an included one both have a role `{role}`")]
     RoleTwice { role: String },
 
-    // Flags.
+    // Errors in command-line flags.
     #[error(transparent)]
     NodeCount(#[from] BadNodeCount),
     #[error("all roles together can have at most {MAX_NODES} nodes")]
@@ -49,7 +50,7 @@ pub(super) enum Unfit {
     )]
     MisspeltOption { name: String, value: String, meant: String, role: String },
 
-    // What the file refers to.
+    // References to nodes or roles that don't exist or are ambiguous.
     #[error("the primary is {primary}, but there are only {nodes} nodes")]
     NoPrimary { primary: NodeId, nodes: usize },
     #[error("it refers to {{{placeholder}}}, but `--nodes` is only {nodes}")]
@@ -63,7 +64,7 @@ pub(super) enum Unfit {
     )]
     WhichDatabase { roles: String, example: String },
 
-    // Programs.
+    // Missing programs.
     #[error("{name} is not installed: {install}")]
     NotInstalled { name: String, install: String },
     #[error("program {program} not found in {}", folder.display())]
@@ -77,7 +78,7 @@ impl Unfit {
         Unfit::At { place, why: Box::new(self) }
     }
 
-    /// The error for the system with this name.
+    /// Converts this error to a usage error that starts with the system's name.
     pub(super) fn of(&self, system: &str) -> Error {
         Error::Plan(format!("{system}: {self}"))
     }

@@ -42,7 +42,8 @@ impl SearchPath {
         env::join_paths(self.folders().iter().map(PathBuf::as_path).chain([directory])).ok()
     }
 
-    /// The path of the program with this bare name.
+    /// Returns the path of a program in the search path. Returns `None` if it is missing, or if `name`
+    /// contains a directory.
     pub(super) fn find(&self, name: &Path) -> Option<PathBuf> {
         let is_bare = name.components().count() == 1;
         self.folders().iter().map(|folder| folder.join(name)).find(|path| is_bare && is_program(path))
@@ -83,7 +84,7 @@ impl SearchPath {
         let program = &command.words[0];
         let is_path = Path::new(program).components().count() > 1;
         match &command.files {
-            // A placeholder isn't resolved until the node starts.
+            // Skip a program name with a placeholder, because it isn't resolved until the node starts.
             _ if program.contains('{') => Ok(()),
             Files::Folder(folder) if is_path && !folder.join(program).exists() => {
                 Err(Unfit::NotInFolder { program: program.clone(), folder: folder.clone() })

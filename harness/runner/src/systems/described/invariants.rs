@@ -18,8 +18,8 @@ use crate::cluster::interface::invariant::{
 };
 use crate::registry;
 
-/// The invariants of a cluster whose roster was [checked](database). Programs get the placeholders of
-/// `launcher`.
+/// Binds the system file's invariants to the nodes of a cluster. Their commands use the placeholders of
+/// `launcher`. Each query must already have been validated with [`database`].
 pub(super) fn of_cluster(
     system: &Described,
     roster: &Roster,
@@ -100,7 +100,8 @@ fn durability_requirement(
     format!("Every acknowledged `{acknowledged}`{exception} appears{once} in {listing}")
 }
 
-/// False if the file has ops that write, but only invariants that can't see the history.
+/// False if lost writes would go undetected: the file has write ops, but no invariant that reads the history.
+/// Plain SQL queries don't read it.
 pub(super) fn can_check_durability(file: &Description) -> bool {
     let application = &file.application;
     let sees_history = |invariant: &InvariantSpec| !matches!(invariant.rule, Rule::Query { .. });
@@ -117,7 +118,8 @@ pub(super) fn may_query(file: &Description, role: &str) -> bool {
     })
 }
 
-/// The role that a query runs on, with its client and login. `on` is its name, if the file gives one.
+/// Returns the role that an invariant's query runs on, with its SQL client and login. `on` is the role's
+/// name, and may be omitted if there is only one SQL role.
 pub(super) fn database<'a>(
     system: &Described,
     roster: &'a Roster,

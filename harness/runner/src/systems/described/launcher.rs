@@ -80,7 +80,7 @@ impl Launcher {
             values.add(&format!("{name}."), &of_role);
         }
 
-        // The options of the file.
+        // The placeholders for the system file's options.
         let (options, _) = roster.settings_of(node, &plan.settings);
         for (name, value) in options {
             values.set(&name, value);
@@ -119,8 +119,8 @@ impl Launcher {
     }
 }
 
-/// The launchers of the most recently started cluster. Clients and probes look them up here, because they are
-/// created from only a node's address.
+/// The launchers of the most recently started cluster. They are shared here because the constructors of
+/// clients and probes receive only a node's ID and addresses.
 #[derive(Clone, Default)]
 pub(super) struct Launchers(Arc<Mutex<BTreeMap<NodeId, Launcher>>>);
 

@@ -111,7 +111,7 @@ impl Described {
         let roster = Roster::new(&file, None, &Settings::new(), &Overrides::default());
         let roster = roster.map_err(|why| why.of(&file.name))?;
 
-        // An option may add a role, so the faults of the file count as well.
+        // Include the faults of roles that are disabled by default, because an option may enable these roles.
         let of_file = file.roles.iter().flat_map(|role| role.faults.iter().flatten());
         let mut faults =
             roster.roles.iter().flat_map(Role::faults).chain(of_file).copied().unique().collect_vec();
@@ -121,7 +121,8 @@ impl Described {
             faults.retain(|kind| *kind != Kind::Clock);
         }
 
-        // Disk faults need the harness's faulty disk, even if the file includes them in `all`.
+        // Remove the faults that can't be injected, even if the file lists them: disk faults without a faulty
+        // disk, and faults that containers don't support.
         let no_disk = data_folder::obstacle(&file, &roster);
         let is_possible = |kind: &Kind| {
             (no_disk.is_none() || !kind.needs(Capability::Disks))
@@ -316,8 +317,8 @@ impl System for Described {
     }
 
     fn missing_feature(&self) -> Option<&'static str> {
-        // Probes and invariants use each role's own protocol. The options aren't known here, so optional
-        // roles count.
+        // Also check each role's protocol, which probes and invariants use. Include optional roles, because
+        // the run's options aren't known here.
         let conditions = self.file.roles.iter().map(|role| role.only_if.clone()).unique();
         let rosters =
             conditions.filter_map(|condition| self.roster(None, &condition.into_iter().collect()).ok());
@@ -331,7 +332,8 @@ impl System for Described {
         !self.running.is_empty()
     }
 
-    /// A node that advertises its address can have only one, so all of its peers share a proxy.
+    /// Uses one proxy per destination if there are several roles, or if nodes advertise their address. A node
+    /// can advertise only one address, so all of its peers must share a proxy.
     fn links(&self) -> Links {
         if self.file.advertises_addresses() || self.file.roles.len() > 1 {
             Links::PerDestination
@@ -413,11 +415,12 @@ impl System for Described {
         let roster = self.roster(nodes, settings)?;
         let client_role = &roster.roles[roster.client_role];
 
-        // Clients can follow a leader only if the run sees it.
+        // Clients can only follow the leader if the harness tracks the leader of their role.
         let default = roster.default_role();
         let is_observed = self.observes_leader(&roster.roles[default], default == roster.client_role);
         if roster.follows_leader && !(is_observed && default == roster.client_role) {
-            let (file, role) = (&self.file.name, &client_role.spec.name);
+            let file = &self.file.name;
+            let role = &client_role.spec.name;
             return Err(Error::Plan(format!(
                 "{file}: clients follow the leader of `{role}`, which needs the key `leader`"
             )));
@@ -454,7 +457,8 @@ impl System for Described {
 
         let roles = self.with_added_faults(Roles::new(roles, default), &roster)?;
         let needs_leader = roster.roles[default].spec.leader.is_some() || roster.follows_leader;
-        // A URL has no key to correct, and may name a cluster with several primaries.
+        // Several leaders suggest a mistake only in a user's system file without external nodes. An external
+        // cluster may have several primaries, and a URL has no `leader` key to fix.
         let is_correctable = self.is_user_defined() && self.running.is_empty();
         let nodes_where = |is_meant: fn(&&Role) -> bool| {
             roster.roles.iter().filter(is_meant).flat_map(|role| role.nodes.clone()).collect()
@@ -507,7 +511,8 @@ impl System for Described {
         commands::write_files(&roster, map, &launchers)?;
         let stages = roster.roles.iter().map(|role| commands::stage(role, &launchers)).collect();
 
-        // These run on the host of the clients, with the placeholders of the role that they are about.
+        // The `agree` and `version` commands run on the clients' host, with the placeholders of the first
+        // node of the role that they check.
         let about =
             |role: usize, command: &CommandLine| launchers[&roster.roles[role].first()].launch(command);
         let agree_role = roster.agree_role.as_ref().and_then(|name| roster.index_of(name));
@@ -519,7 +524,8 @@ impl System for Described {
             self.file.own_faults.iter().map(|fault| commands::own_fault(fault, map, &launchers)).collect();
         let maintenance = commands::maintenance(&roster, map, &launchers);
         let identity_check = match self.file.protocol.built_in() {
-            // An `agree` command already shows that the servers share their data.
+            // Check that the Compose services form one cluster, unless an `agree` command already verifies
+            // that they share their data.
             Some(name) if agree.is_none() && !roster.roles[roster.client_role].spec.services().is_empty() => {
                 let login = self.file.login.clone().unwrap_or_default().into();
                 Some(IdentityCheck { client: client(name), login, is_guessed: self.is_inferred })
@@ -543,9 +549,9 @@ impl System for Described {
     }
 
     fn launch(&self, node: NodeId, map: &ClusterMap, plan: &Plan) -> Launch {
-        // A wrapper written for an earlier release calls only `launch`, so take the node count from the map
-        // and write the files here. If they can't be written, the node fails to start with an error that
-        // names the directory.
+        // Library code written for earlier releases calls `launch` without `commands`. For such callers, take
+        // the node count from the map, and call `commands` here to write the nodes' files. Its error can be
+        // ignored, because the node then fails to start.
         let mut plan = Cow::Borrowed(plan);
         if self.file.roles.len() == 1 && map.nodes.len() != usize::from(plan.nodes) {
             plan.to_mut().nodes = u16::try_from(map.nodes.len()).expect("a cluster has few nodes");

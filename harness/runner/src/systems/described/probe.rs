@@ -36,8 +36,8 @@ impl Probe for FileProbe {
         }
     }
 
-    /// Always uses the protocol's probe, because the `leader` check returns a result even for a node that is
-    /// down.
+    /// Checks whether the node is up with the protocol's probe. The `leader` check is no use here, because it
+    /// returns a result even for a node that is down.
     fn responds(&self) -> BoxFuture<'_, bool> {
         self.protocol.responds()
     }
@@ -63,7 +63,8 @@ impl Probe for WithoutPort {
             .boxed()
     }
 
-    /// Only a `ready` check can tell that such a node has started.
+    /// Always false, because a node without a port can't respond. Only a `ready` check can show that it has
+    /// started.
     fn responds(&self) -> BoxFuture<'_, bool> {
         ready(false).boxed()
     }
@@ -77,7 +78,7 @@ impl Probe for WithoutPort {
 pub(super) struct LeaderQuestion {
     node: NodeId,
     question: Arc<Question>,
-    /// Shared by the nodes of the role.
+    /// The leadership claims of all nodes in this node's role.
     claims: Arc<Mutex<Claims>>,
     state: tokio::sync::Mutex<State>,
 }
@@ -90,9 +91,9 @@ struct State {
 }
 
 struct Answer {
-    /// `None` if the check timed out.
+    /// Whether the node is the leader, or `None` if the check timed out.
     leads: Option<bool>,
-    /// `None` until the node has responded to the protocol's probe.
+    /// The server's version, or `None` until the node has responded to the protocol's probe.
     version: Option<String>,
     expires: Instant,
 }
@@ -102,8 +103,8 @@ impl LeaderQuestion {
         LeaderQuestion { node, question: Arc::new(question), claims, state: tokio::sync::Mutex::default() }
     }
 
-    /// Returns the previous result while the next check is running. Otherwise a paused node would delay the
-    /// results of the other nodes, and hide a failover for seconds.
+    /// Returns the node's status from the last finished check, and starts a new check when one is due. Only
+    /// the first check is awaited, because waiting for a paused node could hide a failover for seconds.
     async fn status(&self, protocol: &Arc<dyn Probe>) -> Option<NodeStatus> {
         let State { last, next } = &mut *self.state.lock().await;
         if next.is_none() && last.as_ref().is_none_or(|last| Instant::now() >= last.expires) {

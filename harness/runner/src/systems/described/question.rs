@@ -24,7 +24,7 @@ const MAX_ANSWER: u64 = 1 << 20;
 /// The maximum number of characters to quote from a response that lacks the expected string.
 const MAX_QUOTE: usize = 200;
 
-/// A check of a system file, for one node.
+/// A system file's `ready` or `leader` check, bound to one node.
 pub(super) enum Question {
     Tcp(SocketAddr),
     Http { address: String, path: String, contains: Option<String>, output: PathBuf },
@@ -92,12 +92,12 @@ async fn get(address: &str, path: &str, needs_body: bool) -> io::Result<(u16, St
     let has_port = address.contains(':');
     let mut stream =
         TcpStream::connect(if has_port { address.to_owned() } else { format!("{address}:80") }).await?;
-    // HTTP/1.0 has no chunked encoding, so the body needs no decoding.
+    // Use HTTP/1.0 if the body is needed, so that the server can't use chunked encoding.
     let version = if needs_body { "1.0" } else { "1.1" };
     let request = format!("GET {path} HTTP/{version}\r\nHost: {address}\r\nConnection: close\r\n\r\n");
     stream.write_all(request.as_bytes()).await?;
 
-    // `HTTP/1.1 200`
+    // Read the status line up to the end of the code, as in `HTTP/1.1 200`.
     let mut line = [0; 12];
     stream.read_exact(&mut line).await?;
     let status = str::from_utf8(&line).ok().and_then(|line| line.split(' ').nth(1)?.parse().ok());
@@ -141,7 +141,7 @@ mod tests {
                 contains: Some(text.to_owned()),
                 output: output.path().to_owned(),
             };
-            // The check can time out on a busy machine.
+            // Retry, because the check can time out on a busy machine.
             let answer = loop {
                 if let Some(answer) = question.ask().await {
                     break answer;

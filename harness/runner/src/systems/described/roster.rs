@@ -42,7 +42,8 @@ pub(super) struct Roster {
     pub(super) files: Vec<Files>,
     /// Whether the nodes of any role lose their data when they are killed.
     pub(super) forgets: bool,
-    /// The `agree` command. Like `timeouts`, it is inherited only if the including file doesn't set it.
+    /// The command that checks whether the nodes have the same data. An included file's command is used only
+    /// if the including file has none.
     pub(super) agree: Option<CommandLine>,
     /// The role whose placeholders `agree` gets, if it is from an included file.
     pub(super) agree_role: Option<String>,
@@ -62,11 +63,12 @@ pub(super) struct Role {
     /// The login that its nodes accept before `setup` has run. `None` if they may need `setup` in order to
     /// serve.
     pub(super) login_before_setup: Option<Account>,
-    /// Replaces the program of its nodes.
+    /// The executable from `--bin`, which replaces the program in the system file.
     pub(super) program: Option<PathBuf>,
     /// The login from the included file that defines the role, or from the role's Compose services.
     pub(super) login: Option<Account>,
-    /// The network faults that an imported single node gains once there are other roles to cut it off from.
+    /// The network faults to allow if the cluster has several roles. Only set for an included single-node
+    /// system, whose own file has no reason to list them.
     link_faults: Vec<Kind>,
 }
 
@@ -134,7 +136,8 @@ impl Roster {
         nodes.filter_map(|(node, role)| Some((node, role.spec.start()?.files.clone()))).collect()
     }
 
-    /// `nodes` is the number of nodes that clients use, if the user has chosen it.
+    /// Determines the roles of a run, and assigns node IDs to them. `nodes` overrides the size of the role
+    /// that clients connect to.
     pub(super) fn new(
         file: &Description,
         nodes: Option<u16>,
@@ -217,15 +220,16 @@ impl Roster {
         self.timeouts.start.get_or_insert(system.start_time());
         self.forgets |= system.loses_data();
         spec.nodes.get_or_insert(system.usual_nodes());
-        // The other faults need the server's cooperation, which is only available if it makes up the whole
-        // cluster.
+        // By default, allow only network and process faults. Other faults need the bundled server's
+        // cooperation, which is only available if it makes up the whole cluster.
         let is_external = |kind: &&Kind| matches!(kind, Kind::Kill | Kind::Pause | Kind::Restart);
         let of_processes = system.faults().iter().filter(is_external).copied();
         spec.faults.get_or_insert([Kind::Partition, Kind::Packets].into_iter().chain(of_processes).collect());
         self.push(spec, Some(system))
     }
 
-    /// Adds the roles of another file. The one that its clients use takes the place of `outer`.
+    /// Adds the roles of an included system file. Its client role replaces `outer`, the role that includes
+    /// the file.
     fn include(
         &mut self,
         outer: RoleSpec,
@@ -266,7 +270,8 @@ impl Roster {
         }
         self.timeouts = self.timeouts.or(inner.timeouts);
 
-        // A single server has no links of its own, so its file has no reason to list network faults.
+        // The file of a single server doesn't list network faults, but the server can now be cut off from
+        // other roles. Allow these faults, unless `outer` lists its own.
         if outer.faults.is_some() {
             inner.roles[inner.client_role].link_faults.clear();
         } else if let [only] = &mut inner.roles[..]
@@ -281,8 +286,8 @@ impl Roster {
 
         // The included file's client role takes the name and the settings of `outer`.
         let Role { spec, aliases, login, login_before_setup, .. } = &mut inner.roles[inner.client_role];
-        // A built-in system serves on its own, unless `outer` changes how it starts. A user's file may need
-        // the `setup` of `outer`, for example to form a cluster.
+        // Decide whether the role can serve clients before `setup` runs. A catalog system can, unless `outer`
+        // changes how it starts. A user's system may need `setup` first, for example to form a cluster.
         let is_built_in = !matches!(file.files, Files::Folder(_));
         if outer.ready.is_some() || !outer.set.is_empty() {
             *login_before_setup = None;
@@ -297,10 +302,10 @@ impl Roster {
         spec.is_implicit = false;
         spec.nodes = outer.nodes.or(spec.nodes);
         spec.faults = outer.faults.or(spec.faults.take());
-        // Not inherited: an inner `clock` would draw the fault away from the roles that the outer file gives
-        // it to.
+        // Don't inherit the opt-in faults. For example, an inherited `clock` would divert clock faults from
+        // the roles that the outer file lists them for.
         spec.faults_by_name = outer.faults_by_name;
-        // Members are replaced only in a cluster of one role.
+        // Remove membership faults, which are only supported in a cluster with one role.
         spec.faults.iter_mut().for_each(|faults| faults.retain(|kind| *kind != Kind::Membership));
         spec.ready = outer.ready.or(spec.ready.take());
         spec.leader = outer.leader.or(spec.leader.take());
@@ -421,10 +426,10 @@ impl Roster {
         self.roles.iter().find(|role| role.nodes.contains(&node)).expect("each node has a role")
     }
 
-    /// The settings of one node: first the values of all options, then those that are passed on to its
-    /// program.
+    /// Returns a node's settings as `(options, passed_on)`: the values of the system file's options, and the
+    /// other settings, which become arguments of the node's program.
     ///
-    /// A setting without a role or a node is passed on only to the role that clients use.
+    /// A setting without a role or node prefix is passed on only to the role that clients use.
     pub(super) fn settings_of(&self, node: NodeId, settings: &Settings) -> (Settings, Settings) {
         let role = self.role_of(node);
         let is_client_role = role.nodes == self.roles[self.client_role].nodes;
@@ -517,7 +522,7 @@ mod tests {
         let cache = APP.replace("patroni", "cache");
         assert!(roster(&cache, None, &[], &Overrides::default()).unwrap().forgets);
 
-        // Patroni's files say `{db.addresses}`, which must not mean another role.
+        // Patroni's files use `{db.addresses}`, so the including file can't have its own role named `db`.
         let clash =
             roster(&APP.replace("app", "db"), None, &[], &Overrides::default()).err().unwrap().to_string();
         assert!(clash.ends_with("both have a role `db`"), "{clash}");

@@ -29,7 +29,8 @@ pub(super) struct RunningRoles(BTreeMap<String, RunningRole>);
 
 struct RunningRole {
     remote: Remote,
-    /// None if its protocol has no built-in client.
+    /// The test data that the built-in client creates in the external cluster. `None` if the protocol has no
+    /// built-in client.
     data: Option<ForeignData>,
 }
 
@@ -50,8 +51,8 @@ impl RunningRoles {
         self.0.is_empty()
     }
 
-    /// Removes network faults from `all` if there are external roles. They must be requested by name, because
-    /// only the links from clients to external nodes have proxies.
+    /// Removes network faults from `--nemesis all` if there are external roles. They must be requested by
+    /// name, because only the links from clients to external nodes have proxies.
     pub(super) fn restrict(&self, faults: &mut Vec<Kind>, faults_by_name: &mut Vec<Kind>) {
         if !self.is_empty() {
             faults.retain(|kind| !kind.needs(Capability::Links));
@@ -107,7 +108,7 @@ impl RunningRoles {
         ops
     }
 
-    /// The feature of this crate that a role needs and that this build lacks.
+    /// Returns a Cargo feature that an external role needs, but that is disabled in this build.
     pub(super) fn missing_feature(&self) -> Option<&'static str> {
         self.0.values().find_map(|role| {
             let of_client = role.data.as_ref().and_then(|data| data.protocol().missing_feature());
@@ -193,7 +194,8 @@ pub(super) fn check(roster: &Roster, plan: &Plan, overrides: &Overrides) -> Resu
                 )));
             }
         } else if !faults.links(*kind).is_some_and(|links| links.iter().all(is_proxied)) {
-            // A partition between the clients and a role that they don't use would affect only the probes.
+            // Suggest a partition from the clients only if they connect to an external role. Otherwise, it
+            // would affect only the probes.
             let role = &roster.roles[roster.client_role].spec.name;
             let possible = if has_clients {
                 format!(

@@ -10,18 +10,19 @@ use super::roster::Settings;
 use crate::error::Error;
 use crate::settings::secrets::Secrets;
 
-/// How the value of a secret option begins if the name of an environment variable follows. A command line is
-/// recorded in many places, and other users can read it.
+/// The prefix that makes a secret option read its value from an environment variable, as in
+/// `--set token=env:TOKEN`. This keeps the secret off the command line, which is recorded and visible to
+/// other users.
 pub const FROM_ENVIRONMENT: &str = "env:";
 
-/// Whether this name of `--set` is a secret option of the file.
+/// True if this `--set` name, without any role or node prefix, is an option that the file lists in `secrets`.
 pub(super) fn is_secret_option(file: &Description, setting: &str) -> bool {
     let name = setting.rsplit(':').next().unwrap_or(setting);
     file.options.contains_key(name) && file.application.secrets.contains(name)
 }
 
-/// The settings with the values of the environment variables that they name. Refuses a variable that is
-/// needed and not set. Afterwards, `secrets` knows all values.
+/// Returns the settings with each secret `env:NAME` value read from the environment, and registers all secret
+/// values in `secrets`. Fails if a required variable is not set.
 pub(super) fn resolve(file: &Description, settings: &Settings, secrets: &Secrets) -> Result<Settings, Error> {
     let read = |variable: &str| {
         let value = env::var(variable).map_err(|_| {
@@ -47,7 +48,7 @@ pub(super) fn resolve(file: &Description, settings: &Settings, secrets: &Secrets
     Ok(settings)
 }
 
-/// These ops, with stand-ins for the values that the file lists for secret arguments.
+/// Returns the ops with the literal values of secret arguments replaced by placeholders.
 pub(super) fn with_stand_ins(mut ops: Arc<Ops>, secrets: &Secrets) -> Arc<Ops> {
     for (name, argument) in Arc::make_mut(&mut ops).values_mut().flat_map(|op| &mut op.arguments) {
         match argument {

@@ -1,4 +1,5 @@
-//! The roles of a file that are Compose services: their containers, and what a run can't do to them.
+//! Roles that run as Compose services: their containers, their probes, and the faults and flags that they
+//! don't support.
 
 use std::sync::Arc;
 
@@ -34,8 +35,8 @@ pub(super) fn add_containers(layout: &mut Layout, services: &Services, roster: &
     layout.containers = Some(Arc::new(deployment));
 }
 
-/// Returns the probe of a Compose service, if the protocol's usual probe would demand more than the run
-/// needs.
+/// Returns a more lenient probe for a Compose service, or `None` to use the protocol's default probe. For
+/// example, an SQL database that the run never queries doesn't have to accept the login.
 pub(super) fn probe(
     system: &Described,
     role: &Role,

@@ -138,8 +138,8 @@ impl<'a> Evidence<'a> {
     fn named_store(&self) -> Option<&'static (&'static str, u16, &'static str)> {
         let service = self.inspected.service;
         let program = service.words.first().map_or("", String::as_str);
-        // One image may hold several servers, so the service's own name comes first. A script's name proves
-        // nothing.
+        // Ignore program names that look like scripts, such as `wait-for-redis.sh`. Below, the service's name
+        // is tried before the image, because one image may contain several servers.
         let program = if program.contains(['-', '_', '.']) { "" } else { program };
         let is_patroni = service.environment.keys().any(|name| name.starts_with("PATRONI_"));
         let is_etcd = self.inspected.setting("listen-client-urls ETCD_LISTEN_CLIENT_URLS").is_some();
@@ -154,7 +154,7 @@ impl<'a> Evidence<'a> {
         clues.into_iter().find_map(|clue| STORES.iter().find(|(_, _, names)| has_word(clue, names)))
     }
 
-    /// Returns the first of its ports that is a default port of this protocol.
+    /// Returns the service's first port that is a default port of `protocol`.
     fn port_for(&self, protocol: &str) -> Option<u16> {
         self.ports.iter().copied().find(|port| protocol_on(*port) == Some(protocol))
     }
@@ -162,7 +162,7 @@ impl<'a> Evidence<'a> {
     /// Returns the port that most likely serves plain HTTP.
     pub(super) fn web_port(&self) -> Option<u16> {
         let common = WEB_PORTS.into_iter().find(|port| self.ports.contains(port));
-        // PHP serves FastCGI on this port.
+        // Skip port 9000 of a PHP service, because it serves FastCGI instead of HTTP.
         let is_fast_cgi = |port: u16| port == 9000 && self.is_named("fpm php");
         let is_possible =
             |port: &u16| protocol_on(*port).is_none() && *port % 1000 != 443 && !is_fast_cgi(*port);
@@ -178,7 +178,8 @@ impl<'a> Evidence<'a> {
         has_word(&self.inspected.service.name, words) || has_word(self.image, words)
     }
 
-    /// True if it depends on the other service, or has its host name in a variable.
+    /// True if this service lists `other` in `depends_on`, or has the host name of `other` in an environment
+    /// variable.
     pub(super) fn uses(&self, other: &Evidence<'_>) -> bool {
         let service = self.inspected.service;
         let name = other.inspected.service.name.as_str();

@@ -14,7 +14,8 @@ use super::evidence::{
 };
 use crate::systems::compose::databases::Inspected;
 
-/// A smaller lead over the next candidate counts as a tie.
+/// The score difference that the best candidate needs over the second best. A smaller difference counts as a
+/// tie.
 const CLEAR_LEAD: i32 = 10;
 /// Common gRPC ports.
 const RPC_PORTS: [u16; 2] = [7233, 50051];
@@ -119,7 +120,8 @@ fn store(
     if members.iter().all(|member| is_replica(member.service)) {
         return Candidate { port, protocol, ..last_resort(role, evidence) };
     }
-    // Next to another database, these only coordinate its servers.
+    // Rank a coordination service such as etcd or Consul lower if there is another database, because it
+    // probably only coordinates that database's servers.
     let can_coordinate = protocol == "etcd" || evidence.is_named("consul keeper zookeeper");
     let is_other_store =
         |other: &Evidence<'_>| matches!(other.purpose(), Purpose::Store(_, other_port) if other_port != port);
@@ -157,8 +159,8 @@ fn proxy(role: usize, all: &[Evidence<'_>], backend: Option<Candidate>) -> Candi
         }
         return Candidate { score: below, ..own };
     }
-    // Next to a single database, a web server is more likely to host an application than to balance
-    // connections.
+    // Rank a web server above a single database server, because it more likely hosts an application than
+    // balances database connections.
     if evidence.web_port().is_some() && !has_cluster(all) {
         return Candidate { score: above, ..own };
     }
