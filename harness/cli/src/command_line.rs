@@ -48,7 +48,7 @@ pub(crate) struct Harness {
 }
 
 impl Harness {
-    /// The whole command line, with its help and the other spellings of flags.
+    /// Returns the clap definition of all commands, with grouped help and flag aliases.
     pub(crate) fn organized() -> clap::Command {
         let command = Harness::command();
         #[cfg(not(feature = "full"))]
@@ -123,8 +123,8 @@ impl Command {
         }
     }
 
-    /// Returns the point at which this command is slow enough to mention the installed binary, if that is
-    /// faster.
+    /// Returns how long this command may run in a debug build before the harness suggests installing a
+    /// release build. `None` means never.
     pub(crate) fn slow_after(&self) -> Option<Threshold> {
         match self {
             Command::Check(_) => Some(Threshold::CpuTime(Duration::from_secs(2))),

@@ -15,7 +15,7 @@ pub(crate) struct CompletionsArgs {
     shell: Shell,
 }
 
-/// Prints the script for this command line.
+/// Prints the completion script for the requested shell.
 pub(crate) fn completions(args: &CompletionsArgs, mut harness: clap::Command) -> Result<Exit, Refusal> {
     let mut script = Vec::new();
     clap_complete::generate(args.shell, &mut harness, "harness", &mut script);

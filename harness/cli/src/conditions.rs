@@ -1,7 +1,7 @@
-//! The conditions of a finding in real processes: which faults hit which roles.
+//! Records and compares the conditions under which a finding occurred: which faults hit which roles.
 //!
-//! `recheck` counts a pass only if the conditions occurred again, and `search --known` matches only if they
-//! hold. A *target* is a role such as `db`, or a link between roles such as `api->db`.
+//! `recheck` counts a passing run only if it had the same conditions, and `search --known` uses them to match
+//! findings. A *target* is a role such as `db`, or a link between roles such as `api->db`.
 
 pub(crate) mod requests;
 
@@ -17,10 +17,11 @@ use runner::RealRun;
 use serde_json::Value;
 use workload::application::RETRY_OF;
 
-/// Retries are frequent, so the beginning of a long history shows which operations have them.
+/// The number of history lines to scan for retried operations. Retries are frequent, so the beginning of a
+/// history is enough.
 const MAX_SCANNED_LINES: usize = 100_000;
 
-/// Describes the finding with this name in a failed run.
+/// Builds the `SavedFinding` for the finding `name`, with the faults and targets of the failed run.
 pub(crate) fn finding_of(name: &str, run: &RealRun) -> SavedFinding {
     let mut saved = SavedFinding::new(SavedEngine::Run, name, &run.coverage);
     saved.naming = run.naming();
@@ -32,7 +33,8 @@ pub(crate) fn finding_of(name: &str, run: &RealRun) -> SavedFinding {
             continue;
         }
         let targets = saved.targets.entry(fault.kind.clone()).or_default();
-        // In a cluster of equal nodes, the kind says everything.
+        // Record the targets only if the system has named roles. If all nodes are identical, the kind of
+        // fault is enough.
         if run.nodes.iter().any(|node| node.role != RunRecord::DEFAULT_ROLE) {
             targets.extend(target_names(&relevant, run));
         }
@@ -52,16 +54,19 @@ fn retried_ops(run: &RealRun) -> Option<BTreeSet<String>> {
     Some(names.collect())
 }
 
-/// A fault must take effect if its kind did so in the failed run, unless a fix explains why it didn't.
+/// True if this fault counts toward reproducing the saved finding. It must have had an effect, unless its
+/// kind had none in the failed run either, or a fix can explain the lack of effect.
 fn counts(fault: &RecordedFault, saved: &SavedFinding, run: &RealRun) -> bool {
     fault.took_effect == Some(true) || needs_no_effect(fault, run) || !saved.faults.contains(&fault.kind)
 }
 
-/// True if a real fix can make this fault harmless. A power failure loses nothing once every write is synced.
-/// A cut between the API and the broker blocks nothing once another role publishes from an outbox.
+/// True if a correct fix could explain why this fault had no effect. For example, a power failure loses
+/// nothing once every write is synced, and a partition blocks nothing once the two roles no longer depend on
+/// each other.
 pub(crate) fn needs_no_effect(fault: &RecordedFault, run: &RealRun) -> bool {
     let calls = calls_between_roles(run);
-    // A role that nobody talks to may just have been replaced by one that the fault misses.
+    // Require both roles to have some traffic. An unused role may just have been replaced by another role
+    // that the fault doesn't hit.
     let is_in_use = |role: &String| calls.iter().any(|(from, to)| from == role || to == role);
     let is_independent = |link: &Link| {
         let [one, other] = [link.from, link.to].map(|node| node_target(node, run));
@@ -91,7 +96,8 @@ fn depends_on(caller: &str, callee: &str, calls: &BTreeSet<(String, String)>) ->
     reached.contains(callee)
 }
 
-/// Removes the links between roles that never talked. Isolating a role cuts them too, but no bug needs them.
+/// Returns the targets without the links between roles that never communicated. Isolating a role also cuts
+/// these links, but they can't have contributed to the bug.
 pub(crate) fn without_unused_links(targets: &Targets, run: &RealRun) -> Targets {
     let calls = calls_between_roles(run);
     let mut targets = targets.clone();
@@ -103,7 +109,7 @@ pub(crate) fn without_unused_links(targets: &Targets, run: &RealRun) -> Targets 
     targets
 }
 
-/// Describes a fault that the finding needs, and that a run lacks.
+/// Returns a message if `run` lacks a fault that the saved finding requires.
 pub(crate) fn missing_fault(saved: &SavedFinding, run: &RealRun) -> Option<String> {
     saved.targets.iter().find_map(|(kind, needed)| {
         if run.faults.iter().all(|fault| fault.kind != *kind) {
@@ -122,14 +128,16 @@ pub(crate) fn bypasses_faulty_disk(saved: &SavedFinding, run: &RealRun) -> bool 
     if run.coverage.count(Fact::SYNC_BEFORE_POWER_FAILURE) != Some(0) {
         return false;
     }
-    // A crash on a damaged file can be fixed without any sync, by discarding that file.
+    // Accept an effective power failure if the finding is not a data loss. For example, a crash on a damaged
+    // file can be fixed without syncing, by discarding the file.
     let is_data_loss =
         saved.name.is_empty() || ["history", "invariant"].iter().any(|kind| saved.name.starts_with(kind));
     if !is_data_loss && run.faults.iter().any(|fault| fault.kind == power && fault.took_effect == Some(true))
     {
         return false;
     }
-    // A node that lost nothing in the failed run either may be stateless, with its data on another node.
+    // If power failures lost nothing in the failed run either, the node may be stateless. A bypass is then
+    // only certain if no other node could hold the data.
     if !saved.faults.iter().any(|kind| kind == power) {
         return run.nodes.len() == 1;
     }
@@ -159,7 +167,7 @@ pub(crate) fn target_names(targets: &Targets, run: &RealRun) -> BTreeSet<String>
 
 pub(crate) fn node_target(node: NodeId, run: &RealRun) -> String {
     let recorded = run.nodes.iter().find(|recorded| recorded.name == node);
-    // The clients have no role.
+    // Fall back to the ID's own name for the clients, which have no role.
     recorded.map_or_else(|| node.to_string(), |recorded| recorded.role.clone())
 }
 
@@ -200,7 +208,8 @@ pub(crate) mod tests {
         assert_eq!(missing_fault(&saved, &scaled).unwrap(), "the fault pause had no effect on db");
     }
 
-    /// Returns a run with these calls, in which a partition cut these links.
+    /// Returns a run with one partition. `cut` lists the partitioned links and `calls` the links with
+    /// traffic, as in `"n1->n2 n1->n3"`.
     fn partitioned(cut: &str, calls: &str, took_effect: bool) -> RealRun {
         let links = |text: &str| text.split_whitespace().map(|link| link.parse().unwrap()).collect_vec();
         let mut run = run(&["api", "broker", "db", "other"], &[("partition", 1)]);

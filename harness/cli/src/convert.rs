@@ -23,7 +23,8 @@ pub(crate) fn convert(args: &ConvertArgs) -> Result<Exit, Refusal> {
         ));
     }
     source.require_real_time("converted")?;
-    let (path, format) = (source.path.clone(), source.format);
+    let path = source.path.clone();
+    let format = source.format;
     let mut reader: Reader<_, Plain> = source.reader().for_copying();
     let mut out = BufWriter::new(io::stdout().lock());
     let written = match args.to {
@@ -45,7 +46,7 @@ pub(crate) fn convert(args: &ConvertArgs) -> Result<Exit, Refusal> {
                 format!("line {} is incomplete and was skipped ({} bytes)", torn.line, torn.bytes)
             });
             for note in source::notes(&reader).into_iter().chain(torn) {
-                // If standard error is closed, the written lines are still complete.
+                // Ignore errors on stderr, because the converted history has already been written.
                 let _ = writeln!(io::stderr(), "harness: {}: {note}", printable(&path.display().to_string()));
             }
             Ok(Exit::Valid)
@@ -56,7 +57,7 @@ pub(crate) fn convert(args: &ConvertArgs) -> Result<Exit, Refusal> {
 /// Why the conversion stopped.
 enum Failed {
     Read(history::ReadError),
-    /// The target format cannot hold a line.
+    /// The target format can't represent one of the history's lines.
     Unfit(String),
     Out(io::Error),
 }
@@ -89,7 +90,8 @@ fn operations(reader: &mut Reader<impl io::BufRead, Plain>, out: &mut impl Write
     write_porcupine(out, &history).map_err(Failed::Out)
 }
 
-/// The history writer flushes each line, in case the process is killed. Here that would only cost time.
+/// A writer that ignores `flush`. The history writer flushes after each line to survive a kill, which would
+/// only slow down a conversion.
 struct Unflushed<W>(W);
 
 impl<W: Write> Write for Unflushed<W> {

@@ -12,8 +12,8 @@ use nemesis::{
 
 const PREVIOUS_NODE: &str = "the node that the previous fault hit";
 
-/// Returns the instructions for a step of a schedule. `observed` has the times at which a run has injected
-/// and healed it. Times have this many `decimals`.
+/// Describes a schedule step as instructions in English. `observed` holds the times at which a run actually
+/// injected and healed the fault. `decimals` is the precision of the printed times.
 pub(crate) fn instruction(
     step: &AnyStep,
     roles: &Roles,
@@ -52,7 +52,7 @@ pub(crate) fn instruction(
     }
 
     let Some(heal) = heal else { return text };
-    // If a step waits for a cue or a call, the plan doesn't say how long the fault lasts.
+    // The planned duration is known only if the step has fixed start and end times, and waits for no event.
     let planned = match (step.start_cue, &step.moment, step.start, step.end) {
         (None, None, Start::At(at), End::Until(until)) => Some((at, until)),
         _ => None,
@@ -67,7 +67,7 @@ pub(crate) fn instruction(
     format!("{text} {heal} {when}.")
 }
 
-/// Returns the instructions that follow the start time, if the step waits for a request.
+/// Describes a fault at a request, as in "wait until api sends …". Returns `None` for other steps.
 fn at_request(step: &AnyStep, roles: &Roles) -> Option<String> {
     let fault = step.request_fault()?;
     let Moment { pattern, peer, nth, .. } = step.moment.as_ref()?;
@@ -98,7 +98,8 @@ fn at_request(step: &AnyStep, roles: &Roles) -> Option<String> {
 /// Returns the time with which the step's [`instruction`] begins, or `None` if it begins with an event.
 pub(crate) fn stated_start(step: &AnyStep, observed: Option<(Time, Time)>) -> Option<Time> {
     match (observed, step.start_cue, step.start) {
-        // Calls are counted from when the step is due, which is before the observed time.
+        // Use the observed time, unless the step waits for an event such as the third sync. Those events are
+        // counted from the planned time.
         (Some((began, _)), ..) if step.moment.is_none() => Some(began),
         (_, None, Start::At(at)) => Some(at),
         _ => None,
@@ -111,14 +112,14 @@ pub(crate) fn in_past_tense(fault: &Fault) -> String {
     fault.kind().spec().in_past_tense(&target_of_fault(fault, &Roles::single(fault.nodes())))
 }
 
-/// Such as `a, b and c`.
+/// Joins items as in `a, b and c`.
 pub(crate) fn and_list(items: impl IntoIterator<Item = impl Display>) -> String {
     let mut items: Vec<String> = items.into_iter().map(|item| item.to_string()).collect();
     let last = items.pop().unwrap_or_default();
     if items.is_empty() { last } else { format!("{} and {last}", items.join(", ")) }
 }
 
-/// Such as `142 ms` or `1.5 s`.
+/// Formats a duration as in `142 ms` or `1.5 s`.
 pub(crate) fn length(duration: Duration) -> String {
     match duration.as_millis() {
         0 => format!("{} µs", duration.as_micros()),
@@ -131,7 +132,7 @@ fn seconds(time: Time) -> f64 {
     time.since(Time::default()).as_secs_f64()
 }
 
-/// Such as ``wait for sync number 3 of `*.wal` on n2``.
+/// Describes the event that a step waits for, as in ``wait for sync number 3 of `*.wal` on n2``.
 fn wait_for(moment: &Moment, roles: &Roles) -> String {
     let Moment { activity, pattern, nth, node, max_wait, .. } = moment;
     let which = |noun: &dyn Display| {
@@ -254,7 +255,8 @@ fn target_of_fault(fault: &Fault, roles: &Roles) -> String {
     }
 }
 
-/// Names the sides of a partition. Of two sides, the smaller one is cut off.
+/// Describes the sides of a partition. If there are two, the smaller comes first, as in
+/// `n3 off from n1 and n2`.
 fn sides(blocks: &[Nodes], roles: &Roles) -> String {
     if let [one, other] = blocks {
         let (fewer, more) = if one.len() <= other.len() { (one, other) } else { (other, one) };
@@ -268,7 +270,7 @@ fn label(node: NodeId, roles: &Roles) -> String {
     roles.label(&[node].into())
 }
 
-/// Such as `api (n1) and db (n2)`.
+/// Lists nodes with their roles, as in `api (n1) and db (n2)`.
 fn labels(nodes: &Nodes, roles: &Roles) -> String {
     and_list(nodes.iter().map(|node| label(*node, roles)))
 }

@@ -1,4 +1,4 @@
-//! `harness heal`: undoes what a run has left behind.
+//! `harness heal`: heals the faults and removes the test data that a killed run left behind.
 
 use std::path::PathBuf;
 
@@ -27,7 +27,7 @@ pub(crate) fn heal(args: &HealArgs) -> Result<Exit, Refusal> {
     log_warnings();
     let runtime =
         tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(Refusal::broken)?;
-    // Healing goes on even if the output is closed.
+    // Ignore output errors, so that the cleanup continues even if stdout is closed.
     let tell = |line: &str| drop(render::text(&format!("{}\n", history::printable(line))));
     runtime.block_on(runner::heal(&args.folder, &tell)).map_err(|error| refusal(&error))?;
     Ok(Exit::Valid)

@@ -1,5 +1,5 @@
-//! `harness init`: copies a system of the catalogue or an example of the manual, so that the user can change
-//! it. For a Compose file, it drafts a system file instead.
+//! `harness init`: copies a catalog system or an example from the manual, so that the user can adapt it. For
+//! a Compose file, it drafts a system file instead.
 
 mod examples;
 
@@ -35,7 +35,7 @@ pub(crate) struct InitArgs {
     folder: Option<PathBuf>,
 }
 
-/// What can be copied.
+/// A catalog system or an example that `harness init` can copy.
 enum Template {
     System(&'static Entry),
     Example(&'static Example),

@@ -1,4 +1,4 @@
-//! `harness list`: prints the catalogue of systems, workloads, faults, models, bugs, examples and suites.
+//! `harness list`: prints the available systems, workloads, faults, models, bugs, examples and suites.
 
 use std::fmt::Write as _;
 
@@ -15,7 +15,7 @@ use serde_json::{Map, Value, json};
 use strum::IntoStaticStr;
 use terminal::source::{Model, workloads_without_model};
 
-/// The width of the overview.
+/// The maximum line width of the overview that `harness list` prints without a topic.
 const WIDTH: usize = 80;
 
 /// List the systems, workloads, faults, models, bugs, examples and suites.
@@ -52,7 +52,8 @@ enum Topic {
     Suites,
 }
 
-/// This fault consists of restarts, so it is no [`Kind`].
+/// The description of `upgrade`. It is implemented with restarts, so it has no [`Kind`] to take a description
+/// from.
 const UPGRADE: &str = "run: restarts the nodes one at a time with the executable from --upgrade-to";
 const KILL_AT_RESPONSE: &str =
     "run: a process is killed just before it gets a response from another role; `all` omits it";
@@ -61,9 +62,10 @@ const REQUESTS: &str = "run: the four faults above, at every distinct request be
 /// A name and its description.
 type Row = (String, String);
 
-/// Why a system of the catalogue cannot run on this machine. Finding that out may start an interpreter.
+/// Returns the reason why a catalog system can't run on this machine, if any. This can be slow, because its
+/// dependency checks may start an interpreter.
 fn missing(name: &str) -> Option<String> {
-    let system = runner::system::find(name).expect("it is in the catalogue");
+    let system = runner::system::find(name).expect("the system is in the catalog");
     let workload = system.protocol().workloads().first().copied().unwrap_or(Plan::default().workload);
     let plan = Plan { system: name.to_owned(), nodes: system.usual_nodes(), workload, ..Plan::default() };
     let why = system.check(&plan).err()?.to_string();
@@ -72,7 +74,7 @@ fn missing(name: &str) -> Option<String> {
 
 fn systems() -> Vec<Row> {
     let row = |name: String| {
-        let system = runner::system::find(&name).expect("it is in the catalogue");
+        let system = runner::system::find(&name).expect("the system is in the catalog");
         (name, system.description().to_owned())
     };
     catalogue::names().into_iter().map(row).collect()
@@ -125,7 +127,8 @@ impl Topic {
         }
     }
 
-    /// For each system, why it cannot run on this machine. Other topics have no such column.
+    /// Returns, for each row of `Topic::Systems`, why that system can't run on this machine. Empty for other
+    /// topics.
     fn missing(self, rows: &[Row]) -> Vec<Option<String>> {
         if self == Topic::Systems {
             rows.par_iter().map(|(name, _)| missing(name)).collect()
@@ -140,7 +143,7 @@ fn faults() -> Vec<Row> {
     let systems = catalogue::names().into_iter().filter_map(|name| runner::system::find(&name).ok());
     let real: Vec<Kind> = systems.flat_map(|system| system.allowed_faults()).collect();
     let row = |spec: &KindSpec| {
-        // The simulator can't inject table-only kinds.
+        // A fault that has a `KindSpec` but no `Kind` variant fails to parse. The simulator can't inject it.
         let commands = match spec.name.parse() {
             Ok(kind) if real.contains(&kind) => "run, sim",
             Ok(_) => "sim",
@@ -177,7 +180,8 @@ pub(crate) fn list(args: &ListArgs) -> Result<Exit, Refusal> {
     Ok(Exit::Valid)
 }
 
-/// The rows of a topic as JSON. `story` is the name that the first release gave the description.
+/// Returns the rows of a topic as JSON. `story` duplicates `description`, for compatibility with the first
+/// release.
 fn entries(topic: Topic) -> Value {
     let rows = topic.rows();
     let entry = |(name, text): &Row| json!({ "name": name, "description": text, "story": text });
@@ -204,7 +208,7 @@ fn table(topic: Topic) -> String {
     text
 }
 
-/// The names of all topics, on one screen.
+/// Returns a one-screen overview of the entries in all topics.
 fn overview() -> String {
     let mut text = String::new();
     for topic in Topic::value_variants() {
@@ -213,7 +217,7 @@ fn overview() -> String {
             Topic::Options => vec![format!("{} system options, for --set", rows.len())],
             Topic::Examples => vec![format!("{} examples, for `harness init`", rows.len())],
             Topic::Bugs => {
-                // A bug in shared code has a row for each server.
+                // Count unique names, because a bug in shared code has a row for each server.
                 let count = rows.iter().map(|(name, _)| name).unique().count();
                 vec![format!("{count} known bugs in the built-in servers, for --bug")]
             }

@@ -5,7 +5,8 @@ use std::io;
 use tracing_subscriber::filter::LevelFilter;
 use tracing_subscriber::fmt::format::debug_fn;
 
-/// Prints the warnings of the lower crates on standard error, in the format of the harness's other warnings.
+/// Installs a logger that prints the libraries' `tracing` warnings on stderr, formatted like the harness's
+/// other warnings.
 pub(crate) fn log_warnings() {
     let fields = debug_fn(|out, field, value| {
         let value = format!("{value:?}");

@@ -10,11 +10,12 @@ use itertools::Itertools as _;
 use nemesis::{AnySchedule, AnyStep, End, Sever, Span, Start, Time, Wait};
 
 const FACTOR: u32 = 20;
-/// A loss at a request often ends in a quick reset, so its long form is a silence of at least this length.
+/// The minimum time to hold a connection after a lost request or response. The original fault often resets
+/// the connection quickly, which would never trigger a timeout.
 const SILENCE: Duration = Duration::from_secs(10);
 const MAX_LENGTH: Duration = Duration::from_mins(1);
-/// An unreduced run can have dozens of faults. They share this much time, so that the run fits into a
-/// recheck.
+/// The total duration to divide among all lengthened faults. An unreduced run can have dozens of faults, and
+/// must still fit into a recheck.
 const MAX_TOTAL: Duration = Duration::from_mins(10);
 
 /// A schedule whose faults were lengthened.
@@ -27,13 +28,14 @@ pub(crate) struct LongFaults {
 }
 
 impl LongFaults {
-    /// Returns `None` if the schedule has no steps.
+    /// Lengthens each fault by up to `FACTOR`. Returns `None` if the schedule has no steps.
     pub(crate) fn new(mut schedule: AnySchedule) -> Option<LongFaults> {
         let limit = MAX_TOTAL.checked_div(schedule.steps.len().try_into().ok()?)?.min(MAX_LENGTH);
         let lengthen = |length: Duration| length.saturating_mul(FACTOR).min(limit).max(length);
 
-        // Where faults overlap, the shortest one decides the factor. Otherwise, a short fault within a long
-        // one would hardly grow.
+        // Compute the time to add to each interval between fault starts and ends. Where faults overlap, use
+        // the shortest fault's factor. A long fault's factor is capped, and would hardly stretch the short
+        // fault.
         let periods = schedule.steps.iter().filter_map(period).collect_vec();
         let edges = periods.iter().flat_map(|period| [period.start, period.end]).sorted().dedup();
         let mut additions = Vec::new();
@@ -63,7 +65,8 @@ impl LongFaults {
                 }
                 *wait = Wait::Exactly(span(length));
                 extra_time += length;
-                // Otherwise, the repetitions would overlap, and hold every connection of a pool.
+                // Lengthen the repeat interval too. Otherwise, the repetitions would overlap and block every
+                // connection in a pool.
                 if step.request_fault().is_some() {
                     step.every =
                         step.every.map(|every| Wait::Exactly(span(every.mean().duration() + length)));
@@ -72,8 +75,8 @@ impl LongFaults {
             if let Start::At(at) = &mut step.start {
                 *at = stretch(*at);
             }
-            // The fault must outlast the system's reaction. The cue stays, because the next step may wait for
-            // it.
+            // If the fault heals on an event such as a failover, keep it active for its full length after
+            // that event. Don't remove the trigger, because the next step may wait for it.
             if let Some(cue) = &mut step.heal_cue {
                 cue.linger = span(length);
             }
@@ -87,7 +90,8 @@ impl LongFaults {
 /// Returns the time during which a fault is active, if that is known in advance.
 fn period(step: &AnyStep) -> Option<Range<Time>> {
     let Start::At(at) = step.start else { return None };
-    // The duration of a fault at a request counts from the hit.
+    // A request fault starts whenever its request arrives, so with a relative duration its end is unknown
+    // too.
     if step.request_fault().is_some() && matches!(step.end, End::Lasting(_)) {
         return None;
     }

@@ -42,9 +42,9 @@ struct Searched {
     result: SearchResult,
     figures: Figures,
     took: Duration,
-    /// Whether stale messages were removed from states.
+    /// True if the search dropped outdated in-flight messages to reduce the state space.
     stale_removed: bool,
-    /// Whether stale messages were kept because the core reacts to them.
+    /// True if outdated in-flight messages could not be dropped, because the nodes react to them.
     stale_kept: bool,
     /// How much memory the search needed.
     bytes: Option<u64>,
@@ -172,7 +172,8 @@ impl Search<'_> {
             if output.verbose {
                 output.print(&table::total(searched))?;
             }
-            // A search can take hours and writes no report, so its counterexample is always printed.
+            // Print the counterexample even without `--verbose`, because a search can take hours and doesn't
+            // save it.
             output.print(&counterexample.map(table::Counterexample::path).unwrap_or_default())?;
             let script = counterexample.map(table::Counterexample::script_text).unwrap_or_default();
             output.print_summary(&script, &self.summary(searched))?;
@@ -225,8 +226,8 @@ impl Search<'_> {
         summary
     }
 
-    /// A test case for each profile that was searched. The search skips profiles only after one that is not
-    /// valid.
+    /// Returns a CI test case for each profile that was searched. Skipped profiles need none, because they
+    /// only follow a profile that is already invalid or unknown.
     fn cases(&self, searched: &[Searched]) -> Vec<TestCase> {
         let case = |row: &Searched| {
             let violation = row.counterexample.as_ref().map(table::Counterexample::summary);
@@ -258,7 +259,7 @@ impl Search<'_> {
         searched.iter().map(|row| row.result.verdict).fold(at_best, Ord::max)
     }
 
-    /// The command that searches these profiles, or all profiles of the bounds if there are none.
+    /// Returns the shell command that searches `profiles`. An empty list selects all profiles of `--bounds`.
     fn command(&self, profiles: &[impl AsRef<str>]) -> String {
         let system = if self.core.name() == "raft" { "" } else { " --system cache" };
         let mut words = format!("{} model{system} --bounds {}", program(), self.bounds);
@@ -291,8 +292,8 @@ fn per_second(figures: Figures, took: Duration) -> f64 {
     if seconds > 0.0 { precise(figures.unique) / seconds } else { 0.0 }
 }
 
-/// Above 2^53, the last digits are rounded.
-#[expect(clippy::cast_precision_loss, reason = "figures for people")]
+/// Converts a count to `f64`. Counts above 2^53 are rounded.
+#[expect(clippy::cast_precision_loss, reason = "only used for display")]
 fn precise(number: u64) -> f64 {
     number as f64
 }

@@ -5,7 +5,8 @@
 //! the process, which is not fully initialized, and the lookup can crash. Since version 2.34, the C library
 //! itself contains `files` and `dns`, so a static program is restricted to these two.
 //!
-//! This module must stay in the program's own crate: the wheel compiles no other crate with `crt-static`.
+//! This module must stay in the program's own crate: the build of the Python wheel enables `crt-static` only
+//! for this crate.
 #![expect(unsafe_code, reason = "no crate offers a safe form of this function of the C library")]
 
 use std::ffi::{CStr, c_char, c_int};

@@ -12,13 +12,14 @@ use runner::{Classifier, Password};
 
 use crate::case::{Case, variable_for};
 
-/// These commands pass words on to the user's programs, which need them unchanged.
+/// The commands that forward arguments to the user's programs. Passwords in these arguments must not be
+/// removed.
 const PASSING_ON: [&str; 4] = ["crash", "maelstrom", "challenge", "course"];
-/// The values of these flags are for programs and nodes, too.
+/// The flags whose values are forwarded to other programs, and so must keep their passwords.
 const FLAGS_PASSING_ON: [&str; 3] = ["--set", "--toxiproxy", "--model-program"];
 
-/// Removes the password from the URL of `--system`, and returns it. A URL that stands elsewhere by mistake
-/// loses its password, too, since the error about it repeats it.
+/// Removes the password from the URL of `--system`, and returns it. Also removes it from a misplaced URL,
+/// because the usage error would print that URL.
 pub(crate) fn take(arguments: &mut [OsString]) -> Result<Option<Password>, Refusal> {
     let is_drop_in = arguments.first().is_some_and(|name| name.to_string_lossy().ends_with("maelstrom"));
     let command = arguments.get(1).map(|command| command.to_string_lossy());
@@ -46,11 +47,11 @@ pub(crate) fn take(arguments: &mut [OsString]) -> Result<Option<Password>, Refus
     Ok(password)
 }
 
-/// If `--set` gives a secret, starts this program again with that value in an environment variable. Returns
-/// only if there is no such setting, or with an error.
+/// If a `--set` value is a secret, re-executes this program with the value moved to an environment variable.
+/// Returns only if there is no secret to move, or on an error.
 pub(crate) fn move_secret_settings(words: &[String]) -> Result<(), Refusal> {
     let command = words.get(1).map_or("", String::as_str);
-    // The position and the value of each use of a flag.
+    // Returns the argument index and the value of each `--flag value` or `--flag=value`.
     let values_of = |flag: &'static str| {
         words.iter().enumerate().skip(1).take_while(|(_, word)| *word != "--").filter_map(
             move |(position, word)| {

@@ -327,8 +327,9 @@ fn faults(
     let hosts = layout.roles().nodes().len() + usize::from(has_client_links);
     if is_all {
         let left_out = faults.leave_out_for(hosts);
-        if let Some(why) =
-            system.obstacle(Kind::Kill).filter(|_| faults.is_empty() && layout.has_running_nodes())
+        if let Some(why) = system.obstacle(Kind::Kill)
+            && faults.is_empty()
+            && layout.has_running_nodes()
         {
             return Err(Refusal::wrong(format_args!(
                 "--nemesis all: there is no fault to inject, because {why}; you can still name a fault on \

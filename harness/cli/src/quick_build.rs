@@ -18,10 +18,9 @@ const POLL: Duration = Duration::from_millis(200);
 /// The point at which a command counts as slow.
 #[derive(Clone, Copy)]
 pub(crate) enum Threshold {
-    /// For a command that does its work in this process. Waiting for input, as `check --online` does, doesn't
-    /// count.
+    /// The CPU time of this process. Time spent waiting for input, as in `check --online`, doesn't count.
     CpuTime(Duration),
-    /// For a command that does its work in child processes.
+    /// Wall-clock time, for a command that does its work in child processes.
     Elapsed(Duration),
 }
 
@@ -46,7 +45,7 @@ pub(crate) fn hint_if_slow(threshold: Threshold) {
         while !threshold.is_reached(started) {
             thread::sleep(POLL);
         }
-        // On a terminal, the hint replaces the status line, which its owner then draws again below.
+        // On a terminal, erase the progress line first. It is redrawn below the hint at its next update.
         let clear_line = if io::stderr().is_terminal() { "\r\x1b[K" } else { "" };
         let _ = writeln!(io::stderr(), "{clear_line}{HINT}");
     });

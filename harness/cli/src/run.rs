@@ -66,14 +66,15 @@ fn run_once(executor: &Executor, plan: &Plan, output: &Output) -> Result<Exit, R
             output.report(&title, vec![finished.test_case()], print(&finished, output))
         }
         Err(error) => {
-            // The run's own error matters more than a file error.
+            // Ignore a failure to write the reports, so that it doesn't hide the run's error.
             let _ = output.reports.write(&title, &[test_case_of_error(plan.seed, &error)]);
             Err(error)
         }
     }
 }
 
-/// Returns the command that tests a fix, if this is the replay of a failed run and differs from that run.
+/// Returns a `harness recheck` command to suggest if this run replayed a failed run, but found nothing or has
+/// a different checksum.
 fn recheck_after_divergence(case: &Case, record: &RealRun) -> Option<String> {
     let directory = case.file.as_deref()?;
     let directory = directory.parent().filter(|parent| *parent != Path::new("")).unwrap_or(Path::new("."));

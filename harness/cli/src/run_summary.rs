@@ -1,7 +1,7 @@
 //! Renders the terminal summary of a real run from its record.
 //!
-//! A run that has just ended and one that `harness show` reads from disk take this same path. Records of
-//! earlier releases have no findings, so their summary falls back on the reason.
+//! Both `harness run` and `harness show` use this module. Records from earlier releases have no `findings`,
+//! so their summary uses the `reason` field.
 
 use std::time::Duration;
 
@@ -12,10 +12,11 @@ use runner::recorder::Counts;
 use runner::report::{Untested, VirtualTime};
 use runner::{Observed, RealRun};
 
-/// If a run has more secondary findings, the summary only names them, to leave room for the main finding.
+/// The maximum number of secondary findings to describe. If there are more, only their headlines are listed,
+/// to leave room for the main finding.
 const MAX_DESCRIBED_FINDINGS: usize = 3;
 
-/// Shorter pauses in the writes are not worth a line.
+/// The shortest time without a successful write that the summary mentions.
 const MIN_OUTAGE: Duration = Duration::from_secs(1);
 
 pub(crate) fn summary(record: &RealRun) -> TerminalSummary {
@@ -35,7 +36,7 @@ pub(crate) fn summary(record: &RealRun) -> TerminalSummary {
         explain_virtual_time(virtual_time, &mut summary);
     }
 
-    // A finding matters more than the tests that were left out.
+    // Show the full coverage only if there are no findings, which need the space.
     if record.verdict != Verdict::Invalid && record.findings.is_empty() {
         explain_coverage(record, &mut summary);
     } else if let Some((tested, rest)) = record.coverage.requests().tested() {
@@ -45,7 +46,8 @@ pub(crate) fn summary(record: &RealRun) -> TerminalSummary {
     summary
 }
 
-/// Starts a section with the most serious finding or doubt, and names the others.
+/// Adds a section about the most serious finding, or about why the run is inconclusive, and lists the other
+/// problems.
 pub(crate) fn explain_problems(record: &RealRun, summary: &mut TerminalSummary) {
     let mut synopses = record.problems().map(Finding::synopsis);
     let main = synopses.next().unwrap_or_else(|| {
@@ -85,7 +87,7 @@ fn explain_valid(Observed { figures, writes, .. }: &Observed, summary: &mut Term
 fn explain_coverage(record: &RealRun, summary: &mut TerminalSummary) {
     let Observed { untested, coverage_notes, logs, writes, .. } = &record.details;
     summary.coverage(&record.coverage);
-    // For an unknown run, the doubts have said this already.
+    // Warn about untested faults only in a valid run. An unknown run already explains why it is inconclusive.
     if record.verdict == Verdict::Valid {
         for Untested { fault, why } in untested {
             summary.field("warning", format_args!("{fault} was requested, but {why}"));
@@ -97,7 +99,7 @@ fn explain_coverage(record: &RealRun, summary: &mut TerminalSummary) {
     for line in logs.lines() {
         summary.field("log", line);
     }
-    // This figure must not take a row from the notes, which limit the verdict.
+    // Omit the outage if there are coverage notes. The summary has limited rows, and the notes matter more.
     let has_notes = !coverage_notes.is_empty() || !untested.is_empty();
     let outage = writes.longest_outage().unwrap_or_default();
     if outage >= MIN_OUTAGE && !has_notes {

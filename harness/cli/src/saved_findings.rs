@@ -13,7 +13,7 @@ use runner::Observed;
 
 use crate::conditions;
 
-/// How many levels of directories may group findings. It also ends a loop of links.
+/// The maximum directory depth to search for findings. This also stops symlink loops.
 const MAX_DEPTH: usize = 4;
 
 /// A finding, and the directory with its case.
@@ -22,7 +22,7 @@ pub(crate) struct Located {
     pub(crate) saved: SavedFinding,
 }
 
-/// Returns the findings in these directories, each once. A file stands for its directory.
+/// Returns the findings under these paths, without duplicates. For a file, its parent directory is searched.
 pub(crate) fn find_all(paths: &[PathBuf]) -> Result<Vec<Located>, Refusal> {
     let mut found = Vec::new();
     for path in paths {
@@ -37,7 +37,7 @@ pub(crate) fn find_all(paths: &[PathBuf]) -> Result<Vec<Located>, Refusal> {
     Ok(found.into_iter().unique_by(|located| located.directory.canonicalize().ok()).collect())
 }
 
-/// True if this very directory is a finding or a failed run.
+/// True if the directory itself is a saved finding or a failed run. Subdirectories are not searched.
 pub(crate) fn is_finding(directory: &Path) -> bool {
     let is_run =
         || directory.join("run.json").exists() && without_file(directory).is_ok_and(|saved| saved.is_some());
@@ -49,12 +49,12 @@ fn wrong(path: &Path, why: &dyn std::fmt::Display) -> Refusal {
 }
 
 fn collect(directory: &Path, depth: usize, found: &mut Vec<Located>) -> Result<(), Refusal> {
-    // The reduced case of a run is faster, and has a measured failure rate.
+    // Prefer the run's reduced case, which is faster and has a measured failure rate.
     let reduced = directory.join("reduced");
     let directory = if reduced.join(SavedFinding::FILE).exists() { &reduced } else { directory };
     if let Some(saved) = SavedFinding::read(directory)? {
-        // `mv finding fixed/` renames the finding if `fixed` doesn't exist. The next one is then moved into
-        // it.
+        // Reject nested findings, because the inner one would be skipped. This happens if a user runs
+        // `mv FINDING fixed/` twice without creating `fixed` first.
         let mut children = fs::read_dir(directory).into_iter().flatten().flatten().map(|entry| entry.path());
         if let Some(inner) = children.find(|child| child.join(SavedFinding::FILE).exists()) {
             return Err(wrong(&inner, &"this finding is inside another one; give each its own directory"));
@@ -80,7 +80,8 @@ fn collect(directory: &Path, depth: usize, found: &mut Vec<Located>) -> Result<(
     let has_results = Folder::results_metadata(directory).is_some();
     let is_search =
         (has_results || has("part.json")) && children.iter().any(|child| is_numbered(child, "seed-"));
-    // The summary of a series has no case, and a search that found nothing has kept no run.
+    // Accept a directory that has only a summary and no runs, as left by a series or by a search that found
+    // nothing.
     let is_summary = has_results && has(Folder::PAGE) && children.is_empty() && !has("history.jsonl");
     if is_search || is_summary {
         return collect_search(&children, found);
@@ -102,7 +103,7 @@ fn collect_search(children: &[PathBuf], found: &mut Vec<Located>) -> Result<(), 
     }
     for seed in children.iter().filter(|child| is_numbered(child, "seed-")) {
         let directory = seed.join(Folder::LATEST);
-        // The search was stopped during this run.
+        // Skip a run without results, which was interrupted when the search stopped.
         if Folder::results_metadata(&directory).is_none() {
             continue;
         }
@@ -120,8 +121,8 @@ fn is_numbered(directory: &Path, prefix: &str) -> bool {
     number.is_some_and(|number| number.bytes().all(|byte| byte.is_ascii_digit() || byte == b'.'))
 }
 
-/// Describes a directory without `finding.json`: a run of real processes, or a finding of an earlier release.
-/// Returns None for a run that has not found a bug.
+/// Builds a `SavedFinding` for a directory without `finding.json`: a real run, or a finding from an earlier
+/// release. Returns `None` for a run that found no bug.
 fn without_file(directory: &Path) -> Result<Option<SavedFinding>, Refusal> {
     let has = |name: &str| directory.join(name).exists();
     let unnamed = |engine| SavedFinding::new(engine, "", &Coverage::default());
@@ -129,7 +130,8 @@ fn without_file(directory: &Path) -> Result<Option<SavedFinding>, Refusal> {
         return Ok(Some(unnamed(SavedEngine::Sim)));
     }
     if Folder::results_metadata(directory).is_none() {
-        // The bug report of an earlier release has no results, and neither has an interrupted run.
+        // Without results, this is either an interrupted run (which has `run.json`) or a bug report from an
+        // earlier release. Only the bug report is usable.
         if has("run.json") || !has("case.json") {
             return Err(wrong(directory, &"this run has no results.json, so it is not known what it found"));
         }
@@ -150,7 +152,8 @@ fn without_file(directory: &Path) -> Result<Option<SavedFinding>, Refusal> {
     Ok(Some(with_any_threads(conditions::finding_of(name, &Observed::read(directory)?))))
 }
 
-/// Real runs mostly wait, so they aren't limited to one for each core.
+/// Sets the finding's concurrency to the maximum. Real runs mostly wait, so they need no limit of one per
+/// core.
 fn with_any_threads(mut saved: SavedFinding) -> SavedFinding {
     saved.threads = frontend::threads::MOST;
     saved
@@ -164,7 +167,8 @@ mod tests {
         "findings": [{"name": "history: lost write", "kind": "history", "sentence": "lost"}],
         "coverage": {"faults": {"kill": 2, "pause": 0}, "facts": {}}}"#;
 
-    /// Returns each finding below a directory with these files, or the error.
+    /// Creates these files in a temporary directory, and returns the findings in it or the error, as a
+    /// string.
     fn found(files: &[(&str, &str)]) -> String {
         let root = tempfile::tempdir().unwrap();
         for (name, content) in files {

@@ -41,7 +41,8 @@ pub(crate) fn script(args: &ScriptArgs) -> Result<Exit, Refusal> {
     let text = if args.brief { brief(&played.text) } else { played.text };
     render::text(&format!("{text}\n"))?;
 
-    // The output above has the details, at the step that caused them.
+    // The summary needs only a headline, because the script's output already shows the details at the failing
+    // step.
     let headline = match (&played.violation, &played.halted) {
         (Some(violation), _) => format!("violation of the invariant \"{}\"", violation.property()),
         (None, Some(_)) => "a node halted".to_owned(),
@@ -53,7 +54,8 @@ pub(crate) fn script(args: &ScriptArgs) -> Result<Exit, Refusal> {
     Ok(verdict.into())
 }
 
-/// Keeps the comments, and what became of nodes, logs and requests.
+/// Shortens a script's output for `--brief`. Keeps comments and state changes, and drops commands and
+/// messages between nodes.
 fn brief(played: &str) -> String {
     let mut paragraphs = Vec::new();
     for paragraph in played.split("\n\n") {

@@ -1,4 +1,5 @@
-//! `harness sim`: runs a sweep of simulated clusters, and reduces the first failure.
+//! `harness sim`: simulates a cluster once for each seed in a range (a *sweep*), and reduces the first
+//! failure.
 
 mod arguments;
 mod describe;
@@ -28,10 +29,10 @@ use self::arguments::Arguments;
 pub(crate) use self::variations::variations;
 use crate::args::SimArgs;
 
-/// The title of the test cases, if there is no series.
+/// The title of the CI report for `--replay`. A range of seeds uses the title of its series.
 const TITLE: &str = "harness sim";
 
-/// Runs what the arguments ask for, and prints the results.
+/// Runs `harness sim`.
 pub(crate) fn sim(args: &SimArgs) -> Result<Exit, Refusal> {
     let output = &args.destination.output;
     threads::use_threads(args.threads)?;
@@ -129,7 +130,7 @@ fn hint_for_missed_bugs(Arguments { plan, .. }: &Arguments) -> Option<String> {
 /// Prints a trace on standard error.
 fn print_trace(trace: Option<&str>) {
     use std::io::Write as _;
-    // It is not an error if the reader has closed its end.
+    // Ignore write errors, such as a closed pipe.
     let _ =
         std::io::stderr().lock().write_all(render::without_controls(trace.unwrap_or_default()).as_bytes());
 }

@@ -77,7 +77,7 @@ async fn populate(server: &Server, file: &Path) -> Result<(), Refusal> {
 
 fn introduce(url: &str, seed: u64) {
     let example = r#"{"name":"redis","listen":"127.0.0.1:26379","upstream":"127.0.0.1:6379"}"#;
-    // If standard error is closed, the server works all the same.
+    // Ignore write errors, because the server works without stderr.
     let _ = writeln!(
         io::stderr(),
         "the Toxiproxy API is at {url} until Ctrl-C; seed: {seed}\nto open a proxy: curl {url}/proxies -d '{example}'"

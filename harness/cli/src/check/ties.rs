@@ -1,13 +1,13 @@
-//! Keeps a violation from resting on the order of lines that have equal timestamps.
+//! Prevents false violations that only come from the arbitrary order of lines with equal timestamps.
 //!
-//! `--together` merges files into one order that fits their timestamps. If that order is valid, so is the
-//! history. A violation in it proves nothing yet, because the lines of different clients may have happened in
-//! another order. So we check again, in two ways:
+//! `--together` merges files by timestamp. If the merged order is valid, so is the history. A violation may
+//! be false, though, because tied lines of different clients may have happened in another order. So the
+//! history is checked again, in two ways:
 //!
-//! - [`Checker::check_by_time`] considers every possible order. Only some checkers support it, and its
-//!   evidence is poor.
-//! - We *widen* the ops, so that all ops that share a timestamp overlap. This only removes constraints, so a
-//!   violation that remains is real, and its evidence is as good as usual.
+//! - [`Checker::check_by_time`] considers every possible order. Only some checkers support it, and it
+//!   explains violations poorly.
+//! - *Widening* reorders tied lines, so that all ops that share a timestamp overlap. This only removes
+//!   constraints, so a violation that remains is real, and gets the usual explanation.
 
 use std::time::Duration;
 
@@ -18,7 +18,8 @@ use itertools::Itertools as _;
 /// The time limit for the first try of [`Checker::check_by_time`], which is fast if the history is valid.
 const FIRST_TRY: Duration = Duration::from_secs(1);
 
-/// Checks a history that was merged by timestamp. Renumbers its lines if the result refers to widened ops.
+/// Checks a history that was merged by timestamp. If the result comes from the [widened](widen) history,
+/// replaces `history` with it, so that the line indexes match.
 pub(super) fn assess_merged<O: Operation>(
     checker: &dyn Checker<O, O::Ret>,
     history: &mut History<O, O::Ret>,
@@ -36,7 +37,8 @@ pub(super) fn assess_merged<O: Operation>(
 
     let mut assessment = Assessment::complete(checker, &widened, &half);
     if !matches!(assessment.verdict, Verdict::Invalid { .. }) {
-        // Widening also hides a violation that depends on the order within two clients.
+        // Widening keeps the order of only one client per timestamp, so it can hide a real violation. Prefer
+        // the exact check, and give it more time if its first try was inconclusive.
         if matches!(exact, Some(Verdict::Unknown { .. })) {
             exact = checker.check_by_time(history, &half);
         }
@@ -53,7 +55,7 @@ pub(super) fn assess_merged<O: Operation>(
     assessment
 }
 
-/// A line of a client.
+/// An invocation or completion line in the history.
 #[derive(Clone, Copy)]
 struct Event {
     index: u64,
@@ -68,12 +70,12 @@ struct Event {
 enum EventKind {
     Invocation,
     Completion,
-    /// An `info` line. It doesn't say that the op has ended, so it orders nothing.
+    /// An `info` line. The op may still take effect later, so this line doesn't order it before other ops.
     Timeout,
 }
 
-/// Returns a copy of the history in which equal timestamps order no ops of different clients, or `None` if
-/// the history already is like that.
+/// Returns a copy of the history in which ops of different clients overlap if they share a timestamp. Returns
+/// `None` if nothing needs to change.
 fn widen<O: Operation>(history: &History<O, O::Ret>, witness: &Witness) -> Option<History<O, O::Ret>> {
     let ops = widened_ops(&history.untyped(), witness)?;
     let mut attempts = Vec::with_capacity(ops.len());
@@ -83,14 +85,16 @@ fn widen<O: Operation>(history: &History<O, O::Ret>, witness: &Witness) -> Optio
     Some(History { attempts, nemesis: history.nemesis.clone(), lines: history.lines, torn: history.torn })
 }
 
-/// The new lines of the op at this position in the history.
+/// The new invocation and completion of an op after tied lines were reordered. `position` is its index in
+/// `history.attempts`.
 struct WidenedOp {
     position: usize,
     invoked: Moment,
     completed: Option<Moment>,
 }
 
-/// The part of [`widen`] that is the same for all workloads. Returns the ops in their new order.
+/// Computes the new line indexes for [`widen`], independently of the op type. Returns the ops in their new
+/// order.
 fn widened_ops(history: &History<Untyped<'_>, ()>, witness: &Witness) -> Option<Vec<WidenedOp>> {
     let suspects = witness.ops.iter().rev().map(|op| op.process).collect_vec();
     let mut widened = Vec::new();
@@ -126,8 +130,9 @@ fn widened_ops(history: &History<Untyped<'_>, ()>, witness: &Witness) -> Option<
 
 /// Returns the lines that must be reordered, each with its new index.
 ///
-/// At each timestamp, the ops of one client can stay in sequence while all other ops span them. We prefer the
-/// clients in `suspects`, because the violation may depend on their own order.
+/// At each timestamp, one client keeps the order of its lines. The other clients' invocations move before
+/// these lines, and their completions after them. A client in `suspects` is preferred, because the violation
+/// may depend on its order.
 fn moves(mut events: Vec<Event>, suspects: &[Process]) -> Vec<(Event, u64)> {
     events.sort_unstable_by_key(|event| event.index);
     let mut moves = Vec::new();
@@ -163,7 +168,8 @@ fn clients_with_consecutive_ops(tick: &[Event]) -> Vec<Process> {
     busy
 }
 
-/// Returns a note if the evidence in a single file has two ops that only their lines put in order.
+/// Returns a note that suggests `--together` if a violation involves two ops with equal timestamps, which are
+/// ordered only by their position in the file.
 pub(super) fn note_on_line_order(history: &History<Untyped<'_>, ()>, verdict: &Verdict) -> Option<String> {
     let Verdict::Invalid { witness } = verdict else { return None };
     let is_evidence = |attempt: &&Attempt<Untyped<'_>, ()>| {

@@ -35,7 +35,8 @@ fn position_of_system(command: &Command, words: &[String]) -> Option<usize> {
     let mut words = words.iter().enumerate().take_while(|(_, word)| *word != "--");
     while let Some((position, word)) = words.next() {
         if !word.starts_with('-') {
-            // After a flag, a stray word is usually a different mistake, as in `--nemesis partition kill`.
+            // Accept any word in the first position, but later only a recognizable system. Other stray words
+            // are usually mistakes, as in `--nemesis partition kill`.
             return (position == 0 || is_system(word)).then_some(position);
         }
         if takes_value(command, word) {

@@ -11,8 +11,8 @@ use clap::{Arg, Command, Error};
 
 use super::Harness;
 
-/// Flags of other tools, and our flags for the same purpose. The first of those that the command has is
-/// suggested.
+/// Maps space-separated flag names from other tools to our equivalents. The first equivalent that the command
+/// supports is suggested.
 const FLAG_SYNONYMS: &[(&str, &[&str])] = &[
     ("duration time runtime seconds timeout for d t", &["for", "time-limit", "budget"]),
     ("test-count count runs iterations repeat tests", &["seeds"]),
@@ -47,7 +47,7 @@ const COMMAND_SYNONYMS: &[(&str, &[&str])] = &[
     ("benchmark", &["bench"]),
 ];
 
-/// The length from which the start of a name counts as an abbreviation.
+/// The minimum length for a prefix of a name to count as an abbreviation.
 const MIN_ABBREVIATION: usize = 4;
 
 /// Replaces the suggestions in an error that clap returned for these arguments.
@@ -71,9 +71,10 @@ pub(super) fn improve(mut error: Error, arguments: &[OsString]) -> Error {
     if unknown.starts_with('-') {
         let flags = flags_meant_by(unknown.trim_start_matches('-'), &command);
         replace(&mut error, ContextKind::SuggestedArg, flags);
-        // clap's usage line includes the flag that it suggested.
+        // Replace clap's usage line, because it includes clap's own suggestion.
         error.insert(ContextKind::Usage, ContextValue::StyledStr(command.render_usage()));
-        // Its advice to put `--` before the word helps only where the rest is passed on to a program.
+        // Remove clap's advice to put `--` before the word, unless the command has subcommands or passes
+        // trailing arguments to a program.
         if !command.has_subcommands() && !command.get_positionals().any(Arg::is_last_set) {
             error.remove(ContextKind::Suggested);
         }
@@ -117,7 +118,8 @@ fn meant_by<'a>(unknown: &str, names: &[&'a str], synonyms: &[(&str, &[&'a str])
         return vec![*synonym];
     }
 
-    // Allow one typo, or two in a long name. With more, `--name` would pass for `--rate`.
+    // Allow one typo, or two in a long name. Allowing two in a short name would suggest `--rate` for
+    // `--name`.
     let distance = |name: &str| strsim::damerau_levenshtein(&unknown, name);
     let max_distance = |name: &str| if name.len() < 8 { 1 } else { 2 };
     let similar = names.iter().copied().filter(|name| distance(name) <= max_distance(name));

@@ -1,5 +1,5 @@
-//! Compares faults at requests in their three forms: steps, recorded faults, and rows of a run's table of
-//! requests.
+//! Matches faults that target a request between two roles across their three representations: schedule steps,
+//! recorded faults, and rows of a `RequestTable`.
 
 use engine::{RecordedFault, RequestTable};
 use frontend::recheck::SavedFinding;
@@ -8,7 +8,8 @@ use runner::RealRun;
 
 use super::{needs, target_names};
 
-/// A reduced finding has at most this many steps: one fault, and another in the code that handles it.
+/// The maximum number of request faults in a reduced schedule: one fault, and a second that hits the error
+/// handling for the first.
 pub(crate) const MAX_REDUCED_STEPS: usize = 2;
 
 /// Returns the requests that got a fault in a run.
@@ -51,13 +52,14 @@ pub(crate) fn waits_for(step: &AnyStep, row: &RequestCounts, roles: &Roles) -> b
         && targets_sender(step, row, roles)
 }
 
-/// True if the step describes this fault at a request.
+/// True if `step` matches the recorded request fault, both in its kind and in the request that it waits for.
 pub(crate) fn injects(step: &AnyStep, fault: &RecordedFault, roles: &Roles) -> bool {
     fault.kind == step.aim.name() && request_of(fault).is_some_and(|row| waits_for(step, &row, roles))
 }
 
-/// True if a timed fault of this `kind` on this `target` can act like `fault` at a request between two roles.
-/// Killing the peer doesn't count as a lost response, because it can also lose data.
+/// True if a timed fault of `kind` on `target` can have the same effect as the request fault `fault` on a
+/// request from `from` to `to`. For example, pausing the receiver resembles a lost response. Killing it
+/// doesn't, because that can also lose data.
 pub(crate) fn can_imitate(kind: &str, target: &str, fault: &str, from: &str, to: &str) -> bool {
     if fault == RequestFault::Kill.name() {
         return kind == fault && target == from;
@@ -66,7 +68,8 @@ pub(crate) fn can_imitate(kind: &str, target: &str, fault: &str, from: &str, to:
     is_on_link || (kind == Kind::Pause.name() && target == to)
 }
 
-/// True if a timed fault can act like any fault at this request.
+/// True if a timed fault of `kind` on `target` can have the same effect as some fault at the request in
+/// `row`.
 pub(super) fn can_hit(kind: &str, target: &str, row: &RequestCounts) -> bool {
     [RequestFault::Kill, RequestFault::LoseResponse]
         .into_iter()
@@ -86,8 +89,8 @@ pub(crate) fn may_trigger(saved: &SavedFinding, kind: &str, request: &RequestCou
     has_same_sender || has_similar_fault || needs(saved, kind, &request.from)
 }
 
-/// Returns a finding without the faults for which a run had a substitute. A fault at a request can replace a
-/// similar timed fault, and vice versa. It can also replace a fault at another request of its sender.
+/// Returns a copy of `saved` that no longer requires the faults for which `run` had an equivalent. A request
+/// fault is equivalent to a similar timed fault, and to a fault at another request from the same sender.
 pub(crate) fn without_substituted_faults(saved: &SavedFinding, run: &RealRun) -> SavedFinding {
     let hit = faulted(run);
     let was_hit = |row: &RequestCounts| {

@@ -1,4 +1,4 @@
-//! The examples of the manual that are not systems of the catalogue.
+//! The examples from the manual that `harness init` can copy, in addition to the catalog systems.
 //!
 //! To add one, write its files in `docs/examples` and an entry here.
 

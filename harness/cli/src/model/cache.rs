@@ -1,4 +1,4 @@
-//! The core of the cache, for `harness model`.
+//! Model-checks the cache's replication protocol for `harness model`.
 
 use frontend::bugs;
 use frontend::exit::Refusal;
@@ -130,7 +130,7 @@ fn bugs_of(bugs: &[cache::Bug]) -> cache::Bugs {
     cache::Bugs::of(bugs.iter().copied())
 }
 
-/// This build has no bugs to enable.
+/// Returns no bugs, because this build lacks the `bugs` feature.
 #[cfg(not(feature = "bugs"))]
 fn bugs_of(_: &[cache::Bug]) -> cache::Bugs {
     cache::Bugs::none()

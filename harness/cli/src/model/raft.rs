@@ -1,4 +1,4 @@
-//! The Raft core, for `harness model`.
+//! Model-checks the Raft implementation for `harness model`.
 
 use std::net::{SocketAddr, TcpListener};
 
@@ -41,7 +41,7 @@ impl Request {
                 "--explore {address}: expected a local address, such as 127.0.0.1:3000"
             )));
         }
-        // The explorer would panic if the address was in use.
+        // Check that the address is free, because the explorer panics if it can't bind.
         let free = TcpListener::bind(address);
         let address = free
             .and_then(|listener| listener.local_addr())

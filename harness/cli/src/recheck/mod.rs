@@ -1,5 +1,4 @@
-//! `harness recheck`: finds the saved findings, has each one's engine supply its variations, and prints the
-//! results.
+//! `harness recheck`: reruns saved findings and variations of them, to test whether they are fixed.
 //!
 //! [`frontend::recheck`] decides when a finding counts as fixed.
 
@@ -52,7 +51,8 @@ fn recheck_all(args: &RecheckArgs, password: Option<&Password>) -> Result<Result
         )));
     }
     findings.iter().try_for_each(|located| check_flags(args, located))?;
-    // The partial build starts over, so that must happen before any run.
+    // Findings of other engines need the full build. Switch to it before any run, because switching restarts
+    // the command.
     #[cfg(not(feature = "full"))]
     if findings.iter().any(|located| located.saved.engine != SavedEngine::Run) {
         return Err(crate::partial_build::build_and_continue("recheck"));
@@ -62,12 +62,14 @@ fn recheck_all(args: &RecheckArgs, password: Option<&Password>) -> Result<Result
     let mut results = Results::new();
     for mut located in findings {
         let name = located.directory.to_string_lossy().into_owned();
-        // Real runs mostly wait, and decide for themselves how many fit.
+        // Don't limit real runs to one per core. They mostly wait, and their scheduler adapts to the
+        // machine's load.
         let max_threads =
             if located.saved.engine == SavedEngine::Run { threads::MOST } else { threads::count() };
         located.saved.threads = args.threads.unwrap_or(located.saved.threads.min(max_threads));
         let result = recheck_one(args, &located, password, budget);
-        // A run that has left a fault behind must be the last.
+        // Stop after a harness failure, because it may have left a fault active. Continue after a usage
+        // error.
         let must_stop = result.as_ref().is_err_and(|error| !error.is_wrong());
         results.push((name, result));
         if must_stop {
@@ -77,7 +79,7 @@ fn recheck_all(args: &RecheckArgs, password: Option<&Password>) -> Result<Result
     Ok(results)
 }
 
-/// Rejects a change that the engine of a finding would ignore.
+/// Rejects flags that don't apply to this type of finding, such as `--bin` for a simulation.
 fn check_flags(args: &RecheckArgs, Located { directory, saved }: &Located) -> Result<(), Refusal> {
     let (accepted, advice): (&[&str], _) = match saved.engine {
         SavedEngine::Run => (&["--system", "--set", "--bin", "--bug"], "use --set, --bin or --system"),
@@ -109,7 +111,8 @@ fn recheck_one(
         Folder::create_output(out)?;
         let folder = Folder::create(&out.join("rechecks"), &stamp(SystemTime::now()))?.in_use();
         let recheck = saved.recheck(variations, folder.path(), budget);
-        // The directory stays only if it has a run, and `harness runs` then lists it with this result.
+        // Remove the directory if it is empty. If it contains a kept run, save the result there for
+        // `harness runs`.
         if fs::remove_dir(folder.path()).is_err()
             && let Ok(recheck) = &recheck
         {
@@ -130,7 +133,7 @@ fn recheck_one(
     }
 }
 
-/// Prints the results, and returns the worst.
+/// Prints the results, and returns the worst exit code.
 fn conclude(args: &RecheckArgs, mut results: Results) -> Result<Exit, Refusal> {
     if let [(_, Err(_))] = results[..] {
         return results.remove(0).1.map(|_| Exit::Unknown);

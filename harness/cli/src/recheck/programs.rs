@@ -1,4 +1,5 @@
-//! Rechecks the findings of node programs and of `harness crash`, whose cases name a program of the user.
+//! Rechecks findings in the user's own programs: Maelstrom-style node programs, and programs tested with
+//! `harness crash`.
 
 use std::env;
 use std::path::{self, Path, PathBuf};
@@ -21,7 +22,8 @@ pub(super) enum ProgramCase {
     Node(NodeCase),
 }
 
-/// Calls `work` with the variations of a finding, in the working directory that its command needs.
+/// Calls `work` with the variations of a finding. If the saved command's files aren't in the current
+/// directory, temporarily changes to the command's original directory.
 pub(super) fn with_variations<T>(
     Located { directory, saved }: &Located,
     changes: &Changes,
@@ -64,12 +66,12 @@ pub(super) fn with_variations<T>(
     result
 }
 
-/// True if the files that a command names are in its original directory, and none of them is `here`.
-/// Another checkout of the project must test its own files.
+/// True if the command must run in its original directory, because it refers to files there and none of them
+/// exists in `here`. Preferring `here` lets another checkout test its own files.
 fn needs_own_directory(command: &SavedCommand, here: &Path) -> bool {
     let parts = command.words.iter().skip(1).flat_map(|word| word.split([' ', '=', '\'', '"', ';']));
     let mut files: Vec<String> = parts.map(str::to_owned).collect();
-    // The course implies the name of the program.
+    // Also try each argument with `.py`, because `harness course echo` implicitly runs `echo.py`.
     files.extend(command.words.iter().map(|word| format!("{word}.py")));
     files.retain(|file| Path::new(file).is_relative() && command.directory.join(file).is_file());
     !files.is_empty() && !files.iter().any(|file| here.join(file).is_file())
@@ -89,7 +91,8 @@ fn read_case<T: DeserializeOwned>(directory: &Path) -> Result<Option<T>, Refusal
 fn changed_bin(changes: &Changes) -> Result<Option<PathBuf>, Refusal> {
     match &changes.bin[..] {
         [] => Ok(None),
-        // A bare name may be on the PATH. A path must survive a change of the working directory.
+        // Make an existing path absolute, because the working directory may change. Leave other names for the
+        // `PATH` lookup.
         [bin] if bin.exists() => path::absolute(bin).map(Some).map_err(Refusal::broken),
         [bin] => Ok(Some(bin.clone())),
         _ => Err(Refusal::wrong("--bin: this finding has only one program")),

@@ -114,7 +114,7 @@ pub(super) fn details(record: &RealRun) -> String {
     for (f, counts) in &figures.by_f {
         out.add(format_args!("{f}: ok {}, fail {}, info {}", counts.ok, counts.fail, counts.info));
     }
-    // Some failures are normal. If there are many, the reader wants to know why.
+    // List the most common errors if more than a fifth of the ops didn't succeed.
     let Counts { ok, fail, info } = figures.ops;
     if fail + info > (ok + fail + info) / 5 {
         for (why, count) in figures.reasons.iter().take(3) {
@@ -150,20 +150,23 @@ pub(super) fn details(record: &RealRun) -> String {
         out.add(format_args!("{op}:"));
         add_some(out, requests, MAX_REQUESTS, |out, request| out.add(format_args!("    {request}")));
     });
-    // One wrong value is usually read many times.
+    // Print only a few invalid responses, because one wrong value is usually read many times.
     add_some(&mut out, &observed.violations, MAX_VIOLATIONS, |out, violation| {
         out.add("");
         out.add(format_args!("{}  (index {})", violation.sentence, violation.index));
     });
     if let Some(data) = &observed.data {
-        let (path, megabytes) = (data.path.display(), data.bytes.div_ceil(1 << 20));
+        let path = data.path.display();
+        let megabytes = data.bytes.div_ceil(1 << 20);
         out.add(format_args!("data of the nodes: {megabytes} MiB in {path} (`--keep never` deletes it)"));
     }
     let commands = &record.commands;
     if !observed.checks.is_empty() {
         out.add_whole(format_args!("check again: {}", commands.check));
     }
-    if let Some(same) = commands.same_faults.as_ref().filter(|_| !record.faults.is_empty()) {
+    if let Some(same) = &commands.same_faults
+        && !record.faults.is_empty()
+    {
         out.add_whole(format_args!("same faults again: {same}"));
     }
     if let Some(outage) = writes.longest_outage() {
@@ -173,7 +176,7 @@ pub(super) fn details(record: &RealRun) -> String {
         let at_least = if writes.is_exact() { "" } else { "at least " };
         out.add(format_args!("acknowledged writes lost: {at_least}{lost} of {}", writes.acknowledged()));
     }
-    // A run without findings already shows the logs and coverage in its summary.
+    // Print logs and coverage only if there are findings. Otherwise, the summary already shows them.
     if !record.findings.is_empty() {
         let untested = observed.untested.iter().map(|fault| format!("not tested: {fault}")).collect();
         for line in
@@ -182,7 +185,7 @@ pub(super) fn details(record: &RealRun) -> String {
             out.add(line);
         }
     }
-    // These are the names that `search --ignore` and `reduce --finding` take.
+    // Print the signatures, which the user can pass to `search --ignore` and `reduce --finding`.
     for finding in &record.findings {
         out.add(format_args!("finding: {}", finding.signature));
     }

@@ -1,4 +1,4 @@
-//! Executes a case, once or with several seeds, in this process or in a machine with virtual time.
+//! Executes a case with one or more seeds, either in this process or under the virtual-time tracer.
 
 use std::collections::BTreeMap;
 use std::io::{self, Write as _};
@@ -29,7 +29,7 @@ pub(crate) struct Job {
     pub(crate) keep: KeepArg,
     /// True for `--check`.
     pub(crate) is_trial: bool,
-    /// True if a failed run that should repeat exactly is run a second time, to see that it does.
+    /// True to execute a failed run in virtual time a second time, to verify that it is deterministic.
     pub(crate) repeats_failures: bool,
     /// The images that the parent process has [prepared](Job::prepare_system), by service.
     pub(crate) images: BTreeMap<String, String>,
@@ -43,8 +43,8 @@ impl Job {
         Job { case, out, keep, is_trial: false, repeats_failures: true, images: BTreeMap::new(), argv }
     }
 
-    /// Builds the system's images, unless this process has done that before. Its children then all test the
-    /// same build.
+    /// Builds the system's container images, unless this process already has, and stores their IDs in the
+    /// job. All child processes then test the same build.
     pub(crate) fn prepare_system(&mut self) -> Result<(), Refusal> {
         let (plan, settings) = plan::resolve(&self.case)?;
         let system = plan.check_with(&settings.overrides).map_err(Refusal::wrong)?;
@@ -93,13 +93,14 @@ impl Executor {
         Ok((Executor { runtime, cancel, settings, job }, plan))
     }
 
-    /// Returns the case of the run with this plan, which may be one of a series.
+    /// Returns the case to save for one run: the job's case with the seed from `plan`.
     pub(super) fn case_of(&self, plan: &Plan) -> Case {
         let mut case = self.job.case.clone();
         if case.flags().seed != Some(plan.seed) {
             case = case.with_seed(plan.seed);
         }
-        // A replay in another place would have another default rate.
+        // Save the rate explicitly if it came from the environment's default. For example, a run in virtual
+        // time would otherwise be replayed in real time at a different rate.
         if self.settings.place.default_rate().is_some() && case.flags().common.rate.is_none() {
             case.generated.common.rate = Some(plan.rate);
         }
@@ -144,7 +145,8 @@ impl Executor {
             out_flag = vec!["--out".to_owned(), out.to_string_lossy().into_owned()];
         }
         overrides.repeat_flags = Some([case.words(), out_flag.clone()].concat());
-        // The runner adds the faults as they happened, and the time that they took.
+        // Omit the faults and the time limit, because the runner adds its own `--schedule` and `--time-limit`
+        // to these flags.
         case.clear_faults();
         overrides.flags_without_faults = Some([case.flags().words(), out_flag].concat());
         overrides

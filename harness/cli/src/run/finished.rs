@@ -1,5 +1,5 @@
-//! The result of a run, as the commands need it. It is plain data, since the run may have been in another
-//! process.
+//! The result of a run, or the reason why it could not be executed. Both are serializable, because the run
+//! may have been in a child process.
 
 use std::fmt::Display;
 use std::path::Path;
@@ -20,7 +20,7 @@ use crate::case::run_command;
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Finished {
     pub(super) record: RealRun,
-    /// The run as a series counts it.
+    /// The run's contribution to the totals of a series of seeds.
     pub(crate) outcome: Outcome,
     /// The details for `--verbose`.
     pub(super) text: String,
@@ -34,7 +34,7 @@ pub(crate) struct Finished {
 pub(crate) struct Failure {
     pub(crate) why: String,
     pub(crate) is_users: bool,
-    /// True if the system under test is at fault, rather than the command.
+    /// True if the error came from the system under test, for example because it failed to start.
     pub(crate) is_of_system: bool,
     /// True if a node exited with an error at its first startup, as it does when it rejects a setting.
     pub(crate) is_rejected_setting: bool,
@@ -71,7 +71,7 @@ impl Finished {
         for finding in &record.findings {
             text.add(format_args!("finding: {}", finding.signature));
         }
-        // `--check` prints nothing but this text.
+        // With `--check`, add the conclusion here, because no summary is printed after this text.
         if executor.job.is_trial {
             text.add(format_args!("{}", trial::conclusion(plan, &executor.settings, &record, false)));
         }
@@ -99,20 +99,22 @@ impl Finished {
         case
     }
 
-    /// Returns an error if cleanup left something behind. This is reported last, and no further run may
-    /// start.
+    /// Returns an error if the run could not remove all of its faults and resources. The caller must then
+    /// start no further runs.
     pub(crate) fn check_cleanup(&self) -> Result<(), Refusal> {
         self.record.details.left.as_ref().map_or(Ok(()), |left| Err(Refusal::broken(left)))
     }
 }
 
-/// Returns the findings and doubts of a run as its series counts them, with their evidence as text.
+/// Returns a run's findings with their evidence rendered as text, followed by any reasons why the run is
+/// inconclusive.
 fn findings(record: &RealRun) -> Vec<Finding> {
     let is_invalid = record.verdict == Verdict::Invalid;
     let mut findings = record.findings.clone();
     for finding in &mut findings {
         if let Some(check) = record.details.check_of(finding) {
-            // A check has only one witness, which can't be the evidence for several anomalies.
+            // Use the check's witness as evidence only if the check has a single finding. Otherwise, use each
+            // finding's own figure, because the witness shows only one anomaly.
             let checks = record.findings.iter().filter_map(|other| record.details.check_of(other));
             finding.evidence = if checks.filter(|other| other.name == check.name).count() == 1 {
                 render::evidence(&check.verdict)
@@ -120,13 +122,13 @@ fn findings(record: &RealRun) -> Vec<Finding> {
                 format!("{}\n\n{}", finding.sentence, finding.synopsis().figure)
             };
         }
-        // Without `--fail-on-crash`, a crash makes a run only suspicious.
+        // Downgrade findings that didn't make the run invalid, such as a crash without `--fail-on-crash`.
         if !is_invalid {
             finding.kind = Kind::Undecided;
         }
     }
     findings.extend(record.doubts.iter().cloned());
-    // A series would count a run without findings as valid.
+    // A series derives its verdict from this list, so the list must be empty exactly if the run is valid.
     assert_eq!(findings.is_empty(), record.verdict == Verdict::Valid, "{:?}", record.reason);
     findings
 }

@@ -1,4 +1,4 @@
-//! `harness run --seeds`: real processes as an engine.
+//! `harness run --seeds`: executes a series of real runs, one per seed.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -51,12 +51,13 @@ pub(super) fn run(
         return series.conclude_part(ended, output);
     }
 
-    // The runs before an error are reported.
+    // Even after an error, report the runs that finished before it.
     let error = ended.err();
     let summary = series.saved_summary();
     let mut cases: Vec<_> = finished.iter().map(Finished::test_case).collect();
     if let Some(error) = &error {
-        // The error is that of the next seed, unless the last run has left something behind.
+        // Attribute the error to the last run if its cleanup failed, and otherwise to the first unfinished
+        // seed.
         let has_left = finished.last().filter(|run| run.check_cleanup().is_err());
         let seed = has_left.map_or(series.unfinished().start, |run| run.outcome.seed);
         cases.push(test_case_of_error(seed, error));
@@ -136,7 +137,8 @@ pub(super) fn outcome(settings: &Settings, plan: &Plan, record: &RealRun) -> Out
     }
     let note = runner::report::note_on_service(&observed.nodes_without_service);
     outcome.notes.extend(note.map(|note| (note.clone(), note)));
-    // The signature omits the error, which may contain a port that differs in each run.
+    // Key each note by the command's name, so that notes from different runs merge. The error itself may
+    // contain a port that differs in each run.
     for (name, note) in &observed.maintenance_errors {
         outcome.notes.insert(format!("maintenance:{name}"), note.clone());
     }
@@ -164,19 +166,20 @@ pub(crate) fn requested_faults(settings: &Settings, plan: &Plan) -> BTreeSet<Str
     built_in.chain(requested.own().into_iter().map(str::to_owned)).collect()
 }
 
-/// Returns what the parts of a series must have in common.
+/// Returns the definition of a series: its command, files and seeds. These must match across all `--part`
+/// processes.
 fn definition(executor: &Executor, plan: &Plan, seeds: Range<u64>) -> Definition {
     let command = portable_command("run", plan, executor.job.case.flags());
     let files = checksum_of_files(plan, &executor.settings.overrides);
 
-    // Real runs are few, and each is reported by itself. So none may prove nothing.
+    // Require every run to be conclusive, because a series has few real runs and reports each separately.
     let mut rule = Rule::default();
     rule.requires_every_run = true;
     Definition::new(command, files, seeds, rule)
 }
 
-/// Returns a command with these flags, but without a seed and without paths. Paths may differ between
-/// machines, so files count by their [content](checksum_of_files).
+/// Returns a command line that identifies a series on any machine. It omits the seed and local paths. Files
+/// are compared by their [checksum](checksum_of_files) instead.
 pub(crate) fn portable_command(command: &str, plan: &Plan, mut flags: RunFlags) -> String {
     let system = runner::system::find(&plan.system);
     flags.common.system = Some(system.map_or_else(|_| plan.system.clone(), |found| found.name().to_owned()));

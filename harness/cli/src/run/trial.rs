@@ -1,4 +1,4 @@
-//! `harness run --check`: tests whether a system can be tested.
+//! `harness run --check`: a smoke test for a system file or client program.
 //!
 //! It starts the nodes, runs clients for a few seconds without faults, and reports each kind of op and each
 //! invariant. It gives no verdict on the history.
@@ -21,7 +21,8 @@ use workload::application::{Finding, Ruling};
 
 use crate::plan::Settings;
 
-/// The number of empty reads of written keys that indicates a problem, if no read has returned a value.
+/// Reads count as broken if none has returned a value, and at least this many returned nothing for a key that
+/// was written.
 const EMPTY_READS: u64 = 3;
 
 /// The plan for a short run without faults.
@@ -31,7 +32,8 @@ pub(super) fn plan(plan: Plan, overrides: &mut Overrides) -> Plan {
     Plan { nemesis: Kinds::default(), schedule: None, time_limit, keep: Keep::Never, ..plan }
 }
 
-/// The report, and whether every kind of op works.
+/// Returns the text of the `--check` report, and the exit code. The check passes if every kind of op works
+/// and every invariant could be evaluated.
 pub(super) fn report(plan: &Plan, settings: &Settings, record: &RealRun) -> (String, Exit) {
     let Settings { layout, .. } = settings;
     let nodes = record.nodes.len() as u64;
@@ -45,7 +47,8 @@ pub(super) fn report(plan: &Plan, settings: &Settings, record: &RealRun) -> (Str
         }
         let works = nodes.values().any(Attempts::works);
         let _ = write!(out, "{f}: {}", if works { "works" } else { "does not work" });
-        // A replica may reject writes, so one node is enough.
+        // List the nodes at which the op never succeeded. They don't fail the check, because replicas may
+        // reject writes.
         for (node, attempts) in nodes.iter().filter(|(_, attempts)| !attempts.works()) {
             let _ =
                 write!(out, "; {node} responded: {}", printable(attempts.usual_error().unwrap_or("nothing")));
@@ -54,12 +57,13 @@ pub(super) fn report(plan: &Plan, settings: &Settings, record: &RealRun) -> (Str
     }
     let mut works = !ops.is_empty() && ops.values().all(|nodes| nodes.values().any(Attempts::works));
     works &= !reads.find_nothing();
-    // The run has already tried to invoke rare ops, so a missing op isn't just bad luck.
+    // Fail the check if an op was never invoked. This isn't bad luck, because the run explicitly tries rare
+    // ops.
     for sentence in layout.missing_ops(&|f| ops.contains_key(f)) {
         let _ = writeln!(out, "{}", printable(&sentence));
         works = false;
     }
-    // A violation doesn't keep a system from being tested.
+    // Fail the check only if an invariant could not be evaluated. A violation shows that the invariant works.
     for Finding { name, verdict, reason, .. } in &record.details.invariants {
         let state = match verdict {
             Ruling::Valid => "ran and holds".to_owned(),
@@ -73,7 +77,8 @@ pub(super) fn report(plan: &Plan, settings: &Settings, record: &RealRun) -> (Str
     (out, if works { Exit::Valid } else { Exit::Wrong })
 }
 
-/// Returns the last line of the report. A failure includes the run's doubts, since no operation may have run.
+/// Returns the last line of the report. If the check failed and the verdict is unknown, includes the reason,
+/// since there may be no ops to explain the failure.
 pub(super) fn conclusion(plan: &Plan, settings: &Settings, record: &RealRun, works: bool) -> String {
     let can = if works { "can" } else { "cannot" };
     let line = format!("{} {can} be tested with {}", plan.system, settings.workload);
@@ -103,7 +108,9 @@ impl Attempts {
         if line["type"] != "ok" {
             return;
         }
-        if let Some(steps) = line["value"].as_array().filter(|_| line["f"] == "txn") {
+        if line["f"] == "txn"
+            && let Some(steps) = line["value"].as_array()
+        {
             self.has_read |= steps.iter().any(|step| step[0] == "r");
             self.has_written |= steps.iter().any(|step| step[0] != "r");
         } else {
@@ -202,7 +209,8 @@ mod tests {
 
     #[test]
     fn transactions_work_only_if_they_read_and_write() {
-        let (read, append) = (json!(["r", "x", null]), json!(["append", "x", 1]));
+        let read = json!(["r", "x", null]);
+        let append = json!(["append", "x", 1]);
         let works = |outcomes: &[(&str, &Value)]| {
             let mut attempts = Attempts::default();
             for (outcome, step) in outcomes {

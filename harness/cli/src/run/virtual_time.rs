@@ -102,7 +102,7 @@ pub(super) fn execute(executor: &Executor, plan: &Plan) -> Result<Finished, Fail
     let case = Case { checksum, environment: Some(environment), ..case };
     save(&case, &folder)?;
 
-    // The traced process saved the record before the checksum and the second run's result were known.
+    // Save the record again, because the traced process didn't know the checksum or the second run's result.
     finished.record.case = case.to_json().parse().map_err(broken)?;
     finished.record.save(&folder).map_err(broken)?;
     Ok(finished)
@@ -284,7 +284,7 @@ fn explain_divergence(environment: &Environment, recorded: Option<&Environment>)
 pub(crate) fn helper(words: &[String]) -> Option<Exit> {
     let ended = match words {
         [_, role] if role == MACHINE => match run_machine() {
-            // The traced run has printed its result.
+            // Print nothing, because the traced process has already printed its result.
             Ok(None) => return Some(Exit::Valid),
             Ok(Some(why)) => Ok(Err(why)),
             Err(failure) => Err(failure),

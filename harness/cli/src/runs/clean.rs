@@ -47,7 +47,7 @@ pub(crate) struct CleanArgs {
 
 fn age(text: &str) -> Result<Duration, String> {
     let expected = || "expected a duration with a unit, such as 30m, 12h or 7d".to_owned();
-    // Other flags read a bare number as seconds. Here, a user who means days would lose recent runs.
+    // Require a unit. If `7` meant seconds, as in other flags, a user who meant days would lose recent runs.
     if !text.ends_with(['s', 'm', 'h', 'd']) {
         return Err(expected());
     }
@@ -107,13 +107,14 @@ pub(crate) fn clean(args: &CleanArgs) -> Result<Exit, Refusal> {
 
 fn remove(out: &Path, run: &PastRun) -> io::Result<()> {
     match fs::remove_dir_all(out.join(&run.name)) {
-        // Another `harness clean` was faster.
+        // A concurrent `harness clean` has already deleted the run.
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
         result => result,
     }
 }
 
-/// Makes the links and the index point at runs that still exist, and removes empty groups.
+/// Updates the `latest` symlinks and the HTML index after runs were deleted, and removes parent directories
+/// that are now empty.
 fn update_references(directory: &OutputDirectory, removed: &[&PastRun]) -> Result<(), Refusal> {
     let out = &directory.out;
     let remaining = directory.scan()?;
@@ -130,12 +131,13 @@ fn update_references(directory: &OutputDirectory, removed: &[&PastRun]) -> Resul
 
     for run in removed {
         let group: PathBuf = out.join(run.name.parent().unwrap_or(&run.name));
-        // `harness maelstrom test` also links to the latest run of each workload.
+        // Remove the group's own `latest` symlink if it points to the deleted run. `harness maelstrom test`
+        // creates these links.
         let link = group.join(Folder::LATEST);
         if fs::read_link(&link).is_ok_and(|target| Some(target.as_os_str()) == run.name.file_name()) {
             let _ = fs::remove_file(link);
         }
-        // This fails, as intended, unless the group is empty.
+        // Remove the parent directory if it is empty. `remove_dir` fails otherwise, which is fine.
         let _ = fs::remove_dir(group);
     }
 

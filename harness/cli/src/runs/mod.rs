@@ -47,7 +47,8 @@ struct OutputDirectory {
 impl OutputDirectory {
     fn scan(&self) -> Result<Vec<PastRun>, Refusal> {
         let failure = |error| Refusal::wrong(format_args!("--out {}: {error}", self.out.display()));
-        // The default directory doesn't exist before the first run, but any other is probably misspelled.
+        // Reject a missing `--out` directory, which is probably a typo. The default directory is exempt,
+        // because it doesn't exist before the first run.
         if self.out != Path::new(DEFAULT_OUT) {
             std::fs::metadata(&self.out).map_err(failure)?;
         }
@@ -55,7 +56,8 @@ impl OutputDirectory {
     }
 }
 
-/// Replaces `latest`, or a name that `harness runs` prints, with the path of that run. An existing path wins.
+/// Replaces `latest`, or a name that `harness runs` prints, with the path of that run. A path that already
+/// exists is left unchanged.
 pub(crate) fn resolve(path: &mut PathBuf, out: Option<&Path>) {
     let in_output = out.unwrap_or(Path::new(DEFAULT_OUT)).join(&*path);
     let is_link = [Folder::LATEST, Folder::LATEST_SEARCH].iter().any(|link| path.starts_with(link));
@@ -80,7 +82,7 @@ pub(crate) fn list(args: &RunsArgs) -> Result<Exit, Refusal> {
     Ok(Exit::Valid)
 }
 
-/// The newest run comes last, where the user's eyes are.
+/// Formats the runs as a table. The newest run comes last, next to the prompt.
 fn table(runs: &[PastRun]) -> String {
     let row = |cells: [&str; 4]| format!("{:16}  {:11}  {:>6}  {}\n", cells[0], cells[1], cells[2], cells[3]);
     let mut table = row(["STARTED (UTC)", "VERDICT", "SIZE", "RUN"]);
@@ -98,7 +100,7 @@ fn name(run: &PastRun) -> String {
     printable(&run.name.to_string_lossy()).into_owned()
 }
 
-/// For example, `3 runs (12 MB)`.
+/// Formats the number and total size of the runs, as in `3 runs (12 MB)`.
 fn totals<'a>(runs: impl Iterator<Item = &'a PastRun> + Clone) -> String {
     let bytes = runs.clone().map(|run| run.bytes).sum();
     format!("{} ({})", count(runs.count() as u64, "run"), format_size(bytes))

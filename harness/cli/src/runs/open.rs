@@ -46,7 +46,8 @@ pub(crate) fn open(args: &OpenArgs) -> Result<Exit, Refusal> {
         write_index(out, &runs)?
     };
 
-    // An absolute path can't be mistaken for a flag, and stays valid when `latest` moves on.
+    // Resolve the path, so that the browser can't mistake it for a flag, and so that it stays valid when the
+    // `latest` symlink changes.
     let page = page.canonicalize().map_err(Refusal::broken)?;
     render::text(&format!("{}\n", printable(&page.to_string_lossy())))?;
     if let Some(browser) = browser()
@@ -93,14 +94,16 @@ pub(super) fn is_own_index(path: &Path) -> bool {
     path.is_file() && !path.is_symlink() && overwrite::may_replace(path).unwrap_or(false)
 }
 
-/// Without a desktop, `xdg-open` would start a text browser, which can't show a report.
+/// Returns `$BROWSER`, or else `xdg-open` if there is a desktop. Without a desktop, `xdg-open` would start a
+/// text browser, which can't show the report.
 fn browser() -> Option<String> {
     let variable = |name| std::env::var(name).ok().filter(|value| !value.is_empty());
     let has_desktop = variable("DISPLAY").or(variable("WAYLAND_DISPLAY")).is_some();
     variable("BROWSER").or_else(|| has_desktop.then(|| "xdg-open".to_owned()))
 }
 
-/// By convention, `$BROWSER` is a list of commands that is separated by colons, and `%s` stands for the page.
+/// Opens the report with the first browser that works. As in `$BROWSER`, `browsers` is a colon-separated list
+/// of commands, and `%s` is replaced by the path.
 fn launch(browsers: &str, page: &Path) -> io::Result<()> {
     let mut result = Ok(());
     for browser in browsers.split(':') {
@@ -121,7 +124,7 @@ fn launch_one(browser: &str, page: &Path) -> io::Result<()> {
     if !browser.contains("%s") {
         command.arg(page);
     }
-    // Standard output has only the path, for scripts.
+    // Redirect the browser's output to stderr, so that scripts find only the report's path on stdout.
     let status = command.stdin(Stdio::null()).stdout(io::stderr()).status()?;
     if status.success() { Ok(()) } else { Err(io::Error::other(status.to_string())) }
 }

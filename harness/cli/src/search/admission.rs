@@ -1,13 +1,12 @@
 //! Starts as many concurrent runs as the machine can handle.
 //!
 //! A cluster that is starved of CPU time keeps electing leaders and serves nothing, so more runs can mean
-//! fewer findings. How much a run needs depends on the system and the case, so the next run only starts when
-//! the cores have time to spare. That alone isn't enough, because a run can be quiet for a long time, for
-//! example while it waits for an election. So the average usage of the runs so far must also leave room for
-//! one more.
+//! fewer findings. The next run therefore starts only if the cores are partly idle now, and the average CPU
+//! usage of the runs so far leaves room for one more. The average matters because a run can be quiet for a
+//! long time, for example while it waits for an election.
 //!
-//! Other programs may keep the cores busy all the time. The scheduler still gives the search a share of them,
-//! so runs that mostly wait can start anyway, as long as they fit into that share.
+//! If other programs keep the cores busy, the kernel still gives the search a share of them. Runs may then
+//! start as long as they fit into that share.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -19,11 +18,11 @@ use super::cpu::{Sample, Ticks};
 /// How long the cores are observed before each start. This gives the previous run time to get busy.
 const OBSERVATION: Duration = Duration::from_millis(400);
 const POLL: Duration = Duration::from_millis(20);
-/// A run only starts next to others if the cores were idle for this share of the time.
+/// The minimum CPU idle time, in percent, for starting another concurrent run. See also `FAIR_SHARE_PERCENT`.
 const MIN_IDLE_PERCENT: u64 = 25;
 /// On average, all runs together should keep the cores about this busy.
 const MAX_BUSY_PERCENT: u64 = 95;
-/// The runs may use this share of the cores even if none of them is idle.
+/// The share of the CPU that the runs may use even if other programs keep all cores busy.
 const FAIR_SHARE_PERCENT: u64 = 40;
 /// The number of runs per core that may start before the first one has ended and shown how much CPU time it
 /// needs.
@@ -37,7 +36,7 @@ pub(super) struct Admission {
     knows_cost: bool,
 }
 
-/// A run counts as running until its ticket is dropped.
+/// The permit for one run, which counts as running until the ticket is dropped.
 pub(super) struct Ticket<'a> {
     admission: &'a Admission,
     is_exclusive: bool,
@@ -53,11 +52,13 @@ struct Usage {
     exclusive: u64,
     has_finished_run: bool,
     busy_ticks: u64,
-    /// Each tick counts once for each run that was running.
+    /// The available CPU time, weighted by the number of active runs. `busy_ticks / run_ticks` is the average
+    /// share of the CPU that one run uses.
     run_ticks: u64,
     /// The CPU time that was available so far.
     all_ticks: u64,
-    /// The CPU time that was available during each finished run, and the time that these runs used.
+    /// The available CPU time, summed over the lifetimes of all finished runs. `finished_busy_ticks` is the
+    /// part that they used.
     finished_run_ticks: u64,
     finished_busy_ticks: u64,
     updated: Sample,
@@ -74,7 +75,7 @@ impl Admission {
         self.next_seed.load(Ordering::SeqCst)
     }
 
-    /// Waits until the run of this seed may start. Returns `None` if it `is_too_late` before that.
+    /// Waits until the run with this seed may start. Returns `None` if `is_too_late` returns true first.
     pub(super) fn admit(&self, seed: u64, is_too_late: &dyn Fn() -> bool) -> Option<Ticket<'_>> {
         loop {
             let has_room = self.next_seed() == seed && self.has_room();
@@ -119,11 +120,11 @@ impl Admission {
 
 impl<'a> Ticket<'a> {
     /// Exchanges this ticket for the right to run alone, and waits until the other runs have ended. Returns
-    /// `None` if the search `must_stop` before that.
+    /// `None` if `must_stop` returns true first.
     pub(super) fn make_exclusive(self, must_stop: &dyn Fn() -> bool) -> Option<Ticket<'a>> {
         let admission = self.admission;
         admission.usage().exclusive += 1;
-        // Give up the place first. Otherwise two runs that both want to be alone would wait for each other.
+        // Release this ticket before waiting. Otherwise, two runs that both want to run alone would deadlock.
         drop(self);
         loop {
             let mut usage = admission.usage();
@@ -158,7 +159,8 @@ impl Usage {
         self.all_ticks += passed.all;
     }
 
-    /// True if one more run fits into the fair share, judging by the runs that have finished.
+    /// True if one more run would stay within `FAIR_SHARE_PERCENT`, based on the CPU usage of the finished
+    /// runs.
     fn fits_fair_share(&self) -> bool {
         let needed = 100 * (self.running + 1) * self.finished_busy_ticks;
         self.finished_busy_ticks > 0 && needed <= FAIR_SHARE_PERCENT * self.finished_run_ticks
@@ -168,8 +170,8 @@ impl Usage {
         if !self.has_finished_run {
             return self.running < FIRST_RUNS_PER_CORE * cores;
         }
-        // Round to the nearest number of runs. Otherwise a run that needs half of the cores would always run
-        // alone.
+        // Count the new run as half a run, which rounds the limit to the nearest integer. Otherwise, a run
+        // that needs half of the cores would always run alone.
         let half_runs = 2 * self.running + 1;
         100 * half_runs * self.busy_ticks <= 2 * MAX_BUSY_PERCENT * self.run_ticks
     }

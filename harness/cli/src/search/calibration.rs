@@ -1,8 +1,9 @@
 //! Measures how fast the system starts, fails over and recovers, so that the search can fit its faults to it.
 //!
 //! A fault that ends before the system has replaced its leader doesn't test the failover, which is when most
-//! writes get lost. So before the first seed, one extra run takes the leader away until another node accepts
-//! writes. It then kills the leader briefly, to measure the recovery. The verdict of that run is ignored.
+//! writes get lost. So before the first seed, one extra run isolates or stops the leader until another node
+//! accepts writes. It then kills the leader briefly, to measure the recovery. The verdict of that run is
+//! ignored.
 
 use std::fmt::{self, Write as _};
 use std::time::Duration;
@@ -19,14 +20,14 @@ use super::recorded::record_of;
 use crate::args::KeepArg;
 use crate::run::Job;
 
-/// The bounds of the wait for a failover, unless the system has its own timeout. Between them, the wait is as
-/// long as the search itself.
+/// Unless a failover timeout is set, calibration waits for a failover for the search's `--for` time, clamped
+/// between `MIN_WAIT` and `MAX_WAIT`.
 const MIN_WAIT: Duration = Duration::from_secs(4);
 const MAX_WAIT: Duration = Duration::from_mins(1);
-/// The time that the run may take apart from that wait.
+/// The time that the calibration run gets in addition to its wait for a failover.
 const SLACK: Duration = Duration::from_secs(30);
-/// The faults that can take a leader away, in order of preference. A partition usually takes longest to
-/// detect.
+/// The faults that can force a failover, in order of preference. A partition comes first, because it usually
+/// takes longest to detect.
 const LEADER_FAULTS: [Kind; 5] = [Kind::Partition, Kind::Pause, Kind::Kill, Kind::Power, Kind::Restart];
 
 /// The measured speed of a system. The default describes a system that is fast in every respect.
@@ -41,7 +42,7 @@ pub(super) struct Calibration {
 
 #[derive(Clone, Copy, Default, PartialEq, Debug)]
 pub(super) enum Failover {
-    /// There is only one node, the leader isn't visible, or no selected fault takes it away.
+    /// There is only one node, the harness can't identify the leader, or no selected fault forces a failover.
     #[default]
     NotMeasured,
     /// A write succeeded under a new leader after this time.
@@ -50,15 +51,15 @@ pub(super) enum Failover {
     NoneWithin(Duration),
 }
 
-/// True if the search should be calibrated. It isn't if the user has fixed the timing of faults, or if longer
-/// faults could disturb other users of the cluster.
+/// True if the search should be calibrated. False if the user has set the timing of faults, if no fault can
+/// force a failover, or if the cluster is external, where longer faults could disturb other users.
 pub(super) fn is_needed(mix: &Mix) -> bool {
     let has_fixed_timing = ["interval", "schedule", "failover-time"].iter().any(|flag| mix.is_fixed(flag));
     !has_fixed_timing && !mix.has_running_nodes() && LEADER_FAULTS.iter().any(|kind| mix.has_fault(*kind))
 }
 
-/// Makes the calibration run, and returns its times and the calls between its nodes. Returns `None` if it has
-/// no result, which the runs of the search will then explain.
+/// Executes the calibration run. Returns the measured times, and the links on which one node called another.
+/// Returns `None` if the run fails, and leaves it to the search's own runs to report the error.
 pub(super) fn calibrate(
     mix: &Mix,
     launcher: &Launcher,
@@ -75,7 +76,7 @@ pub(super) fn calibrate(
     case.chosen.common.time_limit = Some((wait + SLACK).as_secs_f64());
     case.schedule = schedule(leader_fault, wait, restart);
     if case.schedule.is_none() {
-        // Only the startup is left to measure.
+        // Without faults, only the startup can be measured, so end the run almost immediately.
         case.chosen.common.time_limit = Some(0.1);
     }
 
@@ -85,7 +86,7 @@ pub(super) fn calibrate(
     let Some(run) = record_of(&outcome)? else {
         return Ok(None);
     };
-    // The first step is skipped if no leader was ever seen.
+    // Check that the failover step ran, because it is skipped if no leader was ever seen.
     let first_fault = run.faults.first().map(|fault| &fault.kind);
     let has_waited = leader_fault.is_some_and(|kind| first_fault.is_some_and(|name| name == kind.name()));
     let calibration = Calibration::from_run(&run, has_waited.then_some(wait));
@@ -109,11 +110,13 @@ fn schedule(leader_fault: Option<Kind>, wait: Duration, restart: Option<Kind>) -
 }
 
 impl Calibration {
-    /// `wait` is the longest time that the run's first fault waited for a failover, if it did.
+    /// Extracts the measurements from the calibration run. `wait` is the first fault's timeout for a
+    /// failover, or `None` if it didn't wait for one.
     fn from_run(run: &RealRun, wait: Option<Duration>) -> Calibration {
         let mut failover = Failover::NotMeasured;
         if let Some((wait, fault)) = wait.zip(run.faults.first()) {
-            // The fault is healed as soon as the failover is complete.
+            // The fault's duration is the failover time, because it is healed as soon as the failover
+            // completes.
             let lasted = fault.heal_requested.since(fault.began);
             let period = fault.began..=fault.heal_requested;
             let has_new_leader = run.details.leaders.iter().any(|change| period.contains(&change.at));
@@ -156,7 +159,7 @@ fn rounded(time: Duration) -> Duration {
 }
 
 impl fmt::Display for Calibration {
-    /// For example, `startup 0.4 s, failover 17.2 s, recovery 1.3 s`.
+    /// Formats the times as in `startup 0.4 s, failover 17.2 s, recovery 1.3 s`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "startup {:.1} s", self.startup.as_secs_f64())?;
         match self.failover {

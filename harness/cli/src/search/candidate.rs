@@ -1,4 +1,4 @@
-//! A case in the form in which the reducer makes it smaller.
+//! The reducer's working copy of a case, with the faults as an editable list of steps.
 
 use std::time::Duration;
 
@@ -13,12 +13,13 @@ use crate::long_faults::span;
 pub(super) const MAX_GAP: Duration = Duration::from_secs(1);
 pub(super) const SCHEDULE: &str = "schedule.toml";
 
-/// Up to this many steps at requests are repeated at least twice.
+/// The largest number of request faults that a case still injects for at least two rounds. Larger groups only
+/// get time for one round.
 pub(super) const SMALL_GROUP: usize = 8;
-/// The minimum time limit of a case with repeating steps, and the calm period at its end.
+/// The minimum time limit of a case with repeating steps. Its last `COOL_DOWN` has no faults.
 const MIN_TIME_LIMIT: Duration = Duration::from_secs(13);
 const COOL_DOWN: Duration = Duration::from_secs(3);
-/// The time until the next step begins, after a network fault and after a restart.
+/// The delay before the next step after a network fault. `RESTART_GAP` applies after a killed node restarts.
 const NETWORK_GAP: Duration = Duration::from_millis(500);
 const RESTART_GAP: Duration = Duration::from_millis(2500);
 /// The pause before the steps repeat, in which a retry can succeed or a timer can fire.
@@ -43,8 +44,8 @@ pub(super) struct Candidate {
     /// operations.
     pub(super) base: Case,
     pub(super) steps: Vec<AnyStep>,
-    /// The roles that give the node numbers in `steps` their meaning, even after the cluster was made
-    /// smaller.
+    /// The roles of the original cluster. The node IDs in `steps` refer to these, even after the reducer has
+    /// removed nodes.
     pub(super) roles: Roles,
     pub(super) time_limit: Duration,
 }
@@ -64,8 +65,8 @@ impl Candidate {
         case
     }
 
-    /// Returns a case in which these steps at requests take turns, and which lasts at least `min_time`. The
-    /// steps repeat, because a single fault may hit a harmless request, such as a duplicate.
+    /// Returns a case that injects these request faults in rotation, and lasts at least `min_time`. The
+    /// faults repeat, because a single injection may hit a harmless request, such as a duplicate.
     pub(super) fn repeating(&self, mut steps: Vec<AnyStep>, min_time: Duration) -> Candidate {
         // A kill can hide the reaction to another fault, so kills come last.
         let is_kill = |step: &AnyStep| step.request_fault() == Some(RequestFault::Kill);
@@ -102,10 +103,10 @@ impl Candidate {
         self.time_limit = op_times.chain(fault_ends).max().unwrap_or_default() + MAX_GAP;
     }
 
-    /// Keeps these steps, with their times.
+    /// Replaces the steps without changing their times.
     pub(super) fn replace_steps(&mut self, steps: &[AnyStep]) {
         self.steps = steps.to_vec();
-        // The first step has no previous one to refer to.
+        // Remove any reference to the previous fault from the new first step.
         if let Some(first) = self.steps.first_mut() {
             first.hits_previous = false;
             if let Some(cue) = &mut first.start_cue
@@ -116,8 +117,8 @@ impl Candidate {
         }
     }
 
-    /// Keeps these steps. If they go by the clock, it closes the gaps between them, and ends the run after
-    /// them.
+    /// Replaces the steps. If they all have fixed times, also shortens the gaps between them to `MAX_GAP`,
+    /// and ends the run shortly after the last step.
     pub(super) fn set_steps(&mut self, steps: &[AnyStep]) {
         self.replace_steps(steps);
         let time_of = |step: &AnyStep| if let Start::At(at) = step.start { Some(at) } else { None };

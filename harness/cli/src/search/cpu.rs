@@ -17,7 +17,7 @@ const MAX_LOAD_PER_CORE: f64 = 5.0;
 /// The kernel's counters at one moment. They are all 0 if the kernel doesn't provide them.
 #[derive(Clone, Copy, Default)]
 pub(super) struct Sample {
-    /// The number of cores that this process may run on, and their time since the machine started.
+    /// The number of cores that this process may run on. `ticks` is their total CPU time since boot.
     cores: u64,
     ticks: Ticks,
     load_average: f64,
@@ -81,7 +81,7 @@ impl Sample {
         let all = self.ticks.all.saturating_sub(earlier.ticks.all);
         let Some((quota, before)) = self.quota.zip(earlier.quota) else { return Ticks { idle, all } };
 
-        // Time is only free if the quota allows it, and a core is idle too.
+        // The idle time is the smaller of the unused quota and the cores' actual idle time.
         let allowed = all * quota.millicores / (1000 * self.cores);
         let used = quota.used_ticks.saturating_sub(before.used_ticks);
         Ticks { idle: allowed.saturating_sub(used).min(idle), all: allowed }
@@ -97,7 +97,7 @@ impl Sample {
         self.child_ticks.saturating_sub(earlier.child_ticks)
     }
 
-    /// True if many threads have been waiting for each core.
+    /// True if the load average exceeds `MAX_LOAD_PER_CORE` per core.
     pub(super) fn has_long_queue(&self) -> bool {
         let cores = f64::from(u32::try_from(self.cores.max(1)).unwrap_or(u32::MAX));
         self.load_average > MAX_LOAD_PER_CORE * cores
@@ -117,7 +117,7 @@ impl Sample {
     }
 }
 
-/// A missing file means that the kernel doesn't have this feature.
+/// Reads a kernel file. Returns an empty string on an error, for example if the kernel lacks the feature.
 fn read(path: &Path) -> String {
     fs::read_to_string(path).unwrap_or_default()
 }
@@ -157,7 +157,7 @@ fn strictest_quota(root: &Path) -> Option<Quota> {
 }
 
 fn quota_v2(directory: &Path) -> Option<Quota> {
-    // Without a limit, the first word is `max`, which is not a number.
+    // Without a limit, the quota is `max`, which fails to parse and so yields `None`.
     let limit = read(&directory.join("cpu.max"));
     let (quota, period) = limit.trim().split_once(' ')?;
     let stat = read(&directory.join("cpu.stat"));
@@ -167,7 +167,7 @@ fn quota_v2(directory: &Path) -> Option<Quota> {
 fn quota_v1(mount: &Path, group: &Path) -> Option<Quota> {
     let file = |controller: &str, name: &str| read(&mount.join(controller).join(group).join(name));
     let used_nanos: u64 = file("cpuacct", "cpuacct.usage").trim().parse().unwrap_or_default();
-    // Without a limit, the quota is -1, which is not an unsigned number.
+    // Without a limit, the quota is -1, which fails to parse as `u64` and so yields `None`.
     let quota = file("cpu", "cpu.cfs_quota_us");
     Quota::new(&quota, &file("cpu", "cpu.cfs_period_us"), used_nanos / 1000, &file("cpu", "cpu.stat"))
 }
@@ -213,7 +213,8 @@ mod tests {
         Sample::read(root.path())
     }
 
-    /// The usable cores, the idle share and the overload during ten seconds.
+    /// Measures a ten-second interval. Returns the usable cores, the idle percentage, and whether the machine
+    /// was overloaded.
     fn measure(files: impl Fn(u64) -> Vec<(&'static str, String)>) -> (u64, u64, bool) {
         let before = sample(10, &files(10));
         let after = sample(20, &files(20));

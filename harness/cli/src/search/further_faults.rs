@@ -15,14 +15,14 @@ use super::reduce::first_candidate;
 use crate::case::Case;
 use crate::conditions::{link_target, needs, node_target, requests, target_names, without_unused_links};
 
-/// Returns the case of a run without the faults that the `known` findings need, or `None` if that would prove
-/// nothing.
+/// Returns the case of a run without the faults that the `known` findings need. Returns `None` if no other
+/// fault would remain, or if a known finding needs no fault.
 pub(super) fn without_known_faults(
     case: &Case,
     run: &RealRun,
     known: &[&SavedFinding],
 ) -> Result<Option<Case>, Refusal> {
-    // A bug that needs no fault would appear again in any case.
+    // If a known bug needs no fault, removing faults can't rule it out.
     let needs_no_fault = known.iter().any(|saved| saved.faults.is_empty() && saved.targets.is_empty());
     let has_further_fault = run.faults.iter().any(|fault| {
         if let Some(request) = requests::request_of(fault) {
@@ -64,7 +64,7 @@ fn is_known_request(known: &[&SavedFinding], kind: &str, request: &RequestCounts
     known.iter().any(|saved| requests::may_trigger(saved, kind, request))
 }
 
-/// Returns the part of a step that no known finding needs.
+/// Returns the step without the targets that trigger known findings, or `None` if no target remains.
 fn remainder(step: &AnyStep, roles: &Roles, run: &RealRun, known: &[&SavedFinding]) -> Option<AnyStep> {
     let mut step = step.clone();
     if let Some(fault) = step.request_fault() {
@@ -86,7 +86,8 @@ fn remainder(step: &AnyStep, roles: &Roles, run: &RealRun, known: &[&SavedFindin
     if rest == Targets::default() {
         return None;
     }
-    // A custom fault stays whole. At worst, a known finding is then reported as new.
+    // Narrow only built-in faults. A custom fault keeps all its targets, which at worst reports a known
+    // finding as new.
     if rest != all
         && let Some(fault) = fault.built_in()
     {

@@ -20,15 +20,15 @@ use crate::case::{self, Case, Identity};
 use crate::conditions::{self, requests};
 use crate::saved_findings::{self, Located};
 
-/// How often a run is repeated without the known faults. In real time, a second bug may not appear in every
-/// run.
+/// The number of times to repeat a run without the known faults. Once is not enough in real time, where a
+/// second bug may not appear in every run.
 const REPEATS: usize = 2;
 
 /// The saved findings that a search compares its runs with.
 pub(super) struct KnownFindings(Vec<KnownFinding>);
 
 struct KnownFinding {
-    /// The path under which the search reports it.
+    /// The directory of the saved finding, which identifies it in the search's output.
     path: String,
     saved: SavedFinding,
     identity: Identity,
@@ -43,8 +43,8 @@ enum Repetition {
 }
 
 impl KnownFindings {
-    /// Reads the directories of `--known`. The findings of other engines can't occur in a search, and are
-    /// left out.
+    /// Reads the findings in the `--known` directories. Skips findings that aren't from real runs, such as
+    /// simulations, because a search can't produce them.
     pub(super) fn read(paths: &[PathBuf]) -> Result<KnownFindings, Refusal> {
         let findings = saved_findings::find_all(paths);
         let mut findings =
@@ -68,7 +68,8 @@ impl KnownFindings {
                     saved.name
                 ));
             }
-            // A bug report has one finding, but a run can have several.
+            // If the directory is a run, treat all of its findings as known. A bug report has only one
+            // finding.
             let others = RunRecord::read(&directory).into_iter().flat_map(|run| run.findings);
             for name in
                 [saved.name.clone()].into_iter().chain(others.map(|finding| finding.signature)).unique()
@@ -77,8 +78,8 @@ impl KnownFindings {
                 saved.name = name;
                 let path = directory.to_string_lossy().into_owned();
                 let mut identity = Identity::read(&directory)?;
-                // A report of 0.1.5 was known whatever the search sampled, so the same search must still
-                // pass.
+                // Ignore sampled settings for reports from 0.1.5, as that release did, so that searches that
+                // passed with it still pass.
                 identity.requires_sampled = saved.naming != Naming::Former;
                 known.push(KnownFinding { path, saved, identity });
             }
@@ -90,7 +91,8 @@ impl KnownFindings {
         self.0.is_empty()
     }
 
-    /// Describes what the parts of a search must agree on.
+    /// Returns a string that identifies the known findings. It must be the same in all parts of a split
+    /// search.
     pub(super) fn fingerprint(&self) -> String {
         let flag = |KnownFinding { saved, .. }: &KnownFinding| {
             format!(" --known '{} [{}]'", saved.name, saved.faults.join(","))
@@ -118,10 +120,11 @@ impl KnownFindings {
         Ok(matches)
     }
 
-    /// Moves the known findings of the run with this seed out of its findings. `run` executes a case.
+    /// Moves the known findings of a run from the findings in `outcome` to `outcome.known`. The `run`
+    /// callback executes a case.
     ///
-    /// If the run also fails without the known faults, that repetition replaces the case and the outcome, so
-    /// that the reducer doesn't end up with the known bug.
+    /// If the run also fails without the known faults, that rerun replaces `case` and `outcome`, so that the
+    /// reducer works on the new bug instead of the known one.
     pub(super) fn separate(
         &self,
         seed: u64,
@@ -129,7 +132,8 @@ impl KnownFindings {
         outcome: &mut Outcome,
         run: &dyn Fn(&Case) -> Result<Ended, Refusal>,
     ) -> Result<(), Refusal> {
-        // Compare a finding under its plain name if it didn't need the damage that preceded it.
+        // Strip a suffix such as "(after a flipped bit)" from findings that also occur without that damage,
+        // so that they can match a known finding.
         let ordinary = self.known_without_damage(case, outcome, run)?;
         for finding in outcome.finding.iter_mut().chain(&mut outcome.other_findings) {
             if ordinary.contains(finding) {
@@ -156,7 +160,7 @@ impl KnownFindings {
                     let tested = outcome.coverage.clone();
                     (*case, *outcome) = *failed;
                     matches = self.matches(case, outcome)?;
-                    // The search has still tested the faults of the original run.
+                    // Keep the original run's coverage, because its faults were tested too.
                     outcome.coverage.merge(&tested);
                     break;
                 }
@@ -175,7 +179,8 @@ impl KnownFindings {
         }
         self.move_out(&matches, seed, outcome);
 
-        // A finding that is new after all needs the name under which its run recorded it.
+        // Restore the suffix of any finding that turned out to be new, so that its name matches the run's
+        // record.
         for finding in outcome.finding.iter_mut().chain(&mut outcome.other_findings) {
             if let Some(original) =
                 ordinary.iter().find(|original| without_precondition(original) == *finding)
@@ -186,9 +191,11 @@ impl KnownFindings {
         Ok(())
     }
 
-    /// Returns the findings with a precondition that recur as known findings when the run is repeated without
-    /// the damage. Removing only the known faults wouldn't settle this, because the `posix` model acts
-    /// through them.
+    /// Returns the findings that followed disk damage (a bit flip or the `posix` crash model), but recur as
+    /// known findings in a rerun without that damage.
+    ///
+    /// This needs its own rerun, because removing a known power failure would remove the effects of the
+    /// `posix` model too.
     fn known_without_damage(
         &self,
         case: &Case,
@@ -234,10 +241,11 @@ impl KnownFindings {
                 return Ok(Repetition::Failed(Box::new((case, outcome))));
             }
             self.move_out(&matches, 0, &mut outcome);
-            // Without the known faults, the requests of their error handlers no longer occur.
+            // Accept steps that never fired. They may wait for requests from error handlers that only the
+            // removed faults trigger.
             allow_missed_steps(&mut outcome);
-            // Faults that were injected without any effect can't have caused the finding. Any other doubt
-            // means that the run may have missed a second bug.
+            // The rerun passes if its only problem is that injected faults had no effect, since those can't
+            // have caused the finding. After any other problem, it may have missed a second bug.
             let has_skipped_fault = record_of(&outcome)?.is_some_and(|run| !run.details.skipped.is_empty());
             if outcome.findings().all(|doubt| doubt.signature == FAULT_NOT_TESTED && !has_skipped_fault) {
                 result = Repetition::Passed;
@@ -248,7 +256,8 @@ impl KnownFindings {
 
     /// Records the matches as known, and removes their findings from the outcome.
     fn move_out(&self, matches: &[&KnownFinding], seed: u64, outcome: &mut Outcome) {
-        // A saved run is listed under the name of its first finding.
+        // Iterate in reverse, so that a saved run with several findings is listed under the name of its
+        // first.
         for KnownFinding { path, saved, .. } in self.0.iter().rev() {
             outcome.known.entry(path.clone()).or_default().name.clone_from(&saved.name);
         }
@@ -258,8 +267,8 @@ impl KnownFindings {
         let mut new =
             outcome.findings().filter(|finding| !is_matched(finding, matches)).cloned().collect_vec();
 
-        // A known bug is no reason to call a run inconclusive. A known outage also explains its suspicions,
-        // such as final reads that have failed.
+        // If the run hit a known bug, drop its inconclusive results. If that bug is an outage, also drop
+        // undecided results, such as failed final reads.
         let known: Vec<&Finding> = outcome.findings().filter(|finding| !new.contains(finding)).collect();
         let has_outage =
             known.iter().any(|finding| matches!(finding.kind, Kind::Crash | Kind::Restart | Kind::Liveness));
@@ -301,8 +310,8 @@ mod tests {
         coverage
     }
 
-    /// Returns the new findings of a run and the verdict of its search, if a stale read, a crash, and a lost
-    /// write under a partition are known.
+    /// Returns the new findings of a run, and the search's verdict. Three findings are known: a stale read, a
+    /// crash, and a lost write that needs a partition.
     fn new_findings(faults: &[&str], findings: &[(Kind, &str)]) -> (Vec<String>, Verdict) {
         let known = [("stale read", &[][..]), ("crash", &[]), ("lost write", &["partition"])].map(
             |(name, faults)| KnownFinding {
@@ -349,7 +358,8 @@ mod tests {
             identity: Identity::from_case(&Case::default()),
         }]);
 
-        // Returns whether the finding is known, and whether the reducer would start with the kill.
+        // `without_kill` is the result of the rerun without the kill. Returns whether the finding is known,
+        // and whether the case to reduce still contains the kill.
         let separate = |without_kill: Option<Kind>| {
             let mut case = Case { schedule: Some(steps.to_owned()), ..Case::default() };
             let mut outcome = Outcome::default();
@@ -370,7 +380,7 @@ mod tests {
         assert_eq!(separate(Some(Kind::Undecided)), (false, true));
         assert_eq!(separate(Some(Kind::Inconclusive)), (false, true));
 
-        // After damage, the known finding must also recur without that damage.
+        // A finding that follows disk damage is known only if it also recurs without that damage.
         for recurs in [true, false] {
             let mut damaged = Finding::new(Kind::History, "lost write (after damage)", "");
             damaged.precondition = Some("after damage".to_owned());

@@ -86,7 +86,7 @@ pub(crate) fn search(args: &SearchArgs, password: Option<Password>) -> Result<Ex
     let mut case = Case::from_args(&args.run)?;
     let launcher = Launcher::new(case.take_password(password));
     let mut mix = Mix::new(case.clone())?;
-    // Reading a failed run starts the thread pool, so its size must be set first.
+    // Set the size of the thread pool now, because reading the known findings may start the pool.
     use_threads(args.threads, mix.settings())?;
     let known = KnownFindings::read(&args.known)?;
     // With `--known` or `--ignore`, a run continues after its first violation. That violation may be one that

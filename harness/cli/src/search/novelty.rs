@@ -1,7 +1,7 @@
-//! Tells whether a search still reaches anything new.
+//! Tracks whether the runs of a search still reach new behavior.
 //!
-//! Without instrumentation, the nodes' output is the nearest thing to code coverage: with numbers, addresses
-//! and paths left out, a new kind of line marks a path that no earlier run has taken.
+//! The nodes' logs serve as an approximation of code coverage. After numbers, addresses and paths are
+//! removed, a new kind of log line indicates a code path that no earlier run has taken.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -13,12 +13,13 @@ use engine::{Coverage, RequestTable};
 use frontend::flags::count;
 use itertools::Itertools as _;
 
-/// How many words tell one kind of line from another.
+/// The number of leading words that identify a kind of log line.
 const KIND_WORDS: usize = 12;
-/// Lines with random words would each be a kind of their own.
+/// The limit on tracked kinds of log line. Lines with random words would otherwise grow the set without
+/// bound.
 const MAX_KINDS: usize = 10_000;
 
-/// What the runs of a search have reached so far.
+/// The faults, situations, requests and kinds of log line that a search has seen so far.
 #[derive(Default)]
 pub(super) struct Novelty {
     faults_and_facts: BTreeSet<String>,
@@ -71,7 +72,7 @@ impl fmt::Display for Novelty {
     }
 }
 
-/// The kinds of line that the nodes have printed in the run with this folder.
+/// Returns the distinct kinds of log line in the run directory `run`.
 pub(super) fn line_kinds(run: &Path) -> BTreeSet<String> {
     // A cluster that did not start has left no log.
     let Ok(log) = File::open(run.join("nodes.log")) else { return BTreeSet::new() };
@@ -79,7 +80,8 @@ pub(super) fn line_kinds(run: &Path) -> BTreeSet<String> {
     lines.filter_map(|line| kind_of(&line)).unique().take(MAX_KINDS).collect()
 }
 
-/// The first words of a line of `nodes.log` that are the same in every run. None for a mark of the harness.
+/// Returns the kind of a `nodes.log` line: its first words, without numbers and paths. Returns `None` for a
+/// line that the harness wrote.
 fn kind_of(line: &str) -> Option<String> {
     let is_output = matches!(line.split_whitespace().nth(2), Some("|" | "!"));
     let words = line.split(|letter: char| !letter.is_alphanumeric() && !"/_-".contains(letter));

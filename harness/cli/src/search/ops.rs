@@ -1,12 +1,13 @@
-//! The ops of a failed run in virtual time, as lists that a smaller run can invoke at the same times.
+//! Extracts lists of ops from a failed run in virtual time, so that the reducer can replay subsets at their
+//! original times.
 
 use std::path::Path;
 
 use runner::ScriptedOp;
 use serde::Deserialize;
 
-/// The workloads in which any part of the ops makes sense by itself. In the others, an op relies on earlier
-/// ones.
+/// The workloads in which any subset of the ops is a valid test. In other workloads, an op depends on earlier
+/// ops.
 pub(super) const REDUCIBLE: [&str; 6] =
     ["cas-register", "counter", "list-append", "register", "set", "unique-ids"];
 
@@ -20,12 +21,12 @@ struct Line {
     op: ScriptedOp,
 }
 
-/// Lists of ops that may show the failure of the run in this folder, the shortest first: those of its
-/// evidence, those of the same key, and all up to the failure.
+/// Returns lists of ops that may reproduce a run's failure, shortest first: the ops in the witness, the ops
+/// on the same key, and all ops up to the failure.
 pub(super) fn suspects(run: &Path, witness: Option<&checker::Witness>) -> Vec<Vec<ScriptedOp>> {
     let end = witness.map_or(u64::MAX, |witness| witness.prefix_ends);
     let text = history::read_text(&run.join("history.jsonl")).unwrap_or_default();
-    // A line of the nemesis has no numbered process, and is skipped.
+    // Nemesis lines fail to parse, because their `process` is not a number, and so are skipped.
     let lines = text.lines().filter_map(|line| serde_json::from_str::<Line>(line).ok());
     let invocations: Vec<Line> = lines.filter(|line| line.kind == "invoke" && line.index <= end).collect();
 
@@ -43,7 +44,7 @@ pub(super) fn suspects(run: &Path, witness: Option<&checker::Witness>) -> Vec<Ve
     lists
 }
 
-/// Such as "At 2.345 s, client 3 sends `add 7` for key k0."
+/// Describes an op, as in "At 2.345 s, client 3 sends `add 7` for key k0."
 pub(super) fn in_words(
     ScriptedOp { time, process, key, f, value, .. }: &ScriptedOp,
     clients: usize,

@@ -65,11 +65,12 @@ pub(super) fn print_text(
     for (signature, attempt) in attempts {
         terminal.field("note", format!("`{signature}` {attempt}"));
     }
-    // A system that must fail over has made the verdict unknown instead.
+    // Note a missing failover in a valid search. If the system were required to fail over, the verdict would
+    // already be unknown.
     if summary.verdict() == Verdict::Valid && summary.totals().lacks_failover() {
         terminal.field("note", "faults hit the leader, but no other node took over while they lasted");
     }
-    // After a finding, nobody asks whether the search was long enough.
+    // Report whether the search was long enough only if it found no bug.
     if summary.verdict() != Verdict::Invalid && novelty.last_new_run > 0 {
         let _ = writeln!(details, "{novelty}");
         if summary.verdict() == Verdict::Valid

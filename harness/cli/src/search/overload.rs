@@ -20,13 +20,14 @@ pub(super) fn settle(first: Ended, rerun: Response) -> Ended {
         doubt_timeouts(&mut second, "that happened again when the run was repeated alone");
     }
 
-    // A rerun that has tested nothing can't clear the system.
+    // An inconclusive rerun doesn't show that overload caused the timeouts, so keep them as undecided.
     let is_cleared = second.finding.as_ref().is_none_or(|finding| finding.kind != Kind::Inconclusive);
     if !is_cleared {
         doubt_timeouts(&mut first, "the run was inconclusive when it was repeated alone");
     }
 
-    // The rerun decides about the timeouts. It can't take back anything else that the first run has seen.
+    // Merge the findings of both runs. Drop timeouts that a conclusive rerun didn't reproduce, but keep the
+    // first run's other findings.
     let mut findings: Vec<Finding> = second.findings().cloned().collect();
     for finding in first.findings().filter(|finding| finding.kind != Kind::Inconclusive) {
         let signature = &finding.signature;
@@ -42,7 +43,8 @@ pub(super) fn settle(first: Ended, rerun: Response) -> Ended {
             findings.push(finding.clone());
         }
     }
-    // The directory of the first run has the evidence if the rerun has found no bug.
+    // If the rerun found no bug but findings from the first run remain, point to the first run's directory,
+    // which has their evidence.
     let has_bug = |outcome: &Outcome| outcome.findings().any(|finding| finding.verdict() == Verdict::Invalid);
     if !has_bug(&second)
         && findings.iter().any(|finding| first.findings().any(|own| own.signature == finding.signature))
@@ -53,7 +55,8 @@ pub(super) fn settle(first: Ended, rerun: Response) -> Ended {
     Ended::Outcome(second)
 }
 
-/// Turns the timeouts into doubts, which make the search unknown.
+/// Downgrades timeout findings to undecided, so that they make the verdict unknown instead of invalid. `why`
+/// is appended to their message.
 fn doubt_timeouts(outcome: &mut Outcome, why: &str) {
     let mut findings: Vec<Finding> = outcome.findings().cloned().collect();
     for finding in
@@ -85,7 +88,7 @@ mod tests {
         Ended::Outcome(Box::new(outcome))
     }
 
-    /// The verdict and the number of notes.
+    /// Calls `settle`, and returns the resulting verdict and number of notes.
     fn settled(first: &[Kind], rerun: Ended, may_be_overload: bool) -> (Verdict, usize) {
         let Ended::Outcome(outcome) = settle(ended(first), Response { ended: rerun, may_be_overload }) else {
             panic!("the first run has an outcome")

@@ -1,8 +1,8 @@
 //! The ways in which the reducer tries to make a case smaller.
 //!
 //! They change the faults, the time limit, the operations and the flags that the harness generated. They
-//! never change another flag that the user chose: without `--set appendfsync=always`, a lost write is no
-//! longer a bug.
+//! never change other flags that the user chose. For example, without `--set appendfsync=always`, a lost
+//! write is no longer a bug.
 
 use std::ops::Range;
 use std::time::Duration;
@@ -22,16 +22,18 @@ use crate::plan::{Settings, resolve};
 /// In virtual time, any change to a case changes its timing. So each list of operations is tried with this
 /// many seeds.
 const SEEDS: u64 = 2;
-/// A finding may have come early by luck, so the first try without faults isn't shortened to less than this.
+/// The lower bound when shortening the first attempt without faults. The original failure may have come early
+/// by luck.
 const MIN_TIME_WITHOUT_FAULTS: Duration = Duration::from_secs(10);
 
-/// Applies all passes that suit the place of the run.
+/// Applies all reduction passes that the run's environment supports.
 pub(super) fn run_all(reducer: &mut Reducer<'_, Tries<'_>>, settings: &Settings) {
     let repeats_exactly = settings.place.repeats_exactly();
     drop_faults(reducer);
-    // On an external cluster, other targets or settings could reach what the user has kept out of the test.
+    // Don't change targets or settings on an external cluster, because that could affect nodes or data that
+    // the user excluded from the test.
     if !settings.layout.has_running_nodes() {
-        // If a run repeats exactly, the same node leads again.
+        // A deterministic run always elects the same leader, so its faults can keep their fixed targets.
         if !repeats_exactly {
             aim_at_leader(reducer, &settings.layout);
         }
@@ -47,7 +49,7 @@ pub(super) fn run_all(reducer: &mut Reducer<'_, Tries<'_>>, settings: &Settings)
 fn drop_faults(reducer: &mut Reducer<'_, Tries<'_>>) {
     let steps = reducer.case().steps.clone();
     let failed = &reducer.run().failed[0];
-    let signature = &failed.finding.as_ref().expect("it has failed").signature;
+    let signature = &failed.finding.as_ref().expect("a failed run has a finding").signature;
     let earlier_faults =
         hints_of(failed).and_then(|record| faults_before(&record, signature)).unwrap_or(steps.len());
     for kept in likely_causes(earlier_faults, steps.len()) {
@@ -58,7 +60,7 @@ fn drop_faults(reducer: &mut Reducer<'_, Tries<'_>>) {
 
     drop_steps(reducer);
 
-    // Without faults, only the time limit ends a run.
+    // If the bug needs no faults, halve the time limit for as long as it still reproduces.
     while reducer.case().steps.is_empty() && reducer.case().time_limit >= 2 * MAX_GAP {
         if !reducer.attempt(1, |case| case.time_limit /= 2) {
             break;
@@ -77,8 +79,8 @@ fn drop_steps(reducer: &mut Reducer<'_, Tries<'_>>) {
 
 fn keep_steps(case: &mut Candidate, kept: &[AnyStep], longest_failed_run: Duration) {
     case.set_steps(kept);
-    // The time limit may be far longer than the finding needs, and a passing run without faults would use all
-    // of it.
+    // Cap the time limit of an attempt without faults. It may be far longer than the bug needs, and a passing
+    // run would use all of it.
     if kept.is_empty() {
         let limit = MIN_TIME_WITHOUT_FAULTS.max(2 * longest_failed_run);
         case.time_limit = case.time_limit.min(limit);
@@ -87,13 +89,14 @@ fn keep_steps(case: &mut Candidate, kept: &[AnyStep], longest_failed_run: Durati
 
 /// Returns the ranges of steps to try first: the last few before the finding, and then all before it.
 fn likely_causes(earlier_faults: usize, steps: usize) -> impl Iterator<Item = Range<usize>> {
-    // A step that repeats injects several faults.
+    // There can be more faults than steps, because a repeating step injects several.
     let end = earlier_faults.min(steps);
     let ranges = [1, 2, 4, usize::MAX].map(|length| end.saturating_sub(length)..end);
     ranges.into_iter().dedup().filter(move |range| (1..steps).contains(&range.len()))
 }
 
-/// The passes only take hints from the results, so they can do without a file that is unreadable.
+/// Returns the run's record, if it is readable. Errors are ignored, because the record only guides the
+/// reduction.
 fn hints_of(run: &Outcome) -> Option<runner::RealRun> {
     record_of(run).ok()?
 }
@@ -105,7 +108,7 @@ fn faults_before<Details>(record: &engine::RunRecord<Details>, name: &str) -> Op
     Some(record.faults.partition_point(|fault| fault.began <= found))
 }
 
-/// Replaces the workload's ops by a list, and shortens that.
+/// Replaces the generated workload with a fixed list of ops, and then removes as many as possible.
 fn drop_ops(reducer: &mut Reducer<'_, Tries<'_>>) {
     let failed = &reducer.run().failed[0];
     let record = hints_of(failed);
@@ -116,13 +119,14 @@ fn drop_ops(reducer: &mut Reducer<'_, Tries<'_>>) {
     };
     reducer.drop_items(list, |_| 1, Candidate::set_ops);
 
-    // The ops keep their times, so the faults must, too.
+    // Try dropping faults again. Avoid `set_steps`, which would shift the faults relative to the ops' fixed
+    // times.
     let steps = reducer.case().steps.clone();
     reducer.drop_items(&steps, |_| 1, |case, kept| case.steps = kept.to_vec());
 }
 
-/// Another node may lead next time, so a fault that has hit the leader by chance fails more often if it aims
-/// there.
+/// Tries to target the current leader instead of fixed nodes. If a fault hit the leader by chance, this
+/// reproduces the bug more often, because another node may lead in the next run.
 fn aim_at_leader(reducer: &mut Reducer<'_, Tries<'_>>, layout: &Layout) {
     let mut has_new_aims = false;
     for index in 0..reducer.case().steps.len() {
@@ -134,11 +138,13 @@ fn aim_at_leader(reducer: &mut Reducer<'_, Tries<'_>>, layout: &Layout) {
     }
 }
 
-/// Returns an aim that follows the leader, if a step names nodes of the role that has the leader.
+/// Returns a version of the step's fault that targets the current leader, if the step targets fixed nodes of
+/// the leader's role.
 pub(super) fn aimed_at_leader(step: &AnyStep, layout: &Layout) -> Option<Aim> {
     let Aim::Exactly(fault) = step.aim.built_in()? else { return None };
     let candidates = layout.roles().default_role().nodes();
-    // A fault on another role may violate the same invariant through a different bug.
+    // Don't retarget faults in an application with several roles. Moving a fault to another role may violate
+    // the same invariant through a different bug.
     let is_application = layout.roles().as_slice().len() > 1 && !layout.can_show_failover();
     if is_application || step.request_fault().is_some() || fault.nodes().is_disjoint(candidates) {
         return None;

@@ -21,7 +21,7 @@ use serde::{Deserialize, Serialize};
 use super::cpu::Sample;
 use crate::run::{Executor, Failure, Job};
 
-/// The name under which this program runs a case.
+/// The `argv[0]` that makes this program act as the child process for one case.
 pub(crate) const NAME: &str = "harness-case";
 const POLL: Duration = Duration::from_millis(20);
 
@@ -31,11 +31,11 @@ pub(super) enum Ended {
     Outcome(Box<Outcome>),
     Failure(Failure),
     Interrupted,
-    /// The search was over before its turn.
+    /// The search ended before this run could start.
     NotStarted,
 }
 
-/// The result of a child.
+/// The result that a child process reports for its case.
 #[derive(Serialize, Deserialize)]
 pub(super) struct Response {
     pub(super) ended: Ended,
@@ -50,14 +50,15 @@ impl From<Ended> for Response {
     }
 }
 
-/// Everything that a child must know. Other users could read a password in its command line.
+/// The input of a child process. It is sent on stdin, because other users could read a password on the
+/// command line.
 #[derive(Serialize, Deserialize)]
 struct Request {
     job: Job,
     password: Option<String>,
 }
 
-/// Starts the processes of cases.
+/// Runs each case in a child process.
 #[derive(Clone)]
 pub(super) struct Launcher {
     pub(super) password: Option<Password>,
@@ -68,11 +69,11 @@ impl Launcher {
         Launcher { password }
     }
 
-    /// Executes a job, and discounts the timeouts that an overloaded machine may have caused. The run is
-    /// interrupted as soon as it `must_stop`.
+    /// Executes a job in a child process. If the machine was overloaded, timeout findings are turned into
+    /// notes. The run is interrupted when `must_stop` returns true.
     pub(super) fn run(&self, job: Job, must_stop: &dyn Fn() -> bool) -> Result<Ended, Refusal> {
         let Response { mut ended, may_be_overload } = self.run_unfiltered(job, must_stop)?;
-        if let (Ended::Outcome(outcome), true) = (&mut ended, may_be_overload) {
+        if may_be_overload && let Ended::Outcome(outcome) = &mut ended {
             discount(outcome, "not counted, because the machine was overloaded", |finding| {
                 finding.is_timeout
             });
@@ -98,19 +99,21 @@ impl Launcher {
     fn run_child(&self, job: Job, must_stop: &dyn Fn() -> bool) -> io::Result<Response> {
         let password = self.password.as_ref().map(|password| password.expose().to_owned());
         let request = serde_json::to_string(&Request { job, password })?;
-        // Files never fill up as pipes do, whoever inherits them.
-        let (stdout, stderr) = (tempfile::tempfile()?, tempfile::tempfile()?);
+        // Capture the output in files, because a full pipe would block the child or any process that inherits
+        // it.
+        let stdout = tempfile::tempfile()?;
+        let stderr = tempfile::tempfile()?;
         let mut child = Command::new("/proc/self/exe")
             .arg0(NAME)
             .stdin(Stdio::piped())
             .stdout(stdout.try_clone()?)
             .stderr(stderr.try_clone()?)
-            // Ctrl-C reaches only the search, which passes it on.
+            // Use a new process group, so that Ctrl-C reaches only the parent, which then closes stdin.
             .process_group(0)
             .spawn()?;
         let mut input = child.stdin.take();
         if let Some(input) = &mut input {
-            // If the child has ended already, its output says why.
+            // Ignore a failed write. If the child has already exited, its output explains why.
             let _ = writeln!(input, "{request}");
         }
         let status = loop {
@@ -135,7 +138,7 @@ fn content(mut file: File) -> io::Result<String> {
     Ok(String::from_utf8_lossy(&bytes).into_owned())
 }
 
-/// The child's side.
+/// The entry point of the child process. Reads a job from stdin, runs it, and prints the result as JSON.
 pub(crate) fn run_case() -> Exit {
     let failure = |error: Refusal| Ended::Failure(Failure::new(error.why(), error.is_wrong())).into();
     render::json(&execute().unwrap_or_else(failure)).map_or_else(Refusal::tell, |()| Exit::Valid)

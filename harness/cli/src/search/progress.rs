@@ -1,4 +1,4 @@
-//! What a search prints while it works: each new finding, and the progress of a reduction.
+//! Prints live output during a search: each new finding, and the progress of a reduction.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -16,8 +16,8 @@ use frontend::signals::is_interrupted;
 
 const REFRESH_INTERVAL: Duration = Duration::from_millis(200);
 
-/// Prints each finding when the first run has it. A series takes results in the order of their seeds, which
-/// can be a whole run later.
+/// Prints each new finding as soon as a run reports it. Waiting for the series would delay it, because the
+/// series processes results in seed order.
 #[derive(Default)]
 pub(super) struct Announcer {
     pub(super) board: Board,
@@ -25,9 +25,9 @@ pub(super) struct Announcer {
 }
 
 impl Announcer {
-    /// `run` is the shortest path to the directory of the run.
+    /// Prints a run's findings that no earlier run had. `run` is its directory, for the link to the report.
     pub(super) fn announce(&self, seed: u64, outcome: &Outcome, run: &Path) {
-        // The lock also keeps the lines of two runs apart.
+        // Hold the lock while printing, so that the output of concurrent runs doesn't interleave.
         let mut signatures = self.signatures.lock().unwrap_or_else(PoisonError::into_inner);
         // Report a broken command immediately, so that the user can fix it without waiting for the summary.
         for (signature, note) in &outcome.notes {
@@ -59,8 +59,8 @@ fn relative(path: &Path) -> String {
     quote(&path.strip_prefix(working_directory).unwrap_or(path).to_string_lossy())
 }
 
-/// Does the `work` of a reduction, and shows its time and the number of `faults` that are left. A candidate
-/// can run for minutes, so another thread updates the line.
+/// Calls `work` while showing the elapsed time and the number of remaining `faults`. A separate thread
+/// updates this status, because one attempt can take minutes.
 pub(super) fn while_reducing<T>(faults: &AtomicUsize, work: impl FnOnce() -> T) -> T {
     let board = Board::new();
     let started = Instant::now();

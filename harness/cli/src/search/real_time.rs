@@ -1,5 +1,4 @@
-//! Repeats the results of a search in virtual time with real processes, to show whether the tracer caused
-//! them.
+//! Reruns the findings of a virtual-time search in real time, to show whether the tracer caused them.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -41,8 +40,8 @@ impl fmt::Display for Attempt {
     }
 }
 
-/// Runs the smallest case of each finding in real time, until the finding occurs. The search began with
-/// `original`.
+/// Runs the smallest case of each finding in real time, up to `MAX_RUNS` times or until the finding occurs.
+/// `original` is the user's case, which supplies the secret settings.
 pub(super) fn try_findings(
     totals: &Totals,
     original: &Case,
@@ -50,7 +49,7 @@ pub(super) fn try_findings(
 ) -> Result<Attempts, Refusal> {
     let board = Board::new();
     let mut attempts = Attempts::new();
-    // A bug report doesn't contain the secrets from the command line.
+    // Take the secret settings from the command line, because saved cases omit them.
     let secrets = RunFlags { settings: original.unsaved_settings(), ..RunFlags::default() };
     for (signature, group) in &totals.failures {
         let Some(folder) = &group.smallest.folder else { continue };
@@ -88,8 +87,8 @@ fn run(case: &Case, out: &Path, launcher: &Launcher) -> Result<Option<Box<Outcom
     }
 }
 
-/// Returns the same case in real time, if its run in virtual time had no verdict. A node may have failed
-/// because the tracer lacks a feature, but its failure counts if it also occurs without the tracer.
+/// Returns the case to rerun in real time if its run in virtual time was undecided. The tracer may have
+/// caused the failure, so it only counts if it also occurs without the tracer.
 pub(super) fn second_opinion(case: &Case, ended: &Ended) -> Option<Case> {
     let Ended::Outcome(outcome) = ended else { return None };
     if !case.flags().virtual_time || outcome.finding.as_ref()?.kind != Kind::Undecided {

@@ -1,9 +1,12 @@
 //! `harness reduce`: makes a failed run of real processes smaller, as long as it keeps one of its findings.
 //!
-//! The reduction first confirms the original case, then applies its [passes] until the time budget is over,
-//! and finally measures how often variations of the result fail. If a few faults at [requests] reproduce the
-//! finding, they replace the original case. Only the search for those faults and the passes count toward the
-//! budget.
+//! 1. Look for a few faults at [requests] that reproduce the finding. If there are any, they replace the
+//!    original faults.
+//! 2. Confirm that the case still fails.
+//! 3. Apply the reduction [passes].
+//! 4. Measure how often variations of the result fail.
+//!
+//! Only steps 1 and 3 count toward the time budget.
 
 mod requests;
 
@@ -39,12 +42,12 @@ use crate::conditions;
 use crate::fault_sentences::{instruction, stated_start};
 use crate::plan::{Settings, resolve};
 
-/// The limits of measuring the failure rate of the result. The budget of the reduction applies if it is
-/// longer.
+/// The maximum number of runs for measuring the reduced case's failure rate. They may take
+/// `MIN_MEASURING_TIME` or the reduction's budget, whichever is longer.
 const MAX_MEASURED_RUNS: u64 = 40;
 const MIN_MEASURING_TIME: Duration = Duration::from_mins(2);
-/// How often the original case is tried. If it repeats exactly, each try has another seed, because turning
-/// its faults into a schedule changes the timing.
+/// The number of attempts to reproduce the original failure. A deterministic case gets `FIRST_EXACT_TRIES`
+/// attempts with different seeds, because converting its faults to a schedule changes the timing.
 const FIRST_TRIES: u64 = 2;
 const FIRST_EXACT_TRIES: u64 = 6;
 /// The steps of a reduced case include its operations if there are at most this many.
@@ -83,12 +86,12 @@ pub(crate) fn reduce(args: &ReduceArgs, password: Option<Password>) -> Result<Ex
     case.retarget(&saved)?;
     let launcher = Launcher::new(case.take_password(password));
     let (target, kind) = choose_target(&recorded, args.finding.as_deref())?;
-    // Stopping at the first contradiction saves time, but would keep any later finding from showing.
+    // Stop each run at its first violation to save time, but only if that can't hide the finding to reduce.
     case.generated.fail_fast |= kind == Kind::History && recorded.findings.len() <= 1;
     use_threads(args.threads, &resolve(&case)?.1)?;
 
     let original = Original { case, folder: &args.folder, target, must_report: false };
-    // `harness clean` must not delete the run meanwhile.
+    // Mark the run as in use, so that `harness clean` doesn't delete it during the reduction.
     let run = Folder::open(&args.folder)?.in_use();
     let reduction = reduce_run(original, &run.file("reduced"), &launcher, budget)?;
     let finding = reduction.finding();
@@ -121,7 +124,8 @@ fn choose_target(recorded: &RealRun, pattern: Option<&str>) -> Result<(Target, K
     }
 }
 
-/// Reduces a run, and writes its bug report into the directory `report`, or one with a number if that exists.
+/// Reduces a run, and writes its bug report to the directory `report`. If that exists, a number is appended
+/// to the name.
 pub(super) fn reduce_run(
     original: Original<'_>,
     report: &Path,
@@ -141,8 +145,8 @@ pub(super) fn reduce_run(
 
     let name = report.file_name().unwrap_or_default().to_string_lossy();
     let folder = Folder::create(report.parent().unwrap_or(run), &name)?;
-    // The tries have the nodes' data, so they stay outside the bug report. After an error, `harness heal` may
-    // need one of them.
+    // Keep the attempts in a sibling directory, because they contain node data that doesn't belong in the bug
+    // report. They remain after an error, for `harness heal`.
     let mut scratch = folder.path().to_owned();
     scratch.as_mut_os_string().push("-runs");
     let tries = Tries::new(&settings, launcher, &scratch, threads::count(), target, &recorded);
@@ -157,15 +161,15 @@ pub(super) fn reduce_run(
             &faults_left,
             &mut reduction,
         )?;
-        // Neither Ctrl-C nor rare timing may lose the finding, so report the original run if there is no
-        // other.
+        // If the failure didn't recur or the user pressed Ctrl-C, report the original run, so that the
+        // finding isn't lost.
         if smallest.is_none() && (must_report || is_interrupted()) {
             smallest = tries.with_target(outcome_of(&recorded)).map(|outcome| (candidate, outcome));
         }
         let measure = |(candidate, outcome): (Candidate, Outcome)| {
             let plain_name = tries.plain_target(&outcome).map(|finding| finding.signature.as_str());
             let name = plain_name.or(tries.name()).expect("a run has shown the target");
-            // The conditions must not come from a run that may show a different bug.
+            // Take the required faults from the original run if the reduced run may show a different bug.
             let certain = if tries.is_certain(&outcome) { &outcome } else { &outcome_of(&recorded) };
             let saved = measure(name, &candidate, certain, launcher, &scratch, budget)?;
             Ok::<_, Refusal>((candidate, outcome, saved))
@@ -179,7 +183,7 @@ pub(super) fn reduce_run(
     };
 
     let reduced_run = outcome.folder.clone().unwrap_or_default();
-    // A cluster that didn't start has left no record.
+    // Use an empty record if the cluster didn't start and so wrote none.
     let results = record_of(&outcome)?
         .unwrap_or_else(|| Observed::default().into_record(&settings.layout, outcome.seed, Verdict::Invalid));
     if let Some(finding) = &mut outcome.finding {
@@ -190,13 +194,14 @@ pub(super) fn reduce_run(
     if case.checksum.is_some() {
         case.environment = Case::read(&reduced_run)?.environment;
     }
-    // Turning the faults into a schedule has changed the timing, so only the original case shows the finding.
+    // If a deterministic failure didn't recur, save the original case. Converting its faults to a schedule
+    // changed the timing, so only the original reproduces it.
     if reduction.ending == Ending::NotRepeated && settings.place.repeats_exactly() {
         let Case { checksum, environment, .. } = Case::read(run)?;
         case = Case { checksum, environment, ..original_case };
     }
     let (plan, settings) = resolve(&case)?;
-    // A smaller cluster has different node numbers.
+    // Update the node IDs in the steps, because they change when the cluster is made smaller.
     let schedule = AnySchedule::from(candidate.steps.clone());
     if let Ok(schedule) = schedule.retargeted(&candidate.roles, settings.layout.roles()) {
         candidate.steps = schedule.steps;
@@ -208,7 +213,7 @@ pub(super) fn reduce_run(
         settings: &settings,
         password: launcher.password.as_ref(),
         steps: &steps,
-        finding: outcome.finding.as_ref().expect("it has failed"),
+        finding: outcome.finding.as_ref().expect("a failed run has a finding"),
         saved: &saved,
         run: &reduced_run,
         results: &results,
@@ -230,7 +235,8 @@ fn outcome_of(run: &RealRun) -> Outcome {
     outcome
 }
 
-/// Returns the finding of a reduced case, with its failure rate. `run` is a failed run of the case.
+/// Measures the failure rate of a reduced case, and returns the finding to save. `run` is a failed run, which
+/// supplies the required faults.
 fn measure(
     signature: &str,
     case: &Candidate,
@@ -278,7 +284,8 @@ fn find_smallest(
     if let Some(reducer) = &mut reducer {
         tries.start_budget(reducer.run(), budget);
         if is_reliable {
-            // The faults are already minimal, and fewer clients would make their requests rarer.
+            // Only try to drop sampled flags. The faults are already minimal, and fewer clients would make
+            // the targeted requests rarer.
             tries.require_reliable_failure();
             passes::drop_sampled_flags(reducer);
         } else {
@@ -296,12 +303,13 @@ fn find_smallest(
     Ok(smallest.map(|(candidate, mut batch)| (candidate, batch.failed.swap_remove(0))))
 }
 
-/// Returns the faults of a case, and its operations if they are few, in the order of time.
+/// Describes the faults of a case in chronological order. Includes its operations if there are at most
+/// `MAX_LISTED_OPS`.
 fn steps_in_words(candidate: &Candidate, roles: &nemesis::Roles, plan: &Plan, run: &RealRun) -> Vec<String> {
     let ops = candidate.base.ops.as_deref().filter(|ops| ops.len() <= MAX_LISTED_OPS).unwrap_or_default();
     let decimals = if ops.is_empty() { 1 } else { 3 };
-    // A step may wait for the system, so only a run knows its time. A run that has skipped a step doesn't say
-    // which.
+    // Use the times observed in the run, because a step may wait for the system. This only works if steps and
+    // faults correspond one to one.
     let mut periods = run.faults.iter().map(|fault| (fault.began, fault.heal_requested)).collect_vec();
     if periods.len() != candidate.steps.len() || candidate.steps.iter().any(repeats_at_request) {
         periods.clear();
@@ -314,8 +322,8 @@ fn steps_in_words(candidate: &Candidate, roles: &nemesis::Roles, plan: &Plan, ru
     for (index, step) in candidate.steps.iter().enumerate() {
         let observed = periods.get(index).copied();
         let mut text = instruction(step, roles, observed, decimals);
-        // Readers need this to reproduce the failure, and to see why the logs show the kill later than this
-        // step.
+        // Explain the first power failure, so that readers can reproduce it and see why the logs show the
+        // kill after the stated time.
         if first_power_failure == Some(index) {
             text.push_str(
                 " A power failure starts with a short period in which syncs hang, and the kill follows.",
@@ -333,15 +341,16 @@ fn steps_in_words(candidate: &Candidate, roles: &nemesis::Roles, plan: &Plan, ru
 fn remove_other_tries(scratch: &Path, kept_run: &Path) {
     for entry in fs::read_dir(scratch).into_iter().flatten().flatten() {
         if !kept_run.starts_with(entry.path()) {
-            // A directory that can't be removed only takes space.
+            // Ignore errors, because a leftover directory only wastes space.
             drop(fs::remove_dir_all(entry.path()));
         }
     }
-    // This succeeds only if the kept run is the original one, which is elsewhere.
+    // Remove `scratch` if it is now empty, which happens when the kept run is the original run.
     drop(fs::remove_dir(scratch));
 }
 
-/// Returns a case with the faults as they happened in a run, instead of those that it requests.
+/// Returns the reducer's starting point: `case` with its requested faults replaced by the schedule that the
+/// run recorded. Also returns the plan and settings of `case`.
 pub(super) fn first_candidate(
     case: &Case,
     recorded: &RealRun,
@@ -363,14 +372,14 @@ pub(super) fn first_candidate(
         schedule_of_run(&text, recorded, &roles)?.steps
     };
 
-    // A run that has waited for a failover has lasted longer than its time limit.
+    // Use the actual duration if the run exceeded its time limit, for example by waiting for a failover.
     let lasted = duration(recorded);
     let has_overtime = lasted > plan.time_limit + Duration::from_secs(1);
     let time_limit = if has_overtime { lasted } else { plan.time_limit };
 
     let mut base = Case { checksum: None, file: None, ..case.clone() };
     base.clear_faults();
-    // A smaller case may well have a fault without an effect.
+    // Turn off `--strict`, because a fault without an effect is acceptable in a reduced case.
     base.chosen.common.strict = false;
     Ok((Candidate { base, steps, roles, time_limit }, plan, settings))
 }

@@ -13,7 +13,8 @@ use super::bug_report;
 use super::candidate::Candidate;
 use crate::fault_sentences::and_list;
 
-/// A run counts as shorter below this share of another's time, since two runs of one case differ a little.
+/// A reduced run counts as shorter only below this fraction of the original duration, because durations vary
+/// slightly between runs.
 const SHORTER: f64 = 0.9;
 
 /// The result of reducing a run.
@@ -32,13 +33,13 @@ pub(super) struct Reduced {
     pub(super) outcome: Outcome,
     /// The directory of the bug report.
     pub(super) folder: PathBuf,
-    /// The faults, and the operations if they are few.
+    /// The reproduction steps as sentences: the faults, and the operations if there are only a few.
     pub(super) steps: Vec<String>,
     /// How often its variations fail, unless their runs were interrupted.
     pub(super) rate: Option<FailureRate>,
 }
 
-/// Why no further case was tried.
+/// The reason why the reduction stopped.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Ending {
     Finished,
@@ -57,7 +58,7 @@ pub(super) struct Size {
     clients: u64,
     /// The number of operations, if the case has a list of them.
     ops: Option<u64>,
-    /// The settings, latency and disk that a search has sampled.
+    /// The number of settings that a search sampled, including link latency and the kind of disk.
     sampled_settings: u64,
 }
 
@@ -77,7 +78,7 @@ impl Size {
         }
     }
 
-    /// Such as `Reduced from 3 nodes and 40.0 s to 1 node and 6.0 s`. It names only what has become smaller.
+    /// Describes what became smaller, as in `Reduced from 3 nodes and 40.0 s to 1 node and 6.0 s`.
     fn compared_to(self, before: Size) -> String {
         let counts = [
             (before.faults, self.faults, "fault"),
@@ -174,7 +175,8 @@ impl Reduction {
             summary.field("steps", after.steps.join(" "));
         }
         summary.sentence(self.sentence());
-        // The path that the user gave may go through `latest`, which makes it much shorter.
+        // Print paths under the directory as the user gave it, which is much shorter if it uses the `latest`
+        // symlink.
         let real_original = original.canonicalize().unwrap_or_default();
         let as_given = |path: &Path| original.join(path.strip_prefix(&real_original).unwrap_or(path));
         if let Some(report) = after.run_report() {
@@ -204,8 +206,8 @@ impl Reduction {
         })
     }
 
-    /// Makes the reduced run the example of its finding. `recorded_path` converts a path into the form that
-    /// the series saves.
+    /// Replaces the example run that a series shows for this finding with the reduced run. `recorded_path`
+    /// converts a path to the form that the series stores.
     pub(super) fn update(&self, example: &mut Example, recorded_path: impl Fn(&Path) -> PathBuf) {
         example.reduction = Some(self.sentence());
         let (Some(after), Some(finding)) = (&self.after, self.finding()) else { return };
@@ -222,14 +224,15 @@ impl Reduction {
         example.precondition.clone_from(&finding.precondition);
         example.sentence.clone_from(&finding.sentence);
         example.evidence.clone_from(&finding.evidence);
-        // The default headline is the name of the group, whose precondition the reducer may have removed.
+        // If the bug turned out not to need its precondition (such as "after a flipped bit"), set the
+        // synopsis explicitly. The default headline would still contain the precondition.
         example.synopsis =
             if has_lost_precondition { Some(finding.synopsis()) } else { finding.synopsis.clone() };
     }
 }
 
 impl Reduced {
-    /// A run whose cluster didn't start has no HTML report.
+    /// Returns the path of the reduced run's HTML report. There may be none if the cluster didn't start.
     fn run_report(&self) -> Option<PathBuf> {
         Some(self.outcome.folder.as_ref()?.join(Folder::PAGE)).filter(|report| report.is_file())
     }

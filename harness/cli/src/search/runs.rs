@@ -149,26 +149,28 @@ impl<'a> Search<'a> {
             case = self.unsupported.avoid(case);
             response = run(&case)?;
         }
-        // Record what a sweep has tested. A run without operations says nothing about the requests.
+        // Record which requests a sweep (a run with request faults) has tested. Skip runs without operations,
+        // which say nothing about the requests.
         if let Ended::Outcome(outcome) = &response.ended
             && self.mix.is_sweep(&case)
             && outcome.ops > 0
         {
             let has_no_bug = outcome.findings().all(|finding| finding.kind == Kind::Inconclusive);
-            // A bug may have ended the run before its first fault, which doesn't make later sweeps futile.
+            // Don't record a sweep that a bug ended before its first fault, because later sweeps would then
+            // be skipped as futile.
             if has_no_bug || outcome.coverage.requests().totals().tested_faults > 0 {
                 self.sweeps().add(outcome.coverage.requests());
             }
-            // Roles that only talk during their startup must not cost the search a run that it needs for a
-            // verdict.
+            // If there was no request to hit, for example because roles only communicate at startup, rerun
+            // the seed with other faults. The search may need this run for its verdict.
             let is_futile = self.sweeps().is_futile();
             if is_futile && has_no_bug && self.skips_sweep(seed) {
                 board.line("note: skipping faults at requests, because a whole run found no request to hit");
                 return self.run_case(seed, folder, ticket);
             }
         }
-        // An operation can lose every race for a few seconds. That is only suspicious in a run of full
-        // length.
+        // If an operation never succeeded in a short run, repeat the run at full length. The operation may
+        // just have lost every race for a few seconds.
         if let Some(longer) = self.mix.lengthened(&case)
             && lacks_successes(&response.ended)
         {
@@ -197,7 +199,8 @@ impl<'a> Search<'a> {
         Ok((case, overload::settle(response.ended, rerun)))
     }
 
-    /// Returns the planned case of a seed, without the choices that earlier runs have shown to be useless.
+    /// Returns the case for a seed. Avoids unsupported workloads and node counts, and sweeps that no longer
+    /// make progress.
     fn choose_case(&self, seed: u64) -> Result<Case, Refusal> {
         let case =
             if self.skips_sweep(seed) { self.mix.case_without_sweep(seed)? } else { self.mix.case(seed)? };
@@ -217,7 +220,7 @@ impl<'a> Search<'a> {
         let mut ended =
             self.launcher.run(Job::new(case.clone(), out.to_owned(), self.keep), &|| self.must_stop())?;
         match &mut ended {
-            // One of its faults may still be active.
+            // Abort, because the failed run may have left a fault active on the external cluster.
             Ended::Failure(failure) if self.mix.has_running_nodes() => return Err(self.abort(failure)),
             Ended::Outcome(outcome) => discount(outcome, "ignored", |finding| self.is_ignored(finding)),
             _ => {}

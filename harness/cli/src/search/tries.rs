@@ -1,13 +1,13 @@
 //! Runs the candidates of one reduction, and decides whether each still has the finding.
 //!
-//! Real runs do not repeat, so a candidate runs several times. One that fails once by luck would lead to a
-//! case that hardly ever does. So if the original case fails often, a candidate must fail twice.
+//! Real runs are not deterministic, so a candidate runs several times. If the original case fails often, a
+//! candidate must fail twice. Accepting one lucky failure would lead to a case that rarely fails.
 //!
 //! One of these failures must have the exact name of the finding. Otherwise, the case of a `lost write` could
-//! shrink to one with only stale reads, because both bugs can appear as a `missed write`.
+//! be reduced to one with only stale reads, because both bugs can appear as a `missed write`.
 //!
-//! A finding loses its precondition, such as `after a flipped bit`, once a candidate shows it without that
-//! damage.
+//! A suffix such as `after a flipped bit` is removed from the finding's name once a candidate reproduces the
+//! bug without that damage.
 
 use std::ops::ControlFlow;
 use std::path::Path;
@@ -28,19 +28,21 @@ use crate::case::Case;
 use crate::plan::Settings;
 use crate::run::Job;
 
-/// How often a candidate runs at most, and how many of these runs must fail if the original case allows that.
+/// The maximum number of runs per candidate. `NEEDED_FAILURES` of them must fail, or fewer if the original
+/// case failed less often.
 const TRIES: u64 = 4;
 const NEEDED_FAILURES: usize = 2;
 
 /// The finding that a reduction must keep.
 pub(super) enum Target {
     Signature(String),
-    /// A run of an earlier release has only this verdict. The first finding that would give it becomes the
-    /// target.
+    /// The verdict of a run from an earlier release, which recorded no findings. The first finding that
+    /// explains this verdict becomes the target.
     Verdict(Verdict),
 }
 
-/// The runs of one candidate that have the finding. In each outcome, it is the only one.
+/// The runs of one candidate that reproduced the target finding. All other findings are removed from their
+/// outcomes.
 pub(super) struct Batch {
     pub(super) failed: Vec<Outcome>,
 }
@@ -54,17 +56,18 @@ pub(super) struct Tries<'a> {
     threads: usize,
     admission: Admission,
     target: Target,
-    /// The rules by which the original run named the target.
+    /// The naming scheme of the original run's findings, which differs between releases.
     naming: Naming,
-    /// The current signature of the target, once a run has certainly shown it.
+    /// The target's signature in the current naming scheme. Set when a run first reproduces it exactly.
     signature: OnceLock<String>,
-    /// The name of the target without its precondition, if it has one.
+    /// The target's name without a suffix such as "(after a flipped bit)". `None` if it has no such suffix.
     plain_name: Option<String>,
-    /// True once an accepted candidate has shown the plain name. All later candidates must show it too.
+    /// True once an accepted candidate has reproduced the finding as `plain_name`. All later candidates must
+    /// do so too.
     requires_plain_name: AtomicBool,
     /// How many runs of a batch must fail.
     needed: AtomicUsize,
-    /// Set when the original case has failed again.
+    /// The end of the time budget. Unset until the original failure has been reproduced.
     deadline: OnceLock<Instant>,
 }
 
@@ -85,7 +88,7 @@ impl<'a> Tries<'a> {
             settings,
             launcher,
             scratch,
-            // Runs on an external cluster would disturb each other.
+            // Run one at a time on an external cluster, where concurrent runs would interfere.
             threads: if settings.layout.has_running_nodes() { 1 } else { threads },
             admission: Admission::new(0, !settings.layout.has_containers()),
             target,
@@ -109,9 +112,8 @@ impl<'a> Tries<'a> {
         self.needed.store(usize::try_from(TRIES).expect("the number is small"), Ordering::Relaxed);
     }
 
-    /// Runs each case once, concurrently, until `visit` breaks. In the order of the cases, `visit` gets each
-    /// one's index, and its outcome if it certainly has the target. After the `deadline`, it gets no more
-    /// calls.
+    /// Runs each case once, concurrently, until `visit` breaks or the `deadline` passes. Calls `visit` in
+    /// order with each case's index, and with its outcome if the run reproduced the exact finding.
     pub(super) fn probe(
         &self,
         cases: &[Case],
@@ -146,7 +148,7 @@ impl<'a> Tries<'a> {
         case: Case,
         must_stop: &(dyn Fn() -> bool + Sync),
     ) -> Result<Ended, Refusal> {
-        // A cluster that is starved of CPU time rarely fails in the way that it did in the search.
+        // Wait for spare CPU time, because a starved cluster rarely reproduces the original failure.
         let Some(_ticket) = self.admission.admit(number, must_stop) else { return Ok(Ended::NotStarted) };
         let job = Job::new(case, self.scratch.join(format!("try-{number}")), KeepArg::Never);
         self.launcher.run(Job { repeats_failures: false, ..job }, must_stop)
@@ -156,7 +158,8 @@ impl<'a> Tries<'a> {
         self.deadline.get().is_some_and(|deadline| Instant::now() >= *deadline)
     }
 
-    /// Runs a candidate up to `tries` times, until it's clear whether `enough` runs fail, or it `must_stop`.
+    /// Runs a candidate up to `tries` times. Stops early once it is clear whether `enough` runs fail, or when
+    /// `must_stop` returns true.
     fn batch(
         &self,
         candidate: &Candidate,
@@ -167,7 +170,8 @@ impl<'a> Tries<'a> {
         let is_decided = AtomicBool::new(false);
         let must_stop = || is_decided.load(Ordering::Relaxed) || must_stop();
         let is_original = self.deadline.get().is_none();
-        // Tries that the previous batch canceled before they started haven't used up their numbers.
+        // Continue from the next number that `Admission` expects. The previous batch may have canceled runs
+        // before they used their numbers.
         let first = self.admission.next_seed();
         let run = |number| self.launch(number, candidate.to_case(), &must_stop);
 
@@ -180,7 +184,7 @@ impl<'a> Tries<'a> {
                     failed.extend(self.with_target(*outcome));
                     Ok(())
                 }
-                // One of its faults may still be active.
+                // Abort, because the failed run may have left a fault active on the external cluster.
                 Ok(Ended::Failure(failure)) if self.settings.layout.has_running_nodes() => {
                     Err(failure.refusal())
                 }
@@ -202,7 +206,8 @@ impl<'a> Tries<'a> {
         });
         flow.break_value().transpose()?;
 
-        // A smaller case may be impossible, but the original one must start.
+        // Return an error if the original case never ran. For a smaller case, that only means that the
+        // candidate is rejected.
         if is_original && errors.len() as u64 == tries {
             return Err(errors[0].refusal());
         }
@@ -218,7 +223,7 @@ impl<'a> Tries<'a> {
         Some(outcome)
     }
 
-    /// The name of the target. A run may show it under a less precise one.
+    /// Returns the name of the finding to reproduce, or `None` if only a verdict is known so far.
     pub(super) fn name(&self) -> Option<&str> {
         match (self.signature.get(), &self.target) {
             (Some(name), _) | (None, Target::Signature(name)) => Some(name),
@@ -235,7 +240,7 @@ impl<'a> Tries<'a> {
         run.findings().any(|finding| finding.has_name(name, Naming::Current))
     }
 
-    /// Returns the finding of a run that shows that the target doesn't need its precondition.
+    /// Returns the target finding if the run reproduced it without its precondition, such as a flipped bit.
     pub(super) fn plain_target<'o>(&self, run: &'o Outcome) -> Option<&'o Finding> {
         let name = self.plain_name.as_deref()?;
         run.findings()
@@ -255,7 +260,8 @@ impl<'a> Tries<'a> {
         let naming = if self.signature.get().is_some() { Naming::Current } else { self.naming };
         let finding = outcome.recurrence_of(name, naming)?;
         if finding.has_name(name, naming) {
-            // A former name may stand for several bugs, so keep to this one from now on.
+            // Pin the target to its current name, because a name from an earlier release may cover several
+            // bugs.
             let current = if naming == Naming::Current { name } else { finding.signature.as_str() };
             self.signature.get_or_init(|| current.to_owned());
         }
@@ -263,7 +269,8 @@ impl<'a> Tries<'a> {
     }
 }
 
-/// Returns how many failures count toward `enough`. Without a certain one, a batch stays at least one short.
+/// Returns the number of failures that count. The result stays below `enough` unless some run reproduced the
+/// exact finding (`has_certain`).
 fn counted_failures(failed: usize, has_certain: bool, enough: usize) -> usize {
     if has_certain { failed } else { failed.min(enough.saturating_sub(1)) }
 }
@@ -278,7 +285,7 @@ fn explains_verdict(finding: &Finding, verdict: Verdict) -> bool {
 /// True if the `remaining` runs of a batch can still change its result.
 fn needs_more_runs(failed: usize, remaining: u64, enough: usize, is_original: bool) -> bool {
     let missing = enough.saturating_sub(failed) as u64;
-    // Even a single failure confirms the original case.
+    // Keep running the original case even if it can't reach `enough`, because a single failure confirms it.
     missing > 0 && (is_original || missing <= remaining)
 }
 
@@ -291,8 +298,7 @@ impl Reducible for Tries<'_> {
         let tries = if self.settings.place.repeats_exactly() { 1 } else { TRIES };
         let is_original = self.deadline.get().is_none();
         let enough = if is_original { NEEDED_FAILURES } else { self.needed.load(Ordering::Relaxed) };
-        // The reducer discards a result that arrives after the deadline, so there is no point in waiting for
-        // one.
+        // Stop the runs at the deadline, because the reducer discards later results.
         self.batch(candidate, tries, enough, &|| self.is_stopped())
     }
 

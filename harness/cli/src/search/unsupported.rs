@@ -20,10 +20,11 @@ use crate::run::Job;
 
 const TRIAL_SECONDS: f64 = 2.0;
 
-/// The result of a workload's trial: the reason why it can't run, if there is one.
+/// The cached result of a short trial run of a workload: the reason why it is unsupported, or `None` if it
+/// works.
 type Trial = Arc<OnceLock<Option<String>>>;
 
-/// The results of the trials so far.
+/// The workloads and node counts that trial runs have shown to be unsupported.
 #[derive(Default)]
 pub(super) struct Unsupported {
     workloads: Mutex<BTreeMap<String, Trial>>,
@@ -32,7 +33,7 @@ pub(super) struct Unsupported {
 }
 
 impl Unsupported {
-    /// Replaces the sampled choices that are known not to run by the system's defaults.
+    /// Resets the case's sampled workload and node count to the defaults if they are known to be unsupported.
     pub(super) fn avoid(&self, mut case: Case) -> Case {
         if self.single_node.get().is_some() && has_single_node(&case) {
             case.generated.common.node_counts.clear();
@@ -45,8 +46,8 @@ impl Unsupported {
         case
     }
 
-    /// True if the run of this case went wrong only because a sampled choice can't run. Says so the first
-    /// time.
+    /// True if the run failed only because the system doesn't support its sampled workload or a single node.
+    /// May execute trial runs to find out, and prints a note the first time.
     pub(super) fn explain(
         &self,
         case: &Case,
@@ -59,7 +60,8 @@ impl Unsupported {
         if self.explain_workload(case, ended, mix, launcher, board, must_stop) {
             return true;
         }
-        // If `vary` lists a single node, it must work.
+        // Only check a single node that the search itself chose. If the system file's `vary` lists one node,
+        // its failure counts.
         if !has_single_node(case) || !mix.may_vary_nodes() || outage(ended).is_none() {
             return false;
         }
@@ -143,8 +145,8 @@ fn try_single_node(
     compare(trial, control, outage, launcher, must_stop)
 }
 
-/// Runs two cases briefly. Returns the `problem` of the trial, unless the control has a problem too. In that
-/// case, the cause is the system or its setup.
+/// Runs `trial` and `control` briefly. Returns the trial's `problem` only if the control works, because
+/// otherwise the cause is the system or its setup.
 fn compare(
     trial: Case,
     control: Case,
@@ -225,7 +227,8 @@ fn operation_that_always_fails(figures: &runner::report::Figures) -> Option<Stri
     Some(format!("no `{name}` succeeded{error}"))
 }
 
-/// A wrong result or a crash is a bug in any workload.
+/// True if an unsupported workload could explain the run's findings. It can't explain a wrong result or a
+/// crash, which is always a bug.
 fn may_be_unsupported(outcome: &Outcome) -> bool {
     let is_proven = |kind, verdict| verdict == Verdict::Invalid && kind != Kind::Liveness;
     outcome.finding.is_some() && !outcome.findings().any(|finding| is_proven(finding.kind, finding.verdict()))

@@ -1,4 +1,4 @@
-//! The variations of a case of real processes, which measure its failure rate and test a fix.
+//! Runs variations of a failed real run, to measure its failure rate or to test a fix.
 //!
 //! A variation has another seed, and its faults come up to a second later. It never uses a reduced list of
 //! operations, because such a list fails only as long as the system's timing stays the same.
@@ -35,14 +35,15 @@ use crate::run::Job;
 use crate::saved_findings::Located;
 
 const MAX_DELAY_MILLIS: u64 = 1000;
-/// The signature of the doubt that a run has if no fault took effect.
+/// The signature of the inconclusive finding that a run reports if no fault had an effect.
 pub(super) const FAULT_NOT_TESTED: &str = "a requested fault was not tested";
-/// The signature of the doubt that a run has if only some of its steps at requests fired.
+/// The signature of the inconclusive finding that a run reports if some of its request faults were never
+/// triggered.
 const STEP_NEVER_FIRED: &str = "a step never fired";
 
 /// Runs a case and its variations.
 pub(crate) struct RunVariations {
-    /// Variation 0.
+    /// The case with its original seed and timing, which runs as variation 0.
     saved_case: Case,
     /// The case that the other variations are derived from.
     case: Case,
@@ -52,9 +53,9 @@ pub(crate) struct RunVariations {
     settings: Settings,
     launcher: Launcher,
     admission: Arc<Admission>,
-    /// Only a recheck records runs here.
+    /// The requests at which the finding's faults have been tried. Only updated during a recheck.
     survey: Arc<Mutex<Survey>>,
-    /// True if each passing run is followed by the runs that the survey still needs.
+    /// True if each passing run is followed by extra runs that try the faults at untested requests.
     extends_survey: bool,
     /// The variations with long faults, and the length of the longest fault.
     long: Option<(Box<RunVariations>, Duration)>,
@@ -62,7 +63,8 @@ pub(crate) struct RunVariations {
 }
 
 impl RunVariations {
-    /// `first` is the number of the first run that will be made.
+    /// Creates the variations of `case`. `first` is the number of the first variation to run, where 0 is the
+    /// unchanged case.
     pub(super) fn new(
         mut case: Case,
         finding: SavedFinding,
@@ -83,7 +85,7 @@ impl RunVariations {
             saved_case: case.clone(),
             case,
             time_limit: plan.time_limit,
-            // Runs on an external cluster would disturb each other.
+            // Run one at a time on an external cluster, where concurrent runs would interfere.
             threads: if settings.layout.has_running_nodes() { 1 } else { finding.threads },
             finding,
             long: None,
@@ -118,9 +120,9 @@ impl RunVariations {
         case.generated.fail_on_crash = true;
         let launcher = Launcher::new(case.take_password(password.cloned()));
 
-        // With another seed, `--nemesis` would choose other targets. So vary the faults that a run really
-        // had. Steps that repeat at a request already name their targets, and the failure rate was measured
-        // with them.
+        // Base the variations on the recorded schedule, because `--nemesis` would choose different targets
+        // for each seed. Keep a schedule of repeating request faults as it is, because its targets are fixed
+        // and its failure rate was measured in that form.
         let (plan, settings) = resolve(&case)?;
         let faults = settings.overrides.requested_faults(&plan);
         let repeats = faults.schedule().is_some_and(|schedule| schedule.steps.iter().any(repeats_at_request));
@@ -145,8 +147,8 @@ impl RunVariations {
         let mut case = self.case.clone();
         case.schedule = Some(long.schedule.to_toml_by_role(self.settings.layout.roles()));
         case.chosen.common.time_limit = Some((self.time_limit + long.extra_time).as_secs_f64());
-        // A longer outage leaves a longer backlog, which a correct system can't clear within the usual
-        // deadline.
+        // Extend the invariants' deadlines, because even a correct system needs more time to clear the
+        // backlog of a longer outage.
         case.catch_up_s = Some(long.extra_time.as_secs().try_into().unwrap_or(u16::MAX));
         let mut variations = RunVariations::new(case, self.finding.clone(), self.launcher.clone(), 0)?;
         variations.admission = Arc::clone(&self.admission);
@@ -169,7 +171,8 @@ impl RunVariations {
         }
         let delay = Duration::from_millis(rng.random_range(0..=MAX_DELAY_MILLIS));
         postpone(&mut schedule, delay);
-        // A reduced case in virtual time names the node that led with its own seed.
+        // A reduced case in virtual time targets the node that was the leader with its seed. Another seed may
+        // elect another node, so target the current leader in every second variation.
         let names_leader = self.settings.place.repeats_exactly() && self.settings.layout.can_show_failover();
         if names_leader && number % 2 == 1 {
             for step in &mut schedule.steps {
@@ -201,7 +204,7 @@ impl RunVariations {
         empty.repeating(steps, self.time_limit).to_case()
     }
 
-    /// Describes a step of the case whose request never came.
+    /// Returns a message if a request fault of the case was never injected, because its request didn't occur.
     fn missed_request(&self, case: &Case, outcome: &Outcome) -> Result<Option<String>, Refusal> {
         let (Some(text), Some(run)) = (&case.schedule, record_of(outcome)?) else { return Ok(None) };
         let roles = self.settings.layout.roles();
@@ -231,18 +234,19 @@ impl RunVariations {
         let job = Job::new(case.clone(), out.to_owned(), KeepArg::Never);
         match self.launcher.run(Job { repeats_failures: false, ..job }, must_stop)? {
             Ended::Outcome(mut outcome) => {
-                // `missed_request` and the survey decide which steps have to fire.
+                // Don't count steps that never fired here. `missed_request` and `Survey` check the steps that
+                // matter.
                 allow_missed_steps(&mut outcome);
-                // No flags can give the schedule of a variation.
+                // Use `--replay` in the repeat command, because flags can't express a variation's schedule.
                 if let Some(folder) = &outcome.folder {
                     outcome.repeat = run_command(&case.replay_words(folder));
                 }
                 Ok(Some(*outcome))
             }
-            // One of its faults may still be active.
+            // Abort, because the failed run may have left a fault active on the external cluster.
             Ended::Failure(failure) if self.settings.layout.has_running_nodes() => Err(failure.refusal()),
-            // A program is missing, for example. A system that doesn't start is a result of the change
-            // instead.
+            // Abort on a usage error in the first run, such as a missing program. A system that fails to
+            // start is handled below, because the user's change may have caused that.
             Ended::Failure(failure) if number == 0 && failure.is_users && !failure.is_of_system => {
                 Err(failure.refusal())
             }
@@ -258,8 +262,8 @@ impl RunVariations {
     }
 }
 
-/// Removes the doubt about steps that never fired. A generated schedule can name requests that occur in few
-/// runs.
+/// Removes the `STEP_NEVER_FIRED` finding from an outcome. A generated schedule can target requests that
+/// occur in only a few runs.
 pub(super) fn allow_missed_steps(outcome: &mut Outcome) {
     let findings: Vec<Finding> =
         outcome.findings().filter(|doubt| doubt.signature != STEP_NEVER_FIRED).cloned().collect();
@@ -294,7 +298,8 @@ fn check_conditions(finding: &SavedFinding, outcome: &mut Outcome) -> Result<(),
     Ok(())
 }
 
-/// Counts the faults that had no effect as effective, if that is what a fix looks like.
+/// Counts a fault without an effect as tested if a fix explains it. For example, a power failure loses
+/// nothing once all writes are synced.
 fn count_harmless_faults(outcome: &mut Outcome, run: &RealRun) {
     for fault in run.faults.iter().filter(|fault| conditions::needs_no_effect(fault, run)) {
         if outcome.coverage.effective(&fault.kind) == 0 {
@@ -304,7 +309,8 @@ fn count_harmless_faults(outcome: &mut Outcome, run: &RealRun) {
     if outcome.coverage == run.coverage {
         return;
     }
-    // The recheck sees for itself whether the other faults that it needs took effect.
+    // Drop the run's "not tested" finding. The recheck separately verifies that the other required faults had
+    // an effect.
     let findings: Vec<Finding> =
         outcome.findings().filter(|doubt| doubt.signature != FAULT_NOT_TESTED).cloned().collect();
     outcome.set_findings(findings);
@@ -386,7 +392,8 @@ mod tests {
         let variations = RunVariations::new(case, finding, Launcher::new(None), 0).unwrap();
         assert!(variations.variation(0).ops.is_some());
 
-        // The run with long faults gets as much time to catch up as its faults have grown, also in a replay.
+        // With long faults, the deadlines grow by as much as the time limit. The case file stores this
+        // extension for replays.
         let (long, _) = variations.lengthened().unwrap().unwrap();
         let catch_up = long.settings.overrides.catch_up_time;
         assert_eq!(catch_up.as_secs() + 3, long.time_limit.as_secs());

@@ -20,7 +20,7 @@ const MOST_NODES: u16 = 9;
 const MOST_CLIENTS: usize = 1000;
 /// The default rate, in ops per second.
 pub(super) const RATE: f64 = 30.0;
-/// The maximum duration of a run, which keeps its history in memory until it is checked.
+/// The maximum simulated duration. It is limited because a run keeps its history in memory.
 const LONGEST: Duration = Duration::from_hours(24);
 
 /// The validated arguments.
@@ -30,7 +30,7 @@ pub(super) struct Arguments {
     pub(super) seeds: Range<u64>,
     /// The kinds of faults that should have an effect.
     pub(super) kinds: Kinds,
-    /// Kinds that `all` leaves out, since they need more nodes.
+    /// The kinds of fault that `--nemesis all` skips because the cluster has too few nodes.
     left_out: Kinds,
     pub(super) schedule: Option<PathBuf>,
     pub(super) out: PathBuf,
@@ -45,7 +45,8 @@ pub(super) struct Arguments {
 impl Arguments {
     pub(super) fn from(args: &SimArgs) -> Result<Arguments, Refusal> {
         let common = &args.common;
-        let (system, workload) = (system(common)?, common.workload()?);
+        let system = system(common)?;
+        let workload = common.workload()?;
         let nodes = common.nodes(MOST_NODES)?;
         let schedule = common.schedule()?;
         let conditions = || schedule.iter().flat_map(Schedule::link_conditions);
@@ -122,7 +123,8 @@ impl Arguments {
         }
         check_op_count(base)?;
         Ok(Arguments {
-            // Reducing is slow, but it is the only way to make a schedule without a file repeatable.
+            // Reducing is slow, so only do it if the schedule has no file. The replay file that reducing
+            // writes is then the only way to repeat the run.
             shrinks: base.schedule.is_some() && schedule.is_none(),
             kinds: base.kinds.clone(),
             plan,
@@ -185,7 +187,7 @@ impl Arguments {
     }
 }
 
-/// The system, which has to be one that can be simulated.
+/// Returns the system from `--system`, or an error if it can't be simulated.
 fn system(common: &Common) -> Result<System, Refusal> {
     System::named(common.system()).ok_or_else(|| {
         let known = System::ALL.map(System::name).join(", ");
@@ -193,7 +195,7 @@ fn system(common: &Common) -> Result<System, Refusal> {
     })
 }
 
-/// The kinds of faults in random schedules, and those that only happen if they are asked for.
+/// Returns the kinds of fault that `--nemesis` accepts for this system, including those that `all` omits.
 fn available_faults(system: System) -> Vec<Kind> {
     // Also offer the unfair faults, which no system survives. The cache is an exception, because it cannot
     // replace a node whose disk was wiped.
@@ -201,7 +203,7 @@ fn available_faults(system: System) -> Vec<Kind> {
     Kind::ALL.into_iter().filter(here).collect()
 }
 
-/// The kinds of faults that `all` stands for on this many nodes.
+/// Returns the kinds of fault that `--nemesis all` selects for this number of nodes.
 pub(super) fn possible_faults(system: System, nodes: u16) -> Kinds {
     let all = Kinds::parse_for("all", &available_faults(system), nodes.into());
     all.map(|(possible, _)| possible).unwrap_or_default()
@@ -209,8 +211,9 @@ pub(super) fn possible_faults(system: System, nodes: u16) -> Kinds {
 
 /// Rejects a rate that would exceed the op limit. A run without a rate stops when it reaches that limit.
 fn check_op_count(plan: &Plan) -> Result<(), Refusal> {
-    let (rate, seconds) = (plan.rate, plan.time_limit.as_secs_f64());
-    #[expect(clippy::cast_precision_loss, reason = "a bound is a round number")]
+    let rate = plan.rate;
+    let seconds = plan.time_limit.as_secs_f64();
+    #[expect(clippy::cast_precision_loss, reason = "the limit is far below 2^53")]
     let most = sim::MOST_OPS as f64;
     if rate * seconds <= most {
         return Ok(());

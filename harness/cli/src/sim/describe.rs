@@ -11,7 +11,7 @@ use crate::fault_sentences::instruction;
 
 /// The number of lines printed from the end of a trace.
 const LINES: usize = 60;
-/// The simulator's times differ by microseconds.
+/// The number of decimals in printed times. Simulated events can be microseconds apart.
 const DECIMALS: usize = 6;
 
 /// Returns the unusual settings of a replay file, and then its operations and faults in the order of time.
@@ -41,8 +41,8 @@ pub(super) fn steps(file: &ReplayFile, result: &RunResult) -> Vec<String> {
     settings::describe(&file.settings).into_iter().chain(events.into_iter().map(|(_, step)| step)).collect()
 }
 
-/// Returns this many of the last events of a trace. It omits routine messages, and the faults, which a
-/// synopsis names.
+/// Returns the last `count` events of a trace. Omits routine messages such as heartbeats, and faults, which
+/// the summary lists separately.
 pub(super) fn last_events(trace: &str, count: usize) -> String {
     let is_routine = |line: &str| is_heartbeat(line) || line.contains(" Matched ");
     let is_fault = |line: &str| ["s fault: ", "s healed: "].iter().any(|mark| line.contains(mark));
@@ -52,14 +52,15 @@ pub(super) fn last_events(trace: &str, count: usize) -> String {
     events.join("\n")
 }
 
-/// A message looks like `2.5s n1@t3 → n2 Heartbeat round=7 commit=4`.
+/// True if a trace line is a heartbeat or an acknowledgment, such as
+/// `2.5s n1@t3 → n2 Heartbeat round=7 commit=4`.
 fn is_heartbeat(line: &str) -> bool {
     line.contains(" → ")
         && [" Heartbeat ", " HeartbeatReply ", " Acked "].iter().any(|kind| line.contains(kind))
 }
 
-/// The last lines of a trace, without heartbeats; the whole trace is in `file`. Of the earlier lines, those
-/// about clients and faults are included, since a violation often contradicts one of them.
+/// Returns the end of a trace with heartbeats collapsed, and a pointer to the full trace in `file`. Earlier
+/// lines about clients and faults are included too, because they often explain the violation.
 pub(super) fn trace(trace: &str, file: &str) -> String {
     let lines = collapse(trace);
     let mut out = String::new();

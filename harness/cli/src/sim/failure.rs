@@ -20,7 +20,8 @@ use super::synopsis::synopsis;
 use super::variations::save_finding;
 use super::{describe, record, series};
 
-/// The reduced run in the directory of a failure, and the name that earlier releases gave it.
+/// The name of the file that stores the reduced run. `OLD_REPLAY_FILE` is its name in earlier releases, which
+/// remains as a symlink.
 pub(super) const REPLAY_FILE: &str = "replay.json";
 const OLD_REPLAY_FILE: &str = "life.json";
 pub(super) const SMALL_SCHEDULE_FILE: &str = "small-schedule.toml";
@@ -37,12 +38,12 @@ pub(super) struct Failure {
     record: RunRecord,
     /// The text for `--verbose`.
     pub(super) details: String,
-    /// The value of the released key `bad`.
+    /// The description of the failure for the JSON output, where it has the key `bad`.
     object: Value,
 }
 
-/// Saves a failed run in a new directory in `out`, and reduces and describes the selected one of its
-/// failures.
+/// Saves a failed run in a new directory under `out`, and then reduces and describes it. A run can have
+/// several failures, and `selected` is the one to reduce.
 pub(super) fn investigate(
     arguments: &Arguments,
     out: &Path,
@@ -59,7 +60,7 @@ pub(super) fn investigate(
     // The run is saved first, since reducing may be interrupted.
     let mut recorded = arguments.plan.record(seed, RunOptions::traced().until(stop_on_signal()));
     if !recorded.result.outcome.is_failure() {
-        // An interrupt has cut the trace short, but the first run knows the failure.
+        // The traced rerun was interrupted before it failed, so use the original run's result.
         recorded.result = result.clone();
     }
     recorded.result.outcome.clone_from(outcome);
@@ -70,7 +71,7 @@ pub(super) fn investigate(
     let shrunk = attempt.and_then(Result::ok);
     let script_lines = shrunk.as_ref().map(|shrunk| export_script(shrunk, &folder)).transpose()?;
 
-    // The summary and the report show the smallest run that is known.
+    // Show the reduced run if there is one, and otherwise the original run.
     let shown = shrunk.as_ref().map_or(&recorded, |shrunk| &shrunk.recorded);
     board.state(|| "measuring how often it fails".to_owned());
     let base = arguments.plan.base();
@@ -103,7 +104,7 @@ pub(super) fn investigate(
     let mut details = Lines::default();
     details.add(&reason);
     if let Some(shrunk) = &shrunk {
-        // Removing a step changes later random choices, so the reducer tries several seeds.
+        // Print the seed, which may differ from the original because the reducer tries several.
         details.add(format_args!("steps of the reduced case, which has seed {}:", shrunk.file.seed));
         for step in &steps {
             details.add(format_args!("  {step}"));
@@ -147,7 +148,8 @@ fn shrink(
     Ok(shrunk)
 }
 
-/// Saves a reduced run as a Raft script if it can be one, and returns the lines that say so.
+/// Saves a reduced run as a Raft test script, if possible. Returns a message with the command to run it, or
+/// the reason why there is no script.
 fn export_script(shrunk: &Shrunk, folder: &Folder) -> Result<String, Refusal> {
     let script = match shrunk.script(stop_on_signal()) {
         Ok(script) => script,
@@ -161,7 +163,7 @@ fn export_script(shrunk: &Shrunk, folder: &Folder) -> Result<String, Refusal> {
     Ok(lines)
 }
 
-/// Such as `3 operations and 1 fault`.
+/// Formats the size of a run, as in `3 operations and 1 fault`.
 fn size(ops: u64, faults: usize) -> String {
     format!("{} and {}", count(ops, "operation"), count(faults as u64, "fault"))
 }
@@ -207,7 +209,8 @@ fn object_of(Shrunk { file, recorded, ops, faults, .. }: &Shrunk, folder: &Folde
 }
 
 impl Failure {
-    /// Gives the example of this failure its directory and its synopsis, and replaces it by the reduced run.
+    /// Fills in the series' `example` for this failure: its directory, its synopsis, and the reduced run if
+    /// there is one.
     pub(super) fn describe_in(&self, example: &mut Example) {
         example.folder = Some(self.folder.path().to_owned());
         example.synopsis = Some(self.synopsis.clone());
@@ -223,7 +226,7 @@ impl Failure {
         }
     }
 
-    /// Saves results that describe only this failure.
+    /// Saves this failure's results without the statistics of the other seeds.
     pub(super) fn save_alone(&self, arguments: &Arguments) -> Result<(), Refusal> {
         self.save(&mut json!({ "workload": arguments.plan.workload(), "verdict": self.record.verdict }))
     }

@@ -22,7 +22,7 @@ fn doubt(RunResult { outcome, unproven, .. }: &RunResult) -> Option<Finding> {
             let finding = Finding::new(Kind::Inconclusive, "nothing to check", unproven.as_ref()?);
             Some(with_hint(finding, "raise --time-limit or --rate, or inject fewer faults"))
         }
-        // These reasons are constants, so they can serve as signatures.
+        // `why` is one of a few fixed strings, so it can also serve as the finding's signature.
         RunOutcome::Unknown(why) => Some(with_hint(
             Finding::new(Kind::Undecided, why, why),
             "lower --concurrency, --rate or --time-limit",
@@ -51,7 +51,7 @@ pub(super) fn convert(failure: &Failure, result: &RunResult) -> Finding {
     };
     let mut finding = Finding::new(kind, failure.signature(), failure.outcome.to_string());
 
-    // A run ends as soon as it notices a failure.
+    // Use the run's end as the time of the finding, because a run stops at its failure.
     finding.at_millis = Some(result.lasted.saturating_sub(result.began) / NANOS_PER_MILLI);
     finding.faults = result.faults.iter().map(|applied| applied.fault.to_string()).unique().collect();
     finding.fault_ids = (0..result.faults.len()).collect();

@@ -9,13 +9,13 @@ use sim::{RecordedRun, RunOutcome};
 use super::describe;
 use super::synopsis::{assessment, time_of_failure};
 
-/// What the report shows beside the run.
+/// The content of the HTML report that doesn't come from the recorded run.
 pub(super) struct Context<'a> {
     pub(super) title: String,
     pub(super) synopsis: &'a Synopsis,
-    /// Says what was reduced, unless that wasn't tried.
+    /// A sentence about the result of the reduction, or `None` if it wasn't attempted.
     pub(super) reduction: Option<&'a str>,
-    /// The operations, faults and settings of a reduced run. Empty for any other.
+    /// The operations, faults and settings of the reduced run. Empty if the run wasn't reduced.
     pub(super) steps: &'a [String],
     pub(super) trace_file: &'a str,
     pub(super) repeat: &'a str,

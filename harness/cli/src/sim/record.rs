@@ -9,7 +9,7 @@ use suite::simulated::only;
 use super::arguments::Arguments;
 use super::{findings, series};
 
-/// Returns the record of a run, with the one failure that its directory is about.
+/// Returns the record of a failed run, with `failure` as its only finding.
 pub(super) fn of_failure(
     arguments: &Arguments,
     seed: u64,
@@ -21,7 +21,7 @@ pub(super) fn of_failure(
     record.case = case(arguments);
     record.add_role(RunRecord::DEFAULT_ROLE, nemesis::cluster(base.nodes));
     for AppliedFault { at, until, fault } in &result.faults {
-        // A run stops at its failure, before the planned end of an active fault.
+        // Clamp the fault's end to the end of the run, which may have failed while the fault was active.
         let until = Time(result.lasted.saturating_sub(result.began)).min(*until).max(*at);
         let recorded =
             RecordedFault::new(fault.kind().name(), *at, until, format!("{at} to {until}: {fault}"));

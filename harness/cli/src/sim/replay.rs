@@ -27,7 +27,8 @@ pub(super) fn replay(
 ) -> Result<Exit, Refusal> {
     let name = path.display().to_string();
     let wrong = |why: &ReplayError| {
-        // Errors in single fields need no hint: the file is of the right kind.
+        // Explain what a replay file is only after a JSON error. Other errors mean that the user passed the
+        // right kind of file.
         let hint = match why {
             ReplayError::Json(_) => "; a replay file is the replay.json in the directory of a failed run",
             _ => "",
@@ -86,13 +87,15 @@ pub(super) fn replay(
             }
             Some(doubt) if verdict == Verdict::Unknown => summary.finding(verdict, &doubt.synopsis()),
             Some(_) => {
-                // Only a recorded run has its history. It repeats exactly, so it must not be interrupted.
+                // Run again to record the history, which `check` doesn't keep. Ignore Ctrl-C here, so that
+                // the rerun reaches the same failure.
                 let recorded = file.run(RunOptions::traced()).map_err(|error| wrong(&error))?;
                 summary
                     .finding(verdict, &synopsis(&recorded, Some(&file.settings)).map_err(Refusal::broken)?);
             }
         }
-        // The simulator writes a replay file only for a failed run, but a user may write one too.
+        // Warn if a recorded failure no longer occurs. Recognize a recorded file by the schedule next to it,
+        // because a handwritten replay file may never have failed.
         let was_recorded = path.with_file_name(super::failure::SMALL_SCHEDULE_FILE).exists();
         if was_recorded && verdict != Verdict::Invalid {
             summary.field(

@@ -16,13 +16,13 @@ pub(super) struct Report<'a> {
     took: Duration,
     /// Requested kinds of faults that had no effect.
     without_effect: Vec<String>,
-    /// Situations that did not occur.
+    /// The situations that coverage tracks, such as leader changes, that occurred in no run.
     never_met: Vec<String>,
     /// Why the verdict is unknown, although no run failed.
     unknown_reasons: Vec<String>,
 }
 
-/// Virtual seconds per second and core.
+/// Returns the simulated seconds per second of real time on one core.
 fn speed(swept: &SweepResult, took: Duration) -> f64 {
     swept.virtual_time().as_secs_f64() / core_seconds(took)
 }
@@ -31,7 +31,7 @@ fn core_seconds(took: Duration) -> f64 {
     took.as_secs_f64().max(1e-9) * approximately(rayon::current_num_threads() as u64)
 }
 
-#[expect(clippy::cast_precision_loss, reason = "a figure for people has a few digits")]
+#[expect(clippy::cast_precision_loss, reason = "only used for display")]
 fn approximately(number: u64) -> f64 {
     number as f64
 }

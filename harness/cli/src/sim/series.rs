@@ -15,7 +15,7 @@ use super::findings::findings;
 use super::report::applies_to;
 
 pub(super) fn definition(Arguments { plan, schedule, seeds, strict, .. }: &Arguments) -> Definition {
-    // The file may be in a different directory on each machine.
+    // Use only the schedule's file name, because the parts of a series may have it in different directories.
     let name = schedule.as_deref().and_then(|path| Some(path.file_name()?.as_ref()));
     let files =
         plan.base().schedule.as_ref().map_or(0, |schedule| crc32c::crc32c(schedule.to_toml().as_bytes()));
@@ -56,7 +56,7 @@ impl Engine for Arguments {
 
     fn reduce_finding(&self, signature: &str, example: &mut Example, out: &Path) -> Result<(), Refusal> {
         let run = self.run(example.seed, out)?;
-        // An interrupted run has no failures.
+        // The failure is missing if the rerun was interrupted, so there is nothing to reduce.
         let Some(selected) = run.failures.iter().find(|failure| failure.signature() == signature) else {
             return Ok(());
         };

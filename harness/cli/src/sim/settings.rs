@@ -1,14 +1,13 @@
-//! The unusual settings of a run, in words.
+//! Describes the simulator settings of a run that differ from [`Settings::plain`].
 //!
-//! A reduced run has few ops and faults, or none. The rest of its cause is in the settings: membership
-//! changes, frequent snapshots, reordered messages. Plain settings do not matter for the failure, and are
-//! left out.
+//! A reduced run has few ops and faults, so much of the cause lies in settings such as frequent snapshots or
+//! reordered messages.
 
 use frontend::flags::count;
 use nemesis::Span;
 use sim::{LinkDelay, OperatorRequest, Settings};
 
-/// Returns a sentence with all settings that are not plain, if there are any.
+/// Returns a sentence that lists the settings that differ from `Settings::plain`, if there are any.
 pub(super) fn describe(settings: &Settings) -> Option<String> {
     let remarks = remarks(settings);
     (!remarks.is_empty()).then(|| format!("Settings: {}.", remarks.join("; ")))
@@ -91,7 +90,8 @@ fn remarks(settings: &Settings) -> Vec<String> {
         remarks.push(format!("power cuts after up to {} on a disk", count(changes, "change")));
     }
     if (settings.segment_size, settings.zeros_ahead) != (plain.segment_size, plain.zeros_ahead) {
-        let (size, ahead) = (settings.segment_size, settings.zeros_ahead);
+        let size = settings.segment_size;
+        let ahead = settings.zeros_ahead;
         remarks.push(format!("log segments of {size} bytes, with {ahead} bytes of zeros written ahead"));
     }
     if settings.call_timeout != plain.call_timeout {
@@ -138,7 +138,8 @@ mod tests {
         );
     }
 
-    /// A new setting needs a remark. These settings differ from the plain ones in every field.
+    /// Fails if a new setting has no description in `remarks`. `odd` differs from the plain settings in every
+    /// field.
     #[test]
     fn every_setting_has_a_description() {
         let plain = serde_json::to_value(Settings::plain()).unwrap();

@@ -13,14 +13,14 @@ use transactions::{Check, Isolation};
 use super::{describe, settings};
 use crate::fault_sentences::{in_past_tense, length};
 
-/// A synopsis names this many of the last faults.
+/// The maximum number of recent faults that a synopsis lists.
 const MAX_FAULTS: usize = 3;
-/// The figure of a synopsis has this many of the last events. More might be cut from a summary, the last one
-/// first.
+/// The number of final trace events in a synopsis. With more, the summary might truncate the last event,
+/// which matters most.
 const TRACE_LINES: usize = 4;
 
-/// Returns the synopsis of a failed run that was recorded with a trace. A reduced run passes its `settings`,
-/// because the unusual ones that are left are part of the cause.
+/// Returns the synopsis of a failed run that was recorded with a trace. Pass `settings` for a reduced run,
+/// because any unusual setting that survived the reduction is part of the cause.
 pub(super) fn synopsis(recorded: &RecordedRun, settings: Option<&Settings>) -> Result<Synopsis, ReadError> {
     let RecordedRun { result, history } = recorded;
     let settings = settings.and_then(settings::describe);
@@ -48,13 +48,15 @@ pub(super) fn synopsis(recorded: &RecordedRun, settings: Option<&Settings>) -> R
     Ok(synopsis)
 }
 
-/// A reduced run can be over within a millisecond, so early times get more digits.
+/// Formats a time as in `At 1.234 s`. Early times get more digits, because a reduced run can end within a
+/// millisecond.
 fn at_time(time: Duration) -> String {
     let decimals = if time.as_millis() < 10 { 6 } else { 3 };
     format!("At {:.decimals$} s", time.as_secs_f64())
 }
 
-/// A run ends as soon as it notices a failure. Returns None if that was before the clients started.
+/// Returns the time from the start of the clients to the failure, which ends the run. Returns `None` if the
+/// clients never started.
 pub(super) fn time_of_failure(result: &RunResult) -> Option<Duration> {
     let has_begun = result.began > 0;
     has_begun.then(|| Duration::from_nanos(result.lasted.saturating_sub(result.began)))
@@ -62,7 +64,8 @@ pub(super) fn time_of_failure(result: &RunResult) -> Option<Duration> {
 
 /// Returns what the checker has found in the history of a failed run.
 pub(super) fn assessment(RecordedRun { result, history }: &RecordedRun) -> Assessment {
-    // After any other failure, the history may not have been checked.
+    // Report unknown if the failure didn't come from the checker, because the history may not have been
+    // checked.
     let RunOutcome::Invalid(witness) = &result.outcome else {
         return Assessment::new(checker::Verdict::Unknown { why: Why::OutOfTime }, Vec::new());
     };
@@ -71,8 +74,8 @@ pub(super) fn assessment(RecordedRun { result, history }: &RecordedRun) -> Asses
     assessment
 }
 
-/// The cycle behind an invalid verdict on transactions. A run keeps only the witness, so the check is
-/// repeated.
+/// Returns the isolation anomaly behind an invalid verdict. Checks the history again, because the run's
+/// result keeps only the witness.
 fn isolation_anomaly(lines: &[u8], verdict: &checker::Verdict) -> Option<IsolationAnomaly> {
     let history = Reader::<_, Txn>::new(lines).read_all().ok()?;
     let assessment = Check::new(Isolation::StrictSerializable).assess(&history, &Budget::default());
@@ -104,7 +107,7 @@ fn headline(outcome: &RunOutcome) -> String {
     }
 }
 
-/// Says what a violation means, followed by the name under which the manual explains its invariant.
+/// Returns a plain description of a violation, followed by the name of its invariant in the manual.
 fn violation_headline(violation: &Violation) -> String {
     let property = violation.property();
     let meaning = match (property, violation) {
@@ -127,7 +130,7 @@ fn violation_headline(violation: &Violation) -> String {
     format!("{meaning} (violates the invariant \"{property}\")")
 }
 
-/// Returns a sentence for each of the last faults. Those that were still active are the likeliest causes.
+/// Returns a sentence for each of the faults that were active most recently, which are the likeliest causes.
 fn faults(result: &RunResult) -> Vec<String> {
     if result.faults.is_empty() {
         return vec!["The schedule had no faults up to then.".to_owned()];

@@ -1,8 +1,8 @@
 //! The variations of a failed simulation, for `harness recheck`.
 //!
 //! A reduced run depends on exact timing, which any change to the code alters, so no variation uses its list
-//! of operations. The odd variations inject its faults under the normal workload. The even ones are the
-//! original sweep with another seed.
+//! of operations. Odd-numbered variations inject its faults under the normal workload. Even-numbered
+//! variations use the original flags with a different seed.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -23,14 +23,14 @@ use super::failure::{REPLAY_FILE, SMALL_SCHEDULE_FILE, investigate};
 use crate::args::Changes;
 use crate::long_faults::LongFaults;
 
-/// The limits of measuring a failure rate.
+/// The maximum number of runs for measuring a failure rate, within `MEASURING_TIME`.
 const MAX_MEASURED_RUNS: u64 = 1000;
 const MEASURING_TIME: Duration = Duration::from_secs(10);
-/// How much longer than the reduced run a variation lasts. Its operations are generated, so they need more
-/// time.
+/// The time that a variation gets beyond the reduced run's duration. Its operations are random, so they take
+/// longer to trigger the bug.
 const EXTRA_TIME: Duration = Duration::from_secs(2);
 
-/// The flags of a sweep, and the seed that has failed.
+/// The flags of the original `harness sim` command, and the seed that failed.
 #[derive(Clone, Serialize, Deserialize)]
 struct Sweep {
     system: String,
@@ -52,7 +52,8 @@ struct Simulations {
     original: Arguments,
     /// The plan with the faults of the reduced run.
     focused: Option<Arguments>,
-    /// The reduced run and its path, unless the system was changed by flags.
+    /// The reduced run's replay file and its path. `None` if there is no such file, or if `--bug` or `--set`
+    /// changed the system.
     replay: Option<(ReplayFile, PathBuf)>,
     /// The variations with long faults, and the length of the longest fault.
     long: Option<(Box<Simulations>, Duration)>,
@@ -75,7 +76,7 @@ pub(crate) fn variations(
         None => read().map(|file| (Sweep::from_replay(&file), Some(file)))?,
     };
 
-    // Editing the replay file is another way to turn a bug off.
+    // Take the enabled bugs from the replay file, so that the user can turn one off by editing that file.
     if let Some(file) = &replay {
         sweep.bugs.clone_from(&file.bugs);
     }
@@ -103,8 +104,8 @@ pub(crate) fn variations(
     }))
 }
 
-/// Writes `finding.json` into the directory of a failure. `run` is the coverage of the smallest run that has
-/// it.
+/// Writes `finding.json` into the directory of a failure. `run` is the coverage of the smallest run that
+/// reproduces the failure.
 pub(super) fn save_finding(
     arguments: &Arguments,
     seed: u64,
@@ -143,7 +144,7 @@ impl Sweep {
         }
     }
 
-    /// Earlier releases saved only the reduced run.
+    /// Reconstructs the flags from a replay file, which is all that earlier releases saved.
     fn from_replay(file: &ReplayFile) -> Sweep {
         let sweep = Sweep {
             system: file.simulated().map_or("", System::name).to_owned(),
@@ -179,7 +180,8 @@ impl Sweep {
         Some((self, long.longest))
     }
 
-    /// `schedule_file` is a file that has the schedule, for the command that repeats a run.
+    /// Converts the saved flags to validated arguments. `schedule_file` is the schedule's path, if any, and
+    /// is printed in the repeat command.
     fn arguments(&self, schedule_file: Option<PathBuf>) -> Result<Arguments, Refusal> {
         let wrong =
             |why: &dyn std::fmt::Display| Refusal::wrong(format_args!("{}: {why}", SavedFinding::FILE));
@@ -247,14 +249,14 @@ impl Variations for Simulations {
     }
 
     fn save(&self, number: u64, out: &Path, outcome: &mut Outcome) -> Result<(), Refusal> {
-        // The saved case has its files already.
+        // Variation 0 replays the saved run, so there is nothing new to save.
         if number == 0 && self.replay.is_some() {
             return Ok(());
         }
         let (arguments, seed) = self.variation(number);
         let run = arguments.run(seed, out)?;
         let same = run.failures.iter().find(|failure| failure.signature() == self.name);
-        // An interrupted run has no failures.
+        // There is no failure to save if the rerun was interrupted.
         let Some(selected) = same.or(run.failures.first()) else { return Ok(()) };
         let failure = investigate(arguments, out, seed, &run.result, selected)?;
         failure.save_alone(arguments)?;

@@ -12,7 +12,7 @@ const CLIENTS: usize = 3;
 /// A correct system that executes one op at a time.
 #[derive(Default)]
 struct System {
-    /// The last value that was written. Every value is new.
+    /// A counter that supplies a unique value for each write.
     last: u64,
     register: Option<u64>,
     added: Vec<u64>,
@@ -150,7 +150,8 @@ fn rounding_timestamps_never_makes_a_valid_history_invalid() {
         ("transactions", "--isolation strict-serializable"),
     ] {
         for seed in (0..seeds).map(|offset| first_seed.wrapping_add(offset)) {
-            // The history of a queue is unknown, because it doesn't end with a drain.
+            // Get the expected verdict from exact timestamps. It is unknown for the queue, whose history
+            // doesn't end by draining it.
             let flags = format!("--model {model} {flags}");
             let exact = check(&record(model, seed, 1), &format!("--together --time-unit ms {flags}"));
             let verdict = exact.lines().last().unwrap();

@@ -27,10 +27,10 @@ const DATA_ENDINGS: &str = "csv tsv jsonl ndjson ldif log aof dump bak";
 /// The output of `pg_dump` or `mysqldump` has one of these before the rows of a table.
 const DUMP_MARKERS: [&str; 2] = ["-- Data for Name:", "-- Dumping data for table"];
 
-/// The files of a system.
+/// A system file, and the scripts and configuration files that it depends on.
 #[derive(Default)]
 pub(super) struct SystemFiles {
-    /// The innermost directory that contains all of them.
+    /// The deepest directory that contains all of the files. The other paths are relative to it.
     pub(super) root: PathBuf,
     /// The system file, relative to the root.
     pub(super) system: PathBuf,
@@ -38,13 +38,14 @@ pub(super) struct SystemFiles {
     pub(super) texts: BTreeMap<PathBuf, String>,
     /// The files that are needed but not copied, with the reason.
     pub(super) omitted: BTreeMap<PathBuf, &'static str>,
-    /// The contents of the omitted files with credentials, which a node may print.
+    /// The contents of omitted files that may hold credentials. They are scanned for secrets to redact,
+    /// because a node may print them.
     pub(super) private_texts: Vec<String>,
 }
 
 impl SystemFiles {
-    /// `compose_paths` has the paths that the system's Compose project uses, each with true if it holds
-    /// secrets or data.
+    /// Finds and reads the files that the system file at `system` depends on. `compose_paths` lists the paths
+    /// of its Compose project, and the bool is true if a path holds secrets or data.
     pub(super) fn collect(system: &Path, compose_paths: &[(PathBuf, bool)]) -> Result<SystemFiles, Refusal> {
         let wrong = |why: &dyn std::fmt::Display| Refusal::wrong(format_args!("{}: {why}", system.display()));
         let system = normalized(&path::absolute(system).map_err(|error| wrong(&error))?);
@@ -88,7 +89,8 @@ impl SystemFiles {
                 Err(why) => drop(files.omitted.insert(path, why)),
             }
         }
-        // These come last, because a configuration file or script may have named them.
+        // List the remaining mounted files as omitted. Do this last, so that a file that a script or
+        // configuration refers to is still copied.
         for path in unrecognized {
             if !files.texts.contains_key(&path) && !files.omitted.contains_key(&path) {
                 let why = files.read(&path).err().unwrap_or(MAY_HOLD_DATA);
@@ -96,7 +98,8 @@ impl SystemFiles {
             }
         }
 
-        // A path such as ../lib/client.py must stay valid among the copies.
+        // Make all paths relative to their common ancestor, so that references such as `../lib/client.py`
+        // still work in the report.
         let is_root = |directory: &&Path| {
             files.texts.keys().chain(files.omitted.keys()).all(|file| file.starts_with(directory))
         };
@@ -120,7 +123,8 @@ impl SystemFiles {
             return Err(MAY_HOLD_KEYS);
         }
         if has_ending(path, "sql cql") && inserts_rows(content) {
-            // The script may also set a password that other files repeat.
+            // Omit the script but still scan it for secrets, because it may set a password that also appears
+            // in other files.
             self.private_texts.extend(text);
             return Err(MAY_HOLD_DATA);
         }
@@ -133,12 +137,14 @@ impl SystemFiles {
         text.ok_or("it is not a small text file")
     }
 
-    /// Writes the copies, and returns their list. A file that can't be copied joins the omitted ones.
+    /// Writes redacted copies of the files into `report`, and returns their manifest. Files that can't be
+    /// copied are added to `omitted`.
     pub(super) fn copy_to(&mut self, report: &Path, secrets: &Secrets) -> Result<ReportFiles, Refusal> {
         let mut manifest = ReportFiles::default();
         for (path, text) in &self.texts {
             let is_system = *path == self.system;
-            // The system file may have a name that the report needs, such as schedule.toml.
+            // Avoid collisions with the report's own files, such as `schedule.toml`: rename the system file,
+            // and omit any other file.
             let is_taken = OWN_FILES.iter().any(|own| path == Path::new(own));
             let name = if is_system && is_taken { Path::new("system.toml") } else { path };
             let Some(name) = name.to_str().filter(|_| is_system || !is_taken) else {
@@ -154,7 +160,7 @@ impl SystemFiles {
             let write = || {
                 fs::create_dir_all(target.parent().unwrap_or(report))?;
                 fs::write(&target, &copy)?;
-                // The reader must be able to read the copy, and to run a script.
+                // Make the copy world-readable, and keep scripts executable.
                 let is_executable = fs::metadata(self.root.join(path))?.permissions().mode() & 0o100 != 0;
                 fs::set_permissions(
                     &target,
@@ -172,13 +178,15 @@ impl SystemFiles {
         Ok(manifest)
     }
 
-    /// Replaces the absolute path of the project in a file.
+    /// Returns `text` with the project's absolute path replaced by `.` or `DIRECTORY_PLACEHOLDER`.
     fn without_root(&self, path: &Path, text: &str) -> String {
-        // Commands run in the directory of the system file, but a script can change to any other.
+        // `.` is only safe in a system file at the root, whose commands run there. A script may change its
+        // working directory, so it gets the placeholder.
         let is_at_root = *path == self.system && path.parent() == Some(Path::new(""));
         let replacement = if is_at_root { "." } else { DIRECTORY_PLACEHOLDER };
         match self.root.to_str() {
-            // A directory such as /usr or /tmp also occurs in other paths.
+            // Don't replace a top-level root such as `/usr` or `/tmp`, because it also occurs in unrelated
+            // paths.
             Some(root) if self.root.components().count() > 2 => {
                 let mut parts = text.split(root);
                 let first = parts.next().unwrap_or_default().to_owned();
@@ -212,7 +220,7 @@ fn is_data(path: &Path, text: &str) -> bool {
     is_array || has_ending(path, DATA_ENDINGS) || DUMP_MARKERS.iter().any(|marker| text.contains(marker))
 }
 
-/// True if a SQL script has literal rows. The body of a function, between `$$`, is code.
+/// True if a SQL script inserts literal rows. Function bodies between `$$` are ignored.
 fn inserts_rows(script: &str) -> bool {
     let script = script.split("$$").step_by(2).collect::<String>().to_lowercase();
     script.split(';').any(|statement| {
@@ -222,8 +230,8 @@ fn inserts_rows(script: &str) -> bool {
     })
 }
 
-/// Recognizes an environment file by its lines, because an included Compose file or a script can give it any
-/// name.
+/// True if the file consists only of `NAME=value` lines. The content is checked because an environment file
+/// can have any name.
 fn is_environment(path: &Path, text: &str) -> bool {
     let is_variable = |line: &str| {
         let assignment = line.trim_start_matches("export ").split_once('=');
@@ -234,7 +242,8 @@ fn is_environment(path: &Path, text: &str) -> bool {
     !has_ending(path, SOURCE_ENDINGS) && text.contains('=') && lines.all(is_variable)
 }
 
-/// Resolves `.` and `..` without following links, as the copies have none.
+/// Resolves `.` and `..` lexically. Symlinks are not followed, because the report stores them as regular
+/// files.
 fn normalized(path: &Path) -> PathBuf {
     let mut normal = PathBuf::new();
     for part in path.components() {
@@ -247,17 +256,17 @@ fn normalized(path: &Path) -> PathBuf {
     normal
 }
 
-/// Returns the existing files that a file names. `home` is the directory of the system file, in which
-/// commands run.
+/// Returns the existing files that `text`, the content of `path`, refers to. `home` is the system file's
+/// directory, where commands run.
 fn named_files(path: &Path, text: &str, home: &Path) -> Vec<PathBuf> {
     let directory = path.parent().unwrap_or(home);
     let mut candidates = BTreeSet::new();
-    // A comment may mention any file.
+    // Skip comments, which may mention files that aren't needed.
     for line in text
         .lines()
         .filter(|line| !line.trim_start().starts_with(['#', ';']) && !line.trim_start().starts_with("//"))
     {
-        // A name with spaces is in quotes.
+        // Try quoted strings as well as single words, because a file name may contain spaces.
         let quoted = ['"', '\''].into_iter().flat_map(|quote| line.split(quote).skip(1).step_by(2));
         let words =
             line.split(|letter: char| letter.is_whitespace() || "\"'`=,;:()[]{}<>|&\\".contains(letter));
@@ -273,7 +282,8 @@ fn named_files(path: &Path, text: &str, home: &Path) -> Vec<PathBuf> {
         }
     }
 
-    // Absolute paths outside the project name installed software, or files such as /etc/hosts.
+    // Skip absolute paths outside the project, which refer to installed software or to files such as
+    // `/etc/hosts`.
     let project =
         std::env::current_dir().ok().filter(|here| home.starts_with(here) && here.components().count() > 2);
     let is_installed = |file: &Path| {
@@ -283,7 +293,8 @@ fn named_files(path: &Path, text: &str, home: &Path) -> Vec<PathBuf> {
     files.filter(|file| file.is_file() && !is_installed(file)).collect()
 }
 
-/// Returns this file, or the files in this directory. A large directory probably holds data.
+/// Returns `path` if it is a file, or else the files in that directory. Returns nothing for a large
+/// directory, which probably holds data.
 fn files_at(path: &Path) -> Vec<PathBuf> {
     let entries = fs::read_dir(path).into_iter().flatten().flatten().map(|entry| entry.path());
     let entries: Vec<PathBuf> = entries.take(MAX_MOUNTED_FILES + 1).collect();
@@ -291,21 +302,22 @@ fn files_at(path: &Path) -> Vec<PathBuf> {
     entries.into_iter().chain([path.to_owned()]).filter(|path| path.is_file()).collect()
 }
 
-/// Returns the paths that a word of the file at `path` may stand for.
+/// Returns the file names that `word` may refer to. `path` is the file that contains the word.
 fn spellings(word: &str, path: &Path) -> impl Iterator<Item = String> {
     let mut names = vec![word.to_owned()];
-    // Such as "$(dirname "$0")/lib.sh" and $DIR/lib.sh.
+    // Strip a directory prefix that comes from a variable, as in `$DIR/lib.sh` or `"$(dirname "$0")/lib.sh"`.
     if word.starts_with(['/', '$']) {
         names.extend(word.split_once('/').map(|(_, rest)| rest.to_owned()));
     }
-    // Such as require('./lib') and require_relative 'lib'.
+    // Add the implicit extension of imports such as `require('./lib')` or `require_relative 'lib'`.
     if has_ending(path, "js mjs cjs ts rb lua") {
         names.push(format!("{word}.{}", path.extension().unwrap_or_default().to_string_lossy()));
     }
     names.into_iter().filter(|name| !name.is_empty())
 }
 
-/// Returns the names in a line that imports or runs Python modules. Some of them are not modules.
+/// Returns the candidate module names in a line that imports or runs Python modules. The result may include
+/// other words.
 fn python_modules(line: &str) -> impl Iterator<Item = &str> {
     let words: Vec<&str> =
         line.split(|letter: char| !letter.is_alphanumeric() && !"_.-".contains(letter)).collect();

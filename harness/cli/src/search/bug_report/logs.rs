@@ -6,16 +6,16 @@ use std::io::BufRead;
 use checker::draw::html::LogLine;
 
 const MAX_LINES: usize = 40;
-/// How far back from the end of a crashed node's output its cause is looked for. Redis prints hundreds of
-/// lines after it.
+/// The number of final log lines to search for the cause of a crash. It is large because Redis prints
+/// hundreds of lines after the cause.
 const MAX_CRASH_LINES: usize = 2000;
 const LINES_BEFORE_CAUSE: usize = 5;
-/// A line that has one of these, in lower case, may name the cause of a crash.
+/// Lowercase keywords that mark a log line as the likely cause of a crash.
 const CAUSES: [&str; 8] =
     ["signal", "sigsegv", "sigabrt", "panic", "fatal", "assert", "traceback", "exception in thread"];
 
-/// Returns the last lines up to the second `end`. For a node that has `crashed`, returns the lines of its
-/// last process, starting shortly before the first that names a cause.
+/// Returns the last log lines before the time `end`, in seconds. If `crashed` names a node, returns only that
+/// node's lines, starting shortly before the likely cause of the crash.
 pub(super) fn excerpt(log: impl BufRead, end: f64, crashed: Option<&str>) -> Vec<String> {
     let limit = if crashed.is_some() { MAX_CRASH_LINES } else { MAX_LINES };
     let mut lines = VecDeque::new();
@@ -39,7 +39,8 @@ pub(super) fn excerpt(log: impl BufRead, end: f64, crashed: Option<&str>) -> Vec
     let mut lines = Vec::from(lines);
     let is_output = |line: &String| line.split_whitespace().nth(2) != Some("*");
     let last_output = lines.iter().rposition(is_output).unwrap_or_default();
-    // A mark of the harness, such as a restart, separates the output of two processes.
+    // Search only the output of the node's last process. It begins at the preceding harness marker (`*`),
+    // such as a restart.
     let process = lines[..last_output].iter().rposition(|line| !is_output(line)).unwrap_or_default();
     let names_cause =
         |line: &String| is_output(line) && CAUSES.iter().any(|cause| line.to_lowercase().contains(cause));

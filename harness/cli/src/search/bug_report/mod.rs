@@ -34,9 +34,9 @@ use crate::plan::Settings;
 pub(super) const FILE: &str = "README.md";
 const HISTORY: &str = "history.jsonl";
 const LOG: &str = "nodes.log";
-/// The directory for the files of the run that the README refers to.
+/// The report's subdirectory for files that the README refers to, such as long configuration files.
 const ATTACHMENTS: &str = "attachments";
-/// The files of the report itself.
+/// The file names that the report reserves for itself. Copies of the user's files must not overwrite them.
 const OWN_FILES: [&str; 7] =
     [ATTACHMENTS, FILE, HISTORY, LOG, SCHEDULE, crate::case::FILE, SavedFinding::FILE];
 
@@ -50,7 +50,7 @@ pub(super) struct BugReport<'a> {
     pub(super) steps: &'a [String],
     pub(super) finding: &'a Finding,
     pub(super) saved: &'a SavedFinding,
-    /// The directory of that run, and its record.
+    /// The directory of the failed run. `results` is its record.
     pub(super) run: &'a Path,
     pub(super) results: &'a RealRun,
 }
@@ -73,7 +73,7 @@ impl BugReport<'_> {
             folder.write(SCHEDULE, schedule)?;
         }
         for name in [HISTORY, LOG] {
-            // A cluster that did not start has left neither.
+            // Skip a missing file. There is no history or log if the cluster did not start.
             let Ok(source) = File::open(self.run.join(name)) else { continue };
             let copied = redactions.copy(source, folder.create_file(name)?, name == HISTORY);
             copied
@@ -93,14 +93,14 @@ impl BugReport<'_> {
             folder.write(name, content)?;
         }
 
-        // `harness clean` takes any file that is newer than this one for the user's.
+        // Write `finding.json` last, because `harness clean` assumes that the user created any newer file.
         let mut saved = self.saved.clone();
         saved.name = secrets.redacted(&saved.name);
         saved.set_setup(&manifest)?;
         saved.write(folder)
     }
 
-    /// Returns the case without secrets and with relative paths, which it records.
+    /// Returns the case without secrets and with relative paths, and records those paths in `manifest`.
     fn portable_case(&self, report: &Path, secrets: &Secrets, manifest: &mut ReportFiles) -> Case {
         let mut case = self.case.with_absolute_paths();
         for setting in case.chosen.settings.iter_mut().filter(|setting| secrets.is_in(&setting.value)) {
@@ -109,7 +109,8 @@ impl BugReport<'_> {
         if let Some(copy) = &manifest.system {
             let original = fs::canonicalize(case.chosen.common.system()).unwrap_or_default();
             let as_given = Path::new(case.chosen.common.system());
-            // The link that the user gave may be in the project, and its target elsewhere.
+            // Prefer the path as the user gave it, because it may be a symlink from inside the project to a
+            // file outside.
             manifest.origin = portable(as_given, report).or_else(|| portable(&original, report));
             case.chosen.common.system = Some(format!("./{copy}"));
         }
@@ -134,7 +135,8 @@ impl BugReport<'_> {
         directories
             .extend(std::env::home_dir().into_iter().chain([std::env::temp_dir()]).map(|path| (path, "…/")));
 
-        // The reader has the programs in other directories.
+        // Also hide the directories of executables and of files named in settings, which are specific to this
+        // machine.
         let overrides = &self.settings.overrides;
         let programs =
             self.plan.bin.iter().chain(overrides.role_programs.values()).chain(&overrides.upgrade_to);

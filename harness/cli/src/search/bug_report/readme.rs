@@ -1,7 +1,7 @@
 //! The README of a bug report, for a maintainer who has never seen the harness.
 //!
-//! Text from the system and from the user stands in code blocks, or is escaped, so that none of it becomes
-//! markup.
+//! Text from the system or the user is escaped or put in code blocks, so that it isn't interpreted as
+//! Markdown.
 
 mod setup;
 
@@ -28,7 +28,8 @@ use crate::fault_sentences::and_list;
 /// How long after the failure the quoted logs end, in seconds.
 const LOG_MARGIN: f64 = 0.1;
 const MAX_LINE_LENGTH: usize = 400;
-/// These programs run the system's own, so their name says nothing about it.
+/// Interpreters and launchers. Their names don't identify the system under test, so the report doesn't use
+/// them.
 const INTERPRETERS: [&str; 9] = ["bash", "dash", "env", "harness", "java", "node", "python", "ruby", "sh"];
 
 pub(super) struct Readme<'a> {
@@ -48,12 +49,13 @@ pub(super) struct Markdown<'a> {
 }
 
 impl Markdown<'_> {
-    /// Adds text of our own.
+    /// Adds a paragraph of trusted Markdown, without escaping or redaction.
     fn paragraph(&mut self, text: &str) {
         let _ = writeln!(self.text, "\n{text}");
     }
 
-    /// Adds a sentence of our own and a code block, unless the block would be empty.
+    /// Adds a trusted `introduction`, followed by the redacted `lines` as a code block. Adds nothing if all
+    /// lines are empty.
     fn block(&mut self, introduction: &str, lines: &[String]) {
         self.block_within(introduction, lines, MAX_LINE_LENGTH);
     }
@@ -65,7 +67,7 @@ impl Markdown<'_> {
         }
         self.paragraph(&format!("{introduction}\n"));
         for line in lines.iter().flat_map(|lines| lines.lines()) {
-            // Cutting comes last, so that it can't leave half of a secret.
+            // Redact before truncating, because a truncated secret would no longer be recognized.
             let line = printable(&self.redactions.apply(line).replace('\t', "    ")).into_owned();
             let _ = writeln!(self.text, "    {}", truncate(&line, max_length));
         }
@@ -82,7 +84,7 @@ impl Markdown<'_> {
         path
     }
 
-    /// Returns foreign text in a form that is safe in a heading or a sentence.
+    /// Redacts untrusted text, and escapes its Markdown characters.
     fn escaped(&self, text: &str) -> String {
         let mut escaped = String::new();
         for letter in printable(&self.redactions.apply(text)).chars() {
@@ -103,15 +105,16 @@ impl Readme<'_> {
         let mut out = Markdown { text: String::new(), attachments: BTreeMap::new(), redactions };
         self.attach_power_losses(&mut out, &mut synopsis.sentences);
 
-        // A fault without a visible effect may still be the cause, so the title agrees with the steps.
+        // List all injected faults in the title, because even a fault without a visible effect may be the
+        // cause.
         let kinds = results.faults.iter().map(|fault| fault.kind.clone()).sorted().dedup().collect_vec();
         let faults = match kinds.len() {
             0 => "without any fault".to_owned(),
             1 => format!("with the fault {}", kinds[0]),
             _ => format!("with the faults {}", and_list(kinds)),
         };
-        // The headline of an exit quotes a shortened message, in which a part of a secret would not be
-        // recognized.
+        // For a crash or failed restart, use the signature. The headline quotes a truncated message, which
+        // may contain part of a secret that redaction would miss.
         let is_exit = matches!(finding.kind, Kind::Crash | Kind::Restart);
         let problem = if is_exit { &finding.signature } else { &synopsis.headline };
         let title = format!("{}: {problem}, {faults}", self.program(&started));
@@ -122,9 +125,10 @@ impl Readme<'_> {
             "## The offending ID",
             &finding.story.as_ref().map(|story| story.lines()).unwrap_or_default(),
         );
-        // A reader must be able to run the query, so it is never cut.
+        // Never truncate the expectation, because it may contain a SQL query that the reader needs to run.
         out.block_within("## Expected", &[self.expectation()], usize::MAX);
-        // The figure of the synopsis shows the same operations as its sentences.
+        // Prefer the synopsis's figure to the raw evidence, because it shows the operations that the
+        // sentences mention.
         let evidence = if synopsis.figure.is_empty() { &finding.evidence } else { &synopsis.figure };
         let observed = [synopsis.sentences.clone(), vec![format!("\n{evidence}")]].concat();
         out.block("## Observed", &observed);
@@ -141,7 +145,8 @@ impl Readme<'_> {
         let BugReport { plan, results, .. } = self.report;
         let program = &results.details.program;
         let system = if program.system.is_empty() { &plan.system } else { &program.system };
-        // A system without a `name` is named after its directory. The file name is more informative.
+        // A system without a `name` key is named after its directory. Use the system file's name instead,
+        // unless that is just `system.toml`.
         let stem =
             self.files.system.file_stem().and_then(|stem| stem.to_str()).filter(|stem| *stem != "system");
         let is_named =
@@ -182,7 +187,7 @@ impl Readme<'_> {
                  majority replaces a failed leader.".to_owned(),
             Kind::Restart => "A node starts again after a fault.".to_owned(),
             Kind::Invariant => {
-                // The name of one invariant may be the start of another's.
+                // Pick the longest matching name, because one invariant's name may be a prefix of another's.
                 let requirements = settings.layout.requirements();
                 let named = requirements.filter(|(name, _)| finding.signature.starts_with(&format!("invariant: {name}")));
                 match named.max_by_key(|(name, _)| name.len()) {
@@ -220,7 +225,8 @@ impl Readme<'_> {
     fn failure_time(&self) -> f64 {
         let BugReport { finding, results, .. } = self.report;
         let noticed = finding.at_millis.map(|millis| std::time::Duration::from_millis(millis).as_secs_f64());
-        // Only the main anomaly of a history has a time. Without any, use the last heal.
+        // If this finding has no time, use the time of the first finding that has one, or else the end of the
+        // workload.
         let main = results.findings.iter().find_map(|finding| finding.at_millis);
         let main = main.map(|millis| std::time::Duration::from_millis(millis).as_secs_f64());
         noticed.or(main).unwrap_or(results.details.figures.seconds)
@@ -260,14 +266,15 @@ impl Readme<'_> {
 
     fn logs(&self) -> Vec<String> {
         let BugReport { finding, run, .. } = self.report;
-        // Prefer the log lines of a story, because an invariant may be evaluated long after them.
+        // Omit the logs if the offending ID's timeline already quotes log lines. Those are more relevant,
+        // because the invariant may have been evaluated much later.
         let mut events = finding.story.iter().flat_map(|story| &story.events);
         if events.any(|event| event.op.is_none() && event.fault_id.is_none()) {
             return Vec::new();
         }
         let Ok(log) = File::open(run.join(LOG)) else { return Vec::new() };
         let has_exited = matches!(finding.kind, Kind::Crash | Kind::Restart);
-        let crashed = finding.nodes.first().filter(|_| has_exited);
+        let crashed = if has_exited { finding.nodes.first() } else { None };
         logs::excerpt(BufReader::new(log), self.failure_time() + LOG_MARGIN, crashed.map(String::as_str))
     }
 

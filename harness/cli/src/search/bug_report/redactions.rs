@@ -10,12 +10,14 @@ use super::secrets::Secrets;
 
 pub(super) struct Redactions<'a> {
     secrets: &'a Secrets,
-    /// The longest path comes first.
+    /// Each local directory and its replacement. Longer paths come first, so that they match before their
+    /// ancestors.
     directories: Vec<(String, &'static str)>,
 }
 
 impl<'a> Redactions<'a> {
-    /// If a directory is listed twice, its first replacement counts.
+    /// Creates redactions for the secrets, and for each `listed` directory and its replacement. If a
+    /// directory is listed twice, the first replacement wins.
     pub(super) fn new(secrets: &'a Secrets, listed: Vec<(PathBuf, &'static str)>) -> Redactions<'a> {
         let mut directories = Vec::new();
         for (directory, replacement) in listed {
@@ -32,7 +34,8 @@ impl<'a> Redactions<'a> {
         let mut text = self.secrets.redacted(text);
         for (directory, replacement) in &self.directories {
             text = text.replace(&format!("{directory}/"), replacement);
-            // A short path such as /tmp names nobody, and may be the start of another word.
+            // Also replace the directory without a trailing slash. Skip top-level paths such as `/tmp`, which
+            // reveal nothing and may be a prefix of another path.
             if directory.matches('/').count() > 1 {
                 text = text.replace(directory, replacement.trim_end_matches('/'));
             }
@@ -40,7 +43,8 @@ impl<'a> Redactions<'a> {
         text
     }
 
-    /// Copies a file. In JSON lines, only strings change, so that each line still parses.
+    /// Copies a file with the redactions applied. With `is_json`, only JSON strings are changed, so that each
+    /// line still parses.
     pub(super) fn copy(&self, from: File, to: File, is_json: bool) -> io::Result<()> {
         let mut to = BufWriter::new(to);
         for line in BufReader::new(from).lines() {

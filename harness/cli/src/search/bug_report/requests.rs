@@ -30,12 +30,12 @@ struct Line {
     error: Value,
 }
 
-/// Returns a line for each operation that was invoked at one of the `indexes`. Without any, returns the last
-/// operations that were invoked up to the second `end`.
+/// Returns a line for each operation whose invocation index is in `indexes`. If `indexes` is empty, lists the
+/// last operations before the time `end`, in seconds.
 pub(super) fn list(history: impl BufRead, indexes: &[u64], end: f64, clients: u64) -> Vec<String> {
     let mut selected = VecDeque::new();
     let mut completions = BTreeMap::new();
-    // A line of the nemesis has no numbered process, and is skipped.
+    // Nemesis lines fail to parse, because their `process` is not a number, and so are skipped.
     for line in
         history.lines().map_while(Result::ok).filter_map(|line| serde_json::from_str::<Line>(&line).ok())
     {
@@ -58,7 +58,7 @@ fn seconds(line: &Line) -> f64 {
     Duration::from_nanos(line.time).as_secs_f64()
 }
 
-/// Such as `0.230 s  client 1 to n1: add k1 6 -> ok at 0.231 s`.
+/// Formats a request and its response, as in `0.230 s  client 1 to n1: add k1 6 -> ok at 0.231 s`.
 fn describe(invoked: &Line, completed: Option<&Line>, clients: u64) -> String {
     let word = |value: &Value| match value {
         Value::Null => String::new(),

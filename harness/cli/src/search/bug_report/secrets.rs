@@ -14,14 +14,15 @@ use super::files::SystemFiles;
 use crate::case::report::{escaped, placeholder};
 use crate::case::{Case, PASSWORD_VARIABLE, variable_for};
 
-/// A shorter secret is replaced only where it is a whole word.
+/// Secrets shorter than this are replaced only as whole words.
 const MIN_DISTINCT_LENGTH: usize = 8;
 
 /// The secrets of a report, each with its environment variable.
 #[derive(Default)]
 pub(super) struct Secrets {
     values: Vec<(String, String)>,
-    /// The variables that the case and the system file name themselves.
+    /// The environment variables that the case and the system file need for a replay, apart from those for
+    /// placeholders in copied files.
     pub(super) required: BTreeSet<String>,
 }
 
@@ -45,7 +46,8 @@ impl Secrets {
             classifier.scan_value(&setting.name, &setting.value);
         }
 
-        // The runner reads these variables, and a node may print them.
+        // Scan the environment variables that the settings and the system file refer to, because a node may
+        // print their values.
         let of_settings =
             case.chosen.settings.iter().filter_map(|setting| setting.value.strip_prefix(FROM_ENVIRONMENT));
         let of_file = system.split("{env.").skip(1).filter_map(|rest| Some(rest.split_once('}')?.0));
@@ -68,7 +70,7 @@ impl Secrets {
         for (name, value) in classifier.secrets() {
             secrets.add(&variable_for(&name), &value);
         }
-        // One secret may contain another, as a URL contains its password.
+        // Replace longer secrets first, because one may contain another, as a URL contains its password.
         secrets.values.sort_by_key(|(_, value)| std::cmp::Reverse(value.len()));
 
         let with_secrets = case.chosen.settings.iter().filter(|setting| secrets.is_in(&setting.value));
@@ -100,19 +102,22 @@ impl Secrets {
         self.replaced(text, false)
     }
 
-    /// Returns the copy of a file. None if it is JSON or TOML, and would no longer parse.
+    /// Returns a file's text with its secrets replaced by placeholders. Returns `None` if that would break
+    /// its JSON or TOML syntax.
     pub(super) fn replaced_in_file(&self, path: &Path, text: &str) -> Option<String> {
         let parses = |text: &str| match path.extension().and_then(|ending| ending.to_str()) {
             Some("toml") => text.parse::<toml::Table>().is_ok(),
             Some("json") => serde_json::from_str::<serde_json::Value>(text).is_ok(),
             _ => true,
         };
-        // A template may not parse in the first place.
+        // Retry with quotes around numeric secrets if the first copy doesn't parse. Accept any copy if the
+        // original, such as a template, doesn't parse either.
         let mut copies = [false, true].into_iter().map(|quotes_numbers| self.replaced(text, quotes_numbers));
         copies.find(|copy| parses(copy) || !parses(text))
     }
 
-    /// With `quotes_numbers`, a placeholder for a bare number gets quotes, so that it is still a value.
+    /// Replaces all secrets in `text` with placeholders. With `quotes_numbers`, the placeholder for an
+    /// unquoted number is quoted, to keep JSON and TOML valid.
     fn replaced(&self, text: &str, quotes_numbers: bool) -> String {
         let mut text = text.to_owned();
         for (variable, value) in &self.values {

@@ -20,17 +20,18 @@ use crate::search::calibration;
 pub(super) const MAX_KINDS: usize = 4;
 /// The [search weight](KindSpec::search_weight) of a user-defined fault.
 const USER_FAULT_WEIGHT: u32 = 2;
-/// The length of a chain in the opening runs.
+/// The number of faults (`--chain`) in each of the first runs of a search, which should be short.
 const SHORT_CHAIN: u32 = 8;
-/// The `--interval` of one-way cuts. A chain would continue as soon as the clients are served, although a
-/// role behind a queue may not have reconnected yet. The next cut would then catch no message in flight.
+/// The `--interval` for one-way partitions. They use fixed times because `--chain` continues as soon as
+/// clients are served. A background worker may not have reconnected by then, so the next partition would hit
+/// no traffic.
 const LINK_INTERVAL: &str = "1,1";
 /// The flags that don't work with `--interval`, in addition to `--chain`.
 const CHAIN_FLAGS: [&str; 3] = ["long-fault", "steer-elections", "failover-timeout"];
 /// The flags with which the user asks for faults in every run, in addition to `--nemesis` and `--chain`.
 pub(super) const FAULT_FLAGS: [&str; 4] = ["interval", "long-fault", "steer-elections", "upgrade-to"];
-/// The kinds of fault that a chain coordinates. A deposed leader loses power while it catches up, or returns
-/// with stale state. A node crashes while it rewrites its files.
+/// Pairs of faults that find bugs in combination. For example, a deposed leader loses power while it catches
+/// up, or a node is killed while maintenance rewrites its files.
 pub(super) const PAIRS: [[&str; 2]; 4] =
     [["partition", "power"], ["partition", "pause"], [MAINTENANCE, "power"], [MAINTENANCE, "kill"]];
 pub(super) const MAINTENANCE: &str = "maintenance";
@@ -48,7 +49,8 @@ pub(super) enum Pattern {
     Long,
     /// One-way cuts between roles.
     LinkCuts,
-    /// Faults at every request between roles. Only a goal selects this pattern.
+    /// Faults at every request between roles. This pattern is never sampled, and is only used for the seeds
+    /// that `sweep_index` selects.
     Sweep,
 }
 
@@ -62,9 +64,11 @@ impl Mix {
     pub(super) fn choose_pattern(&self, draft: &mut Draft<'_>) -> Pattern {
         let mut options = vec![
             (Pattern::Mixed, 10),
-            // Anomalies of transactions need no fault, but more undisturbed time than a chain leaves.
+            // Give transactional systems more fault-free runs. Isolation anomalies need no fault, but do need
+            // long undisturbed periods.
             (Pattern::NoFaults, if self.system.protocol().isolates() { 6 } else { 1 }),
-            // If the leader is hidden, no other pattern can cause a slow failover.
+            // Prefer long faults if the harness can't identify the leader. Other faults then can't wait for a
+            // failover, and may end too early to cause one.
             (Pattern::Long, if self.is_leader_hidden() { 5 } else { 2 }),
             (Pattern::LinkCuts, 4),
             (Pattern::Sweep, 0),
@@ -104,8 +108,8 @@ impl Mix {
         }
     }
 
-    /// True if this can be the long fault of [`Pattern::Long`]. If the leader is hidden, it must hit the
-    /// leader's role.
+    /// True if `entry` can be the long fault of [`Pattern::Long`]. If the harness can't identify the leader,
+    /// the fault must target the role that has the leader.
     pub(super) fn suits_long_run(&self, entry: &FaultEntry) -> bool {
         let can_hit_leader = entry.kind().is_some_and(|kind| self.is_on_default_role(entry, kind));
         can_last_long(entry) && (can_hit_leader || !self.is_leader_hidden())
@@ -119,8 +123,9 @@ impl Mix {
         self.expects_failover() && !self.has_running_nodes() && !self.is_fixed("interval")
     }
 
-    /// Returns weighted lists of one-way cuts. Each link with traffic has its own list. All other links
-    /// share one list, because calibration may have missed a rare call.
+    /// Returns the weighted `--nemesis` choices for one-way partitions between roles. Each link that had
+    /// traffic during calibration is its own choice. All other links form one low-weight choice, in case
+    /// calibration missed a rare call.
     pub(super) fn link_cuts(&self) -> Vec<(FaultList, u32)> {
         if !self.has_untargeted(Kind::Partition.name()) || self.has_running_nodes() {
             return Vec::new();
@@ -139,8 +144,9 @@ impl Mix {
         for pair in roles.permutations(2) {
             let entry = cut(pair[0], pair[1]);
             if calls(pair[1], pair[0]) {
-                // A lost response is harder to handle than a lost request, because the call has taken effect.
-                // A role without clients can't even pass the error on, and has to recover by itself.
+                // This direction carries responses. Weight it higher, because a lost response leaves a call
+                // that has taken effect. Weight it highest if the caller is a background role, which can't
+                // pass the error on to a client.
                 let is_background = pair[1].nodes().is_disjoint(self.settings.layout.client_nodes());
                 lists.push((vec![entry].into(), if is_background { 12 } else { 8 }));
             } else if calls(pair[0], pair[1]) {
@@ -182,7 +188,8 @@ impl Mix {
             Pattern::LinkCuts => draft.choose(LINKS, &self.link_cuts()).unwrap_or_default(),
         };
         if faults.entries.iter().any(|entry| entry.kind() == Some(Kind::Power)) {
-            // Few small records cross the end of a page, so pages that stay whole hardly ever tear one.
+            // Prefer small sectors. With atomic pages, small records are rarely torn, because few cross a
+            // page boundary.
             let sector = if draft.decide("small sectors", 2, 1) { Sector::Small } else { Sector::Page };
             flags.crash_model = flags.crash_model.with_sector(sector);
             if draft.decide(POSIX, 1, 2) {
@@ -204,7 +211,8 @@ impl Mix {
     fn choose_kinds(&self, draft: &mut Draft<'_>, pattern: Pattern, pool: &[FaultEntry]) -> Vec<FaultEntry> {
         let mut pool = pool.to_vec();
         if pattern == Pattern::Long {
-            // A chain extends the first fault that can last long, so each such fault must be suitable.
+            // `--long-fault` applies to the first partition, kill or pause, so remove any of these that would
+            // be a poor choice.
             pool.retain(|entry| !can_last_long(entry) || self.suits_long_run(entry));
         }
         let needs_long =
@@ -225,8 +233,8 @@ impl Mix {
         chosen
     }
 
-    /// Chooses the length of a chain that has this many `entries` in `--nemesis`, and fits it to the system's
-    /// speed.
+    /// Sets `--chain` (the number of faults) and the related timing flags to suit the system's speed.
+    /// `entries` is the number of entries in `--nemesis`.
     fn choose_chain(&self, draft: &mut Draft<'_>, pattern: Pattern, entries: usize, flags: &mut RunFlags) {
         let mut long_fault = None;
         if pattern == Pattern::Long {
@@ -237,7 +245,8 @@ impl Mix {
         if let Some(pace) = self.pace {
             pace.store_times(flags);
             let fitted = pace.chain_length(length).min(pace.max_faults(long_fault.unwrap_or_default()));
-            // The opening runs stay short even if the system starts slowly.
+            // Never lengthen the first runs of a search (those with a goal), even if the system starts
+            // slowly.
             length = if draft.has_goal() { fitted.min(length) } else { fitted };
         }
         flags.long_fault = long_fault.map(f64::from);
@@ -245,7 +254,7 @@ impl Mix {
     }
 }
 
-/// Returns the row of a fault in the table. A user-defined fault has none.
+/// Returns the specification of a built-in fault, or `None` for a user-defined fault.
 pub(super) fn spec(entry: &FaultEntry) -> Option<&'static KindSpec> {
     KindSpec::find(&entry.name.to_ascii_lowercase())
 }

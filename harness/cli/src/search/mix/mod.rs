@@ -1,8 +1,10 @@
 //! Decides which faults, workloads and settings a search may vary, given the user's flags and the system.
 //!
-//! [`sampling`] and [`faults`] offer these choices to the [`planner`], which first covers the goals of the
-//! [`opening`] and then prefers untried pairs. [`pace`] fits the timing of each case to the system. Some runs
-//! are [`sweeps`] instead, which inject faults at requests.
+//! - [`sampling`] and [`faults`] list the possible choices for each run.
+//! - [`planner`] picks among them, and prefers untried combinations.
+//! - [`opening`] defines the *goals* of the first runs, which try each basic choice once.
+//! - [`pace`] adjusts the timing of each case to the system's speed.
+//! - [`sweeps`] schedules the runs that inject faults at each request between roles.
 
 mod faults;
 mod opening;
@@ -42,7 +44,8 @@ use crate::run::series::{checksum_of_files, portable_command, requested_faults};
 /// The operations per second in runs that mostly wait.
 const LOW_RATE: f64 = 100.0;
 
-/// The dimensions that goals refer to. Each key of `vary` is a dimension too, including the first two here.
+/// The names of the dimensions in which the planner makes choices. The keys of the system file's `vary` are
+/// dimensions too, so `NODES` and `WORKLOAD` must match those keys.
 mod dimension {
     pub(super) const NODES: &str = "nodes";
     pub(super) const WORKLOAD: &str = "workload";
@@ -62,9 +65,9 @@ mod dimension {
 pub(super) struct Mix {
     /// The user's flags, except `--nemesis` and `--chain`.
     fixed: Case,
-    /// The user's flags as a JSON object, because each generated case looks up many of them.
+    /// The user's flags as a JSON object, cached for the frequent lookups in `is_fixed`.
     fixed_flags: serde_json::Value,
-    /// The run that these flags alone would make.
+    /// The plan that results from the user's flags alone, without sampled values.
     plan: Plan,
     settings: Settings,
     system: Arc<dyn System>,
@@ -72,11 +75,12 @@ pub(super) struct Mix {
     sweeps: Vec<FaultEntry>,
     /// The other entries of `--nemesis`.
     faults: Vec<FaultEntry>,
-    /// The same entries, followed by a copy for each further role that they can hit.
+    /// The entries of `faults`, plus a variant such as `kill:db` for each non-default role that supports the
+    /// fault.
     aimed_faults: Vec<FaultEntry>,
     /// The entries for runs that shrink the cluster to one node. Empty if there are no such runs.
     single_node_faults: Vec<FaultEntry>,
-    /// The groups of `vary` that the user's flags leave open.
+    /// The groups in the system file's `vary` that the user's flags don't override.
     variations: Vec<Variation>,
     /// The value of `--nemesis`, if it was given.
     named_faults: Option<FaultList>,
@@ -85,9 +89,10 @@ pub(super) struct Mix {
     workloads: Vec<&'static str>,
     /// True if a run ends at its first violation, which saves time.
     pub(super) stops_at_violation: bool,
-    /// The first seed of the search, where the opening begins.
+    /// The first seed of the search. Each case depends on its seed's offset from this seed.
     pub(super) first_seed: u64,
-    /// Present if the search chooses the timing of its runs.
+    /// The timing parameters for generated runs. `None` if the user has set the timing, or if the cluster is
+    /// external.
     pace: Option<Pace>,
     /// The calls between nodes that calibration has seen.
     pub(super) calls: Vec<Link>,
@@ -101,11 +106,13 @@ impl Mix {
 
     /// Returns the mix for the flags of `harness search`. Rejects flags that no run would accept.
     pub(super) fn new(mut fixed: Case) -> Result<Mix, Refusal> {
-        // For a search, these flags mean something else than for its runs.
+        // Don't pass these flags directly to each run. `--seed` and `--fail-fast` apply to the search as a
+        // whole, and `--chain` is added once the faults are chosen.
         fixed.chosen.seed = None;
         fixed.chosen.fail_fast = false;
         let chain = fixed.chosen.chain.take();
-        // These two flags need a chain, which only the generated cases have.
+        // Validate the flags without `--long-fault` and `--steer-elections`, because they require the
+        // `--chain` that is only added to generated cases.
         let mut without_chain = fixed.clone();
         without_chain.chosen.long_fault = None;
         without_chain.chosen.steer_elections = false;
@@ -177,8 +184,8 @@ impl Mix {
         self.pace = Some(Pace { calibration, budget });
     }
 
-    /// Counts the workload and the one-way cut that a run tested. It lists the others too, so that the
-    /// summary can name those that no run got to.
+    /// Adds the workload and the one-way partition that a run tested to its coverage. All other choices get a
+    /// count of 0, so that the summary can list those that were never tested.
     pub(super) fn add_coverage(&self, case: &Case, outcome: &mut Outcome) {
         sweeps::count_faults(outcome);
         let is_conclusive =
@@ -189,7 +196,7 @@ impl Mix {
         }
         let has_cut = is_conclusive && outcome.coverage.effective(Kind::Partition.name()) > 0;
         for (cuts, _) in self.link_cuts() {
-            // Links without traffic share a list, and would only clutter the summary.
+            // Skip the combined list of links without traffic, which would only clutter the summary.
             if let [cut] = &cuts.entries[..] {
                 let is_tested = has_cut && case.generated.common.nemesis().entries.contains(cut);
                 outcome.coverage.add_link_cut(&cut.to_string(), is_tested.into());
@@ -211,7 +218,8 @@ impl Mix {
         let roles = self.settings.layout.roles();
         let mut entries = self.faults.clone();
         for role in roles.as_slice().iter().filter(|role| *role != roles.default_role()) {
-            // User-defined faults and maintenance commands already know their roles.
+            // Add a role only to built-in faults without a target. User-defined faults and maintenance
+            // commands define their own targets.
             let open = self.faults.iter().filter(|entry| entry.target.is_none() && entry.kind().is_some());
             let aimed = open.map(|entry| FaultEntry::new(&entry.name, Some(role.name())));
             entries.extend(
@@ -224,12 +232,12 @@ impl Mix {
     fn faults_on_single_node(&self) -> Vec<FaultEntry> {
         let is_cluster = self.plan.nodes > 1 && self.settings.layout.roles().as_slice().len() == 1;
         let is_listed = self.varied_values(dimension::NODES).any(|(_, count)| count == "1");
-        // A system that keeps its data in memory needs a replica to survive any crash.
+        // Never shrink an in-memory system to one node, because it needs a replica to survive a crash.
         if !is_cluster || self.system.loses_data() || !(self.may_vary_nodes() || is_listed) {
             return Vec::new();
         }
-        // A cluster may rely on replicas to repair a disk, and a target or a user-defined fault may expect
-        // other nodes.
+        // Exclude faults that a single node can't be expected to survive: disk damage that replicas would
+        // repair, and targeted or user-defined faults, which may assume other nodes.
         let is_fair = |entry: &&FaultEntry| {
             entry.target.is_none() && faults::spec(entry).is_some_and(|spec| !spec.may_need_repair)
         };
@@ -276,7 +284,8 @@ impl Mix {
         case.generated.common.workload.as_deref().unwrap_or(self.settings.workload.entry().name())
     }
 
-    /// The other workloads that the system serves. A client program may know only its usual one.
+    /// Returns the supported workloads other than the default. Empty if the user chose a workload, or if a
+    /// client program is used, which may implement only the default.
     fn possible_workloads(&self) -> Vec<&'static str> {
         let is_settled = self.is_fixed("workload") || self.system.protocol().starts_programs();
         let usual = self.settings.workload.entry().name();
@@ -287,7 +296,7 @@ impl Mix {
         others.filter(|name| self.accepts(|flags| flags.common.workload = Some((*name).to_owned()))).collect()
     }
 
-    /// Refuses a value of the system file that no case could have, since it would never be tested.
+    /// Rejects invalid values in the system file's `vary`, which the search would otherwise skip silently.
     fn check_variations(&self) -> Result<(), Refusal> {
         for variation in &self.variations {
             for (name, values) in variation.settings().filter(|(name, _)| !name.contains(':')) {
@@ -306,7 +315,7 @@ impl Mix {
         Ok(())
     }
 
-    /// True if a run with the user's flags would accept this generated one.
+    /// True if the flags that `generate` sets are valid in combination with the user's flags.
     fn accepts(&self, generate: impl FnOnce(&mut RunFlags)) -> bool {
         let mut case = self.fixed.clone();
         case.chosen.long_fault = None;
@@ -330,8 +339,8 @@ impl Mix {
         self.faults.iter().any(|entry| self.is_on_default_role(entry, kind))
     }
 
-    /// True if an entry of `--nemesis`, such as `kill` or `kill:db.leader`, can take nodes of the default
-    /// role away with this fault.
+    /// True if a `--nemesis` entry, such as `kill` or `kill:db.leader`, is of this `kind` and targets nodes
+    /// of the default role.
     fn is_on_default_role(&self, entry: &FaultEntry, kind: Kind) -> bool {
         let roles = self.settings.layout.roles();
         let role = entry.role().and_then(|name| roles.get(name)).unwrap_or(roles.default_role());
@@ -345,8 +354,8 @@ impl Mix {
         layout.can_show_failover() && (has_timeout || self.system.protocol().elects_leaders())
     }
 
-    /// True if there are several nodes that may have a leader, but no way to find it. The nodes of an
-    /// application are usually all alike.
+    /// True if the cluster may have a leader, but the harness can't identify it. Applications are excluded,
+    /// because they usually have no leader.
     pub(super) fn is_leader_hidden(&self) -> bool {
         let layout = &self.settings.layout;
         layout.roles().default_role().nodes().len() > 1
@@ -378,7 +387,8 @@ impl Mix {
         &self.settings
     }
 
-    /// Whether the user has left all settings of a variation open, for all nodes.
+    /// True if the user has set none of the settings in this `vary` group, not even for a single node or
+    /// role.
     fn may_vary(&self, variation: &Variation) -> bool {
         let without_owner = |name: &str| name.rsplit(':').next().unwrap_or(name).to_owned();
         let is_set = |name| self.plan.settings.keys().any(|set| without_owner(set) == without_owner(name));
@@ -420,7 +430,7 @@ impl Mix {
 }
 
 impl fmt::Display for Mix {
-    /// Such as `raft, 12 workloads and the faults kill, pause`.
+    /// Describes the search, as in `raft, 12 workloads and the faults kill, pause`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}, ", self.system.name())?;
         match self.all_workloads().len() {

@@ -1,4 +1,5 @@
-//! Lists the goals of the first runs of a search, which try each cheap choice once.
+//! Plans the first runs of a search, which try each basic fault and workload once. Each of these runs has a
+//! *goal*: a few choices that are fixed instead of sampled.
 
 use std::cmp::Reverse;
 
@@ -12,7 +13,8 @@ use super::planner::{Choice, Goal};
 use super::sampling::LOSS_REVEALING_WORKLOADS;
 
 impl Mix {
-    /// Returns lists of goals that take turns. Five runs are enough for a verdict, so the order matters.
+    /// Returns the goals of the first runs, as lists that the planner visits round-robin. The order matters,
+    /// because a search may reach a verdict after only five runs.
     pub(super) fn opening(&self) -> Vec<Vec<Goal>> {
         vec![
             self.fault_goals(),
@@ -24,7 +26,8 @@ impl Mix {
         ]
     }
 
-    /// Returns a goal with the default number of nodes, on which every fault works.
+    /// Returns a goal with this pattern and these faults. It uses the default number of nodes, which supports
+    /// every fault.
     pub(super) fn goal<'a>(
         &self,
         pattern: Pattern,
@@ -35,7 +38,8 @@ impl Mix {
         goal
     }
 
-    /// Covers every kind of fault on every role. Each role first gets the kinds that find the most bugs.
+    /// Returns goals that inject every kind of fault into every role, starting with the kinds that find the
+    /// most bugs.
     fn fault_goals(&self) -> Vec<Goal> {
         let mut goals = Vec::new();
         for target in self.aimed_faults.iter().map(|entry| &entry.target).unique() {
@@ -55,13 +59,14 @@ impl Mix {
         self.link_cuts().into_iter().map(goal).collect()
     }
 
-    /// Covers every workload, without faults unless the user has asked for faults.
+    /// Returns a goal for each workload. These runs have no faults, unless the user has asked for faults.
     fn workload_goals(&self) -> Vec<Goal> {
         let pattern = if self.allows(Pattern::NoFaults) { Pattern::NoFaults } else { Pattern::Mixed };
         let mut goals = Vec::new();
         for name in self.all_workloads() {
             let mut goal = vec![Choice::new(PATTERN, pattern), Choice::new(WORKLOAD, &name)];
-            // A workload from `vary` needs the other settings of its group, which may include the nodes.
+            // If the workload comes from a `vary` group, require that whole group, which may set the number
+            // of nodes. Otherwise, use the default number.
             goal.push(match self.varied_values(WORKLOAD).find(|(_, value)| **value == name) {
                 Some((group, _)) => Choice::new(&variation(group), true),
                 None => Choice::new(NODES, self.plan.nodes),
@@ -75,7 +80,8 @@ impl Mix {
         if !self.allows(Pattern::Long) {
             return Vec::new();
         }
-        // If the leader is hidden, only the longest fault is likely to outlast a slow failover.
+        // Use the longest duration if the harness can't identify the leader, because it then doesn't know how
+        // long a failover takes.
         let durations = self.long_faults();
         let duration = if self.is_leader_hidden() { durations.last() } else { durations.first() };
         let mut goal =
@@ -84,7 +90,8 @@ impl Mix {
         vec![goal]
     }
 
-    /// Covers a single node, where no replica hides a lost write, and the `posix` crash model.
+    /// Returns goals that test durability: a run on a single node, where no replica hides a lost write, and a
+    /// run with the `posix` crash model.
     fn durability_goals(&self) -> Vec<Goal> {
         let mut goals = Vec::new();
         if !self.single_node_faults.is_empty() {
@@ -98,8 +105,8 @@ impl Mix {
         }
         let power = self.aimed_faults.iter().find(|entry| entry.kind() == Some(Kind::Power));
         if power.is_some() && !self.is_fixed("crash-model") {
-            // Without maintenance or special settings, a system hardly creates or renames a file in a short
-            // run.
+            // Add maintenance and all `vary` groups. The `posix` model only matters when files are created or
+            // renamed, which is otherwise rare in a short run.
             let maintenance = self.faults.iter().find(|entry| entry.is(MAINTENANCE));
             let mut goal = self.goal(Pattern::Mixed, power.into_iter().chain(maintenance));
             goal.push(Choice::new(POSIX, true));

@@ -6,14 +6,16 @@ use std::time::Duration;
 use crate::args::RunFlags;
 use crate::search::calibration::Calibration;
 
-/// The default timing of a chain already fits these times, so a case doesn't need to store shorter ones.
+/// The defaults of `--failover-time` and `--recovery-time`. A case sets these flags only if the system is
+/// slower.
 const FAST_FAILOVER: Duration = Duration::from_secs(1);
 const FAST_RECOVERY: Duration = Duration::from_secs(5);
 /// A run should spend this many times as long on faults as on its startup and its final recovery.
 const FAULT_TIME_PER_OVERHEAD: u32 = 3;
-/// A run should take at most this fraction of the search, so that there is time for several runs.
+/// A run should take at most `1 / RUNS_PER_SEARCH` of the search's time.
 const RUNS_PER_SEARCH: u32 = 5;
-/// The time that a chain needs to begin its first fault, and to let that fault linger.
+/// The extra time that a run needs before its first fault, and to keep that fault active after the system
+/// reacts.
 const LEAD_TIME: Duration = Duration::from_secs(3);
 const MIN_CHAIN: u32 = 2;
 const MAX_CHAIN: u32 = 64;
@@ -38,16 +40,16 @@ impl Pace {
         flags.recovery_time = if_slow(self.calibration.recovery, FAST_RECOVERY);
     }
 
-    /// Adjusts the `usual` length of a chain. A slow startup makes it longer, and slow faults make it
-    /// shorter.
+    /// Adjusts the `usual` number of faults in a run. A slow startup raises it to amortize the overhead, and
+    /// slow failovers or recoveries lower it.
     pub(super) fn chain_length(&self, usual: u32) -> u32 {
         let worth_the_overhead = self.faults_in(self.overhead() * FAULT_TIME_PER_OVERHEAD);
         let usual = usual.min(self.faults_in(FAST_FAILOVER * usual * 3).max(MIN_CHAIN + usual / 8));
         usual.max(worth_the_overhead).min(MAX_CHAIN)
     }
 
-    /// Returns the number of faults that fit into a run, next to a long fault of this many seconds. It is at
-    /// least 1.
+    /// Returns the number of faults that fit into a run in addition to a long fault of `long_fault` seconds.
+    /// The result is at least 1.
     pub(super) fn max_faults(&self, long_fault: u32) -> u32 {
         self.faults_in(self.fault_time().saturating_sub(Duration::from_secs(long_fault.into()))).max(1)
     }
@@ -55,10 +57,10 @@ impl Pace {
     /// Returns the time limit that keeps a run within its share of the search, unless a single fault needs
     /// longer.
     pub(super) fn time_limit(&self, flags: &RunFlags) -> Duration {
-        // A failover can take longer than it did during calibration.
+        // Allow twice the time per fault, because a failover can take longer than it did during calibration.
         let mut needed = LEAD_TIME + self.time_per_fault() * 2;
         if let Some(seconds) = flags.long_fault {
-            // Each other kind of fault may come once before the long fault.
+            // Allow time for one fault of each kind, because they may all come before the long fault.
             let entries = u32::try_from(flags.common.nemesis().entries.len()).unwrap_or(MAX_CHAIN);
             needed = LEAD_TIME + self.time_per_fault() * entries + Duration::from_secs_f64(seconds);
         }
@@ -66,15 +68,16 @@ impl Pace {
         Duration::from_secs(self.fault_time().as_secs().max(needed.as_secs() + 1))
     }
 
-    /// Returns the weighted durations of long faults in seconds, the shortest first. If the leader is hidden,
-    /// only these faults can cause a slow failover, so they may exceed a run's share of the search.
+    /// Returns the (seconds, weight) choices for a long fault, shortest first. If the harness can't identify
+    /// the leader, they may take up to half of the search, because no other fault can then cause a slow
+    /// failover.
     pub(super) fn long_faults(&self, is_leader_hidden: bool) -> Vec<(u32, u32)> {
         let limit = if is_leader_hidden { self.budget / 2 } else { self.fault_time() * 2 / 3 };
         let limit = u32::try_from(limit.as_secs()).unwrap_or(u32::MAX).max(LONG_FAULTS[0].0);
         LONG_FAULTS.map(|(seconds, weight)| (seconds.min(limit), weight)).into()
     }
 
-    /// Returns the part of a run's share that is left for faults.
+    /// Returns the time that one run has for faults: its share of the search, minus startup and recovery.
     fn fault_time(&self) -> Duration {
         (self.budget / RUNS_PER_SEARCH).saturating_sub(self.overhead())
     }

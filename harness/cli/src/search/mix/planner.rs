@@ -16,10 +16,11 @@ use itertools::iproduct;
 use rand::seq::IndexedRandom as _;
 use rand_chacha::ChaCha8Rng;
 
-/// The factor on the weight of a value that no run has had. It is finite, because the system may reject the
-/// value.
+/// The weight multiplier for a value that no run has tried. Such a value is preferred but not forced, because
+/// the system may reject it.
 const UNTRIED_VALUE_FACTOR: usize = 12;
-/// Untried pairs add up to this many times the weight of a value.
+/// The maximum extra weight, as a multiple of the base weight, for a value that hasn't been tried together
+/// with the run's other choices.
 const UNTRIED_PAIRS_BONUS: usize = 3;
 
 /// A value in one dimension.
@@ -36,7 +37,8 @@ pub(super) type Goal = Vec<Choice>;
 #[derive(Default)]
 pub(super) struct Planner {
     goals: VecDeque<Goal>,
-    /// Has each pair in both orders. A choice is also paired with itself.
+    /// The pairs of choices that have occurred in the same run, in both orders. `(a, a)` records that `a` was
+    /// tried at all.
     tried: BTreeSet<(Choice, Choice)>,
 }
 
@@ -57,7 +59,7 @@ impl Choice {
 
 impl Planner {
     /// Creates a planner that takes a goal from each list in turn, so that even a short search gets to every
-    /// list. It skips the goals of the `earlier_runs`.
+    /// list. It skips the first `earlier_runs` goals, which have already been used.
     pub(super) fn new(lists: &[Vec<Goal>], earlier_runs: usize) -> Planner {
         let rounds = lists.iter().map(Vec::len).max().unwrap_or_default();
         let goals = iproduct!(0..rounds, lists).filter_map(|(round, list)| list.get(round).cloned());
@@ -79,7 +81,8 @@ impl Planner {
 }
 
 impl Draft<'_> {
-    /// Chooses one of these weighted values. Returns `None` if no value has a positive weight.
+    /// Chooses the value that the goal requires, or else samples by weight with a preference for untried
+    /// values. Returns `None` if no value can be chosen.
     pub(super) fn choose<T: Clone + Display>(&mut self, dimension: &str, options: &[(T, u32)]) -> Option<T> {
         let required = options.iter().find(|(value, _)| self.requires(dimension, value));
         let value = if let Some((value, _)) = required {
@@ -119,7 +122,8 @@ impl Draft<'_> {
         self.choices
     }
 
-    /// Returns the factor on the weight of a choice.
+    /// Returns a weight multiplier, which is higher if `choice` is untried or forms untried pairs with the
+    /// run's earlier choices.
     fn novelty(&self, choice: &Choice) -> usize {
         let is_untried_with = |other: &Choice| !self.planner.tried.contains(&(choice.clone(), other.clone()));
         let pairs = self.choices.len().max(1);
@@ -136,7 +140,8 @@ mod tests {
 
     use super::*;
 
-    /// Plans runs with two dimensions of five values. Without `records`, the planner samples blindly.
+    /// Plans runs with two dimensions of five values each. If `records` is false, the planner doesn't
+    /// remember earlier runs, and samples uniformly.
     fn plan(lists: &[Vec<Goal>], runs: usize, seed: u64, records: bool) -> Vec<[u8; 2]> {
         let mut planner = Planner::new(lists, 0);
         let mut rng = ChaCha8Rng::seed_from_u64(seed);

@@ -1,8 +1,8 @@
 //! Generates the case for each seed, by offering its choices to the [planner](super::planner).
 //!
-//! Besides the faults, a case varies the load, the latency and the system's own settings. On loopback hardly
-//! any message is in flight, and only a high rate reaches a snapshot, while a low rate keeps a lost write
-//! from being overwritten.
+//! Besides the faults, a case varies the load, the latency and the system's own settings. Latency keeps more
+//! messages in flight when a fault hits. A high rate triggers snapshots, while a low rate keeps lost writes
+//! from being overwritten before they are noticed.
 
 use std::sync::PoisonError;
 use std::time::Duration;
@@ -23,12 +23,12 @@ use crate::plan::resolve;
 
 /// The maximum number of attempts to sample a combination that the system accepts.
 const MAX_ATTEMPTS: usize = 100;
-/// The planner starts over after this many seeds. A part that begins at a late seed then only has to plan the
-/// earlier seeds of one batch.
+/// The number of seeds after which the planner resets. Each case depends on the earlier cases of its batch,
+/// so this bounds the work for a `--part` that starts at a late seed.
 const BATCH_SIZE: u64 = 64;
-/// In these workloads, no later write hides a lost one.
+/// The workloads that are best at detecting lost writes, because they never overwrite a value.
 pub(super) const LOSS_REVEALING_WORKLOADS: [&str; 2] = ["set", "list-append"];
-/// The length of a run without faults in seconds, during the opening and later.
+/// The length in seconds of a fault-free run at the start of a search. Later runs use `FAULT_FREE_SECONDS`.
 const SHORT_FAULT_FREE_SECONDS: f64 = 4.0;
 const FAULT_FREE_SECONDS: f64 = 20.0;
 /// At a low rate, a short run is extended so that it has this many operations.
@@ -37,7 +37,7 @@ const MIN_FAULT_FREE_OPS: f64 = 100.0;
 /// The cases that have been generated for consecutive seeds.
 #[derive(Default)]
 pub(super) struct Batch {
-    /// `None` until the first case is needed.
+    /// The first seed of this batch, or `None` before any case is generated.
     first_seed: Option<u64>,
     planner: Planner,
     cases: Vec<Case>,
@@ -50,7 +50,8 @@ impl Mix {
         let first_seed = seed.wrapping_sub(offset);
         let mut batch = self.batch.lock().unwrap_or_else(PoisonError::into_inner);
         if batch.first_seed != Some(first_seed) {
-            // A system with many roles can have more goals than a batch has seeds.
+            // Continue with the goals that earlier batches didn't reach. A system with many roles can have
+            // more goals than a batch has seeds.
             let position = first_seed.wrapping_sub(self.first_seed);
             let used_goals = usize::try_from(position - self.sweeps_among(position)).unwrap_or(usize::MAX);
             let planner = Planner::new(&self.opening(), used_goals);
@@ -64,12 +65,14 @@ impl Mix {
         Ok(batch.cases[usize::try_from(offset).expect("a batch is small")].clone())
     }
 
-    /// Returns the case for a seed whose sweep is [skipped](Mix::skips_sweep).
+    /// Returns an ordinary case for a seed that was reserved for request faults, if that run is
+    /// [skipped](Mix::skips_sweep).
     pub(in crate::search) fn case_without_sweep(&self, seed: u64) -> Result<Case, Refusal> {
         self.generate(seed, None, &mut Planner::default())
     }
 
-    /// Returns a case at its full length, if it is one of the short runs without faults.
+    /// Returns a short fault-free case with its time limit raised to the full length, or `None` for any other
+    /// case.
     pub(in crate::search) fn lengthened(&self, case: &Case) -> Option<Case> {
         let mut longer = case.clone();
         let seconds = longer.generated.common.time_limit.replace(FAULT_FREE_SECONDS)?;
@@ -80,7 +83,7 @@ impl Mix {
 
     fn generate(&self, seed: u64, sweep_index: Option<u64>, planner: &mut Planner) -> Result<Case, Refusal> {
         let mut rng = ChaCha8Rng::seed_from_u64(seed);
-        // The run generates its faults from the first stream.
+        // Use a separate random stream, because the run generates its faults from stream 0 of the same seed.
         rng.set_stream(u64::MAX);
         let mut goal =
             if sweep_index.is_some() { self.goal(Pattern::Sweep, None) } else { planner.next_goal() };
@@ -101,20 +104,22 @@ impl Mix {
                     return Ok(case);
                 }
                 Err(error) if attempts == MAX_ATTEMPTS => return Err(error),
-                // The system may reject the goal itself.
+                // Drop the goal after half of the attempts, because the goal itself may be what the system
+                // rejects.
                 Err(_) if attempts == MAX_ATTEMPTS / 2 && sweep_index.is_none() => goal.clear(),
                 Err(_) => {}
             }
         }
     }
 
-    /// Lowers the time limit of a run to its share of the search. A chain can take longer than planned,
-    /// because its steps wait for the system.
+    /// Caps a run's time limit at its share of the search. Limiting the number of faults isn't enough,
+    /// because each may wait longer than expected for the system to react.
     fn shorten(&self, flags: &mut RunFlags, time_limit: Duration) {
         let Some(pace) = self.pace else { return };
         let has_fixed_length =
             self.chain.is_some() || self.is_fixed("time-limit") || self.is_fixed("long-fault");
-        // An upgrade must reach every node, and virtual time doesn't count toward `--for`.
+        // Keep the limit if the user chose the length, if an upgrade must reach every node, or if the limit
+        // is in virtual time, which doesn't count toward `--for`.
         if has_fixed_length || self.is_fixed("upgrade-to") || self.settings.place.has_own_clock() {
             return;
         }
@@ -132,27 +137,29 @@ impl Mix {
         let pool = if is_single { &self.single_node_faults } else { &self.aimed_faults };
         self.choose_faults(draft, pattern, pool, &mut flags);
         self.choose_workload(draft, &mut flags);
-        // A sweep waits for each request, so a higher load would only cost CPU time and build up a backlog.
+        // Don't vary the load on an external cluster, or with request faults (`Sweep`). Those wait for each
+        // request, so more load would only cost CPU time and build up a backlog.
         if !self.has_running_nodes() && pattern != Pattern::Sweep {
             self.choose_load(draft, pattern, &mut flags);
         }
 
         flags.fail_fast = self.stops_at_violation;
-        // A schedule has a length of its own.
+        // Set the length of a fault-free run, unless the user's `--schedule` determines it.
         if pattern == Pattern::NoFaults && !self.is_fixed("schedule") {
             flags.common.time_limit = Some(self.fault_free_seconds(draft, &flags));
-            // A bug that needs no fault ends the other runs of its workload early, and could hide a second
-            // bug.
+            // Let fault-free runs continue after a violation. Otherwise, a bug that needs no fault would end
+            // every run of its workload early, and could hide a second bug.
             flags.fail_fast &= self.is_fixed("time-limit");
         }
         Ok(flags.without(&self.fixed.chosen))
     }
 
     fn fault_free_seconds(&self, draft: &Draft<'_>, flags: &RunFlags) -> f64 {
-        // Anomalies of transactions are rare, so their main workload gets a full run from the start.
+        // Always use the full length for the default workload of a transactional system, because isolation
+        // anomalies are rare.
         let tests_isolation = self.system.protocol().isolates() && flags.common.workload.is_none();
-        // A background worker may still be starting when a short run ends, so its jobs would appear to be
-        // lost.
+        // Applications get the full length too. A background worker may still be starting when a short run
+        // ends, so its jobs would appear to be lost.
         if !draft.has_goal() || tests_isolation || self.is_application() {
             return FAULT_FREE_SECONDS;
         }
@@ -160,7 +167,8 @@ impl Mix {
         for_ops.clamp(SHORT_FAULT_FREE_SECONDS, FAULT_FREE_SECONDS)
     }
 
-    /// Chooses from the system's `vary`. Most runs are far from the defaults, where rare paths are common.
+    /// Samples settings from the system file's `vary`. Each group is used in most runs, because non-default
+    /// settings exercise rare code paths.
     fn choose_variations(&self, draft: &mut Draft<'_>) -> Result<RunFlags, Refusal> {
         let mut flags = RunFlags::default();
         for (index, group) in self.variations.iter().enumerate() {
@@ -186,8 +194,8 @@ impl Mix {
         }
         let usual = self.plan.nodes;
         let mut options = vec![(usual, 6)];
-        // With two more nodes, two faults still leave a majority. A smaller system may not be a cluster at
-        // all.
+        // Sometimes add two nodes, so that a majority survives two faults. Skip this below three nodes, where
+        // the system may not be a cluster at all.
         if usual >= 3 {
             options.push((usual + 2, 2));
         }
@@ -210,7 +218,8 @@ impl Mix {
         options.extend(self.workloads.iter().map(|name| (*name, weight(*name))));
         let Some(name) = draft.choose(WORKLOAD, &options).filter(|name| *name != usual) else { return };
         flags.common.workload = Some(name.to_owned());
-        // Without fencing, a slow client outlasts its lock in every system.
+        // Always use fencing tokens. Without them, a slow client can outlive its lock even in a correct
+        // system.
         if name == "lock" {
             let fencing = registry::flags().into_iter().find(|flag| flag.name() == "fencing");
             flags.workload_flags.0.extend(fencing);
@@ -219,38 +228,39 @@ impl Mix {
 
     fn choose_load(&self, draft: &mut Draft<'_>, pattern: Pattern, flags: &mut RunFlags) {
         let defaults = self.settings.layout.defaults();
-        // Many clients and slow links keep more operations in flight at a fault. Without faults, they only
-        // lower the number of operations that succeed.
+        // The weight of options that only help with faults. Many clients and slow links keep more operations
+        // in flight when a fault hits, but otherwise just lower the throughput.
         let with_faults = u32::from(pattern != Pattern::NoFaults);
-        // A deadline for background work applies to the user's load. With more operations or slower links, a
-        // correct worker builds up a backlog and misses it.
+        // Keep the user's rate and latency if an invariant has a deadline. Under more load, even a correct
+        // worker would fall behind and miss it.
         let has_deadlines = self.settings.layout.has_deadlines();
         let rates = if has_deadlines {
             vec![(self.plan.rate, 1)]
         } else if defaults.contains_key("rate") {
-            // A system that names a rate may not take much more.
+            // Stay close to the system file's default rate, because the system may not handle much more.
             vec![(self.plan.rate, 1), (3.0 * self.plan.rate, 1)]
         } else if let Some(slow) = self.settings.place.default_rate() {
-            // Each op is expensive in this place.
+            // Stay close to the environment's default rate. For example, ops are expensive in virtual time.
             vec![(slow, 2), (2.0 * slow, 1), (4.0 * slow, 1)]
         } else if self.system.protocol().isolates() {
-            // Anomalies need transactions that overlap.
+            // Prefer an unlimited rate (0), because isolation anomalies need overlapping transactions.
             vec![(0.0, 2), (300.0, with_faults)]
         } else if pattern == Pattern::NoFaults {
-            // Without faults, only races between operations can show a bug.
+            // Use high rates, because without faults only races between operations can show a bug.
             vec![(400.0, 3), (1000.0, 1)]
         } else {
-            // Ops use most of the CPU time, so lower rates allow more concurrent runs.
+            // Prefer low rates. Ops use most of the CPU time, so this allows more concurrent runs.
             vec![(100.0, 4), (200.0, 3), (400.0, 1), (1000.0, 1), (0.0, u32::from(!draft.has_goal()))]
         };
         flags.common.rate = draft.choose("rate", &rates);
-        // A minute at full speed would cost more CPU time than many short runs.
+        // Limit the rate during a long fault, because a minute at full speed costs more CPU time than many
+        // short runs.
         if pattern == Pattern::Long && flags.common.rate == Some(0.0) {
             flags.common.rate = Some(LOW_RATE);
         }
 
-        // With many clients, several are cut off together with a leader. Programs and transactions cost too
-        // much for that.
+        // Try many clients, so that several are connected to the leader when it is isolated. Client programs
+        // and SQL connections are expensive, so at most double their number.
         let is_costly = self.system.protocol().starts_programs() || self.system.usual_clients().is_some();
         if !is_costly && !defaults.contains_key("concurrency") {
             flags.common.concurrency =

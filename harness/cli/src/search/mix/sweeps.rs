@@ -1,8 +1,8 @@
 //! Decides which runs are *sweeps*, which inject faults at every request between roles.
 //!
-//! Sweeps have fixed positions among the seeds, so they neither wait for the opening nor displace its goals.
-//! Each one starts from the counts of the finished ones. Once they stop making progress, other runs take most
-//! of their seeds.
+//! Sweeps are assigned to fixed seeds, and are interleaved with the other runs from the start. Each sweep
+//! prefers the requests that earlier sweeps haven't tested. Once sweeps stop making progress, most of their
+//! seeds go to other runs.
 
 use engine::{Outcome, RequestTable};
 use nemesis::{FaultEntry, Faults, RequestCounts, RequestFault};
@@ -13,17 +13,20 @@ use crate::case::Case;
 
 /// The entry of `--nemesis` for all faults at requests.
 const REQUESTS: &str = "requests";
-/// A sweep takes about three times as long as another run, so every fourth run is half of the time.
+/// With frequent sweeps, one in this many runs is a sweep. That is about half of the search's time, because a
+/// sweep takes three times as long as other runs.
 const FREQUENT_PERIOD: u64 = 4;
-/// Occasional sweeps begin in the middle of this period, when the search already has enough runs for a
-/// verdict.
+/// With occasional sweeps, one in this many runs is a sweep. The first comes halfway through the period, when
+/// the search already has enough runs for a verdict.
 const OCCASIONAL_PERIOD: u64 = 16;
-/// The roles of a database exchange few distinct requests, so their sweeps are short.
+/// The time limit of a sweep on a database. It is short, because database nodes exchange few distinct
+/// requests.
 const DATABASE_SECONDS: f64 = 30.0;
-/// The first tries of a fault differ, for example in the length of a delay, so each of them is progress.
+/// The number of injections of one fault at one request that count as progress. Repeats are useful because
+/// they vary, for example in the length of a delay.
 const WANTED_TRIES: u64 = 3;
-/// The list counts as covered after this many consecutive sweeps without progress. It may never be complete,
-/// because some requests don't come again.
+/// The number of consecutive sweeps without progress after which the requests count as covered. Full coverage
+/// may be impossible, because some requests never recur.
 const MAX_STALE_SWEEPS: u32 = 2;
 
 /// The results of the finished sweeps of a search.
@@ -52,7 +55,8 @@ impl SweepProgress {
     fn useful_tries(&self) -> u64 {
         let mut total = 0;
         for row in self.table.rows() {
-            // Unnamed traffic stands for an unknown number of requests, so it is never covered.
+            // Count every fault on unrecognized traffic as progress, because that row may cover any number of
+            // distinct requests.
             let limit = if row.name == RequestCounts::UNNAMED { u64::MAX } else { WANTED_TRIES };
             total += row.faults.values().map(|tries| limit.min(*tries)).sum::<u64>();
         }
@@ -61,13 +65,14 @@ impl SweepProgress {
 }
 
 impl Mix {
-    /// Moves the user's sweeps out of the other faults. Without `--nemesis`, adds `requests` if it is
-    /// supported.
+    /// Moves the `--nemesis` entries that inject faults at requests from `faults` to `sweeps`. Without
+    /// `--nemesis`, adds `requests` if the system supports it.
     pub(super) fn select_sweeps(&mut self) {
         (self.sweeps, self.faults) =
             self.faults.iter().cloned().partition(|entry| self.is_sweep_entry(entry));
 
-        // These flags describe the faults of every run, and a sweep would ignore them.
+        // Don't add sweeps if the user gave a flag such as `--chain`, which should apply to every run but
+        // which a sweep would ignore.
         let has_fault_flag = self.chain.is_some() || FAULT_FLAGS.iter().any(|flag| self.is_fixed(flag));
         let is_open = self.named_faults.is_none() && !has_fault_flag && !self.faults.is_empty();
         let entry = FaultEntry::new(REQUESTS, None);
@@ -76,7 +81,8 @@ impl Mix {
         }
     }
 
-    /// The name alone doesn't decide this, because a user-defined fault may have the same name.
+    /// True if the entry injects faults at every request. Resolves the entry instead of comparing names,
+    /// because a user-defined fault may have the same name.
     fn is_sweep_entry(&self, entry: &FaultEntry) -> bool {
         let faults = Faults::resolve(&vec![entry.clone()].into(), self.settings.layout.roles(), &[]);
         faults.is_ok_and(|faults| faults.sweeps_requests())
@@ -86,13 +92,14 @@ impl Mix {
         case.generated.common.nemesis().entries.iter().any(|entry| self.is_sweep_entry(entry))
     }
 
-    /// Returns the number of sweeps that are planned among this many first runs.
+    /// Returns how many of the first `runs` runs are sweeps.
     pub(super) fn sweeps_among(&self, runs: u64) -> u64 {
         let roles = self.settings.layout.roles().as_slice();
         let has_calls = self.calls.iter().any(|link| {
             roles.iter().any(|role| role.nodes().contains(&link.from) && !role.nodes().contains(&link.to))
         });
-        // Calibration is short, so it can miss the rare calls of an application.
+        // Give an application occasional sweeps even if no calls were seen, because the short calibration run
+        // can miss rare calls.
         let may_have_calls = self.is_application() && self.system.needs_private_network();
         if self.sweeps.is_empty() {
             0
@@ -132,14 +139,14 @@ impl Mix {
             &[RequestFault::LoseResponse, RequestFault::LoseRequest, RequestFault::DelayRequest]
         };
         let half: Vec<_> = faults.iter().map(|fault| FaultEntry::new(fault.sweep_name(), None)).collect();
-        // The first sweep has every fault, because a short search may have no other.
+        // Don't split the faults in the first sweep, because a short search may have only that one.
         let may_split = index > 0
             && self.sweeps.iter().any(|entry| entry.is(REQUESTS))
             && half.iter().all(|entry| self.is_sweep_entry(entry));
         let entries = if may_split { half } else { self.sweeps.clone() };
         case.generated.common.nemesis = Some(entries.into());
 
-        // The rest of the list may have more bugs.
+        // Continue after a violation, because the remaining requests may reveal more bugs.
         case.generated.fail_fast = false;
         if self.plan.rate == 0.0 {
             case.generated.common.rate = Some(LOW_RATE);
@@ -149,12 +156,13 @@ impl Mix {
         }
         case.generated = case.generated.without(&case.chosen);
 
-        // These two flags need a chain.
+        // Clear the flags that require `--chain`, which a sweep doesn't use.
         case.chosen.long_fault = None;
         case.chosen.steer_elections = false;
     }
 
-    /// Returns, for each sweep entry, a fault that must have taken effect if the entry has tested anything.
+    /// Returns one fault name for each entry of `sweeps`. The entry counts as tested only if that fault had
+    /// an effect.
     pub(super) fn required_sweep_faults(&self) -> impl Iterator<Item = String> {
         self.sweeps.iter().map(|entry| match entry.name.as_str() {
             REQUESTS => RequestFault::LoseRequest.name().to_owned(),
@@ -164,7 +172,8 @@ impl Mix {
     }
 }
 
-/// Marks the faults of a sweep as requested. Otherwise, it would count as a run without faults.
+/// Adds the request faults that had an effect to `requested_faults`. Otherwise, the run would count as
+/// fault-free.
 pub(super) fn count_faults(outcome: &mut Outcome) {
     let coverage = &outcome.coverage;
     let faults = coverage.requests().rows().iter().flat_map(|row| row.faults.keys());

@@ -1,9 +1,9 @@
-//! Finds the one or two faults at requests that reproduce a finding.
+//! Finds the one or two request faults that reproduce a finding.
 //!
-//! A run can have a hundred such faults, and replaying it takes minutes. But a step names its request, so it
-//! also works in a short run of its own. This module tries the likeliest steps alone, then groups of steps,
-//! and starts over within the first group that fails. If a run had only timed faults, it first tries the
-//! similar faults at requests.
+//! A run can have a hundred request faults, and replaying it takes minutes. But each fault is triggered by a
+//! named request, so it also works in a short run of its own. This module tries the likeliest faults alone,
+//! then in groups, and recurses into the first group that fails. If a run had only timed faults, it first
+//! tries request faults with a similar effect.
 
 use std::ops::ControlFlow;
 use std::time::{Duration, Instant};
@@ -25,20 +25,22 @@ use crate::search::tries::Tries;
 const SINGLES: usize = 4;
 /// A case is reliable if it fails in this many further runs in a row.
 const CONFIRMATIONS: usize = 3;
-/// A run should be long enough for a rare request to occur this often, up to a limit.
+/// The number of times that the rarest targeted request should occur in a run. The run is extended for this,
+/// up to `MAX_WAIT`.
 const OCCURRENCES: u32 = 5;
 const MAX_WAIT: Duration = Duration::from_secs(45);
 const BRIEF_FAULT: Span = Span::millis(100);
 /// The time limit of a run that tries faults at requests in place of timed faults.
 const SWEEP_TIME: Duration = Duration::from_secs(40);
 
-/// A case that has failed, and whose steps all name their requests.
+/// A failing case in which every fault is triggered by a named request. `is_reliable` means that it failed
+/// `CONFIRMATIONS` more times in a row.
 pub(super) struct NamedCase {
     pub(super) candidate: Candidate,
     pub(super) is_reliable: bool,
 }
 
-/// The search for a [`NamedCase`].
+/// The state of the search for the few request faults that reproduce a finding.
 pub(super) struct Narrowing<'a> {
     pub(super) tries: &'a Tries<'a>,
     pub(super) original: &'a Candidate,
@@ -46,13 +48,14 @@ pub(super) struct Narrowing<'a> {
 }
 
 impl Narrowing<'_> {
-    /// Returns the best case for the finding of a `run` of this `case`, or `None` if no case failed.
+    /// Returns the smallest case with only request faults that reproduces the finding, or `None` if none was
+    /// found. `run` is the original failed run of `case`.
     pub(super) fn find(&self, case: &Case, run: &RealRun) -> Result<Option<NamedCase>, Refusal> {
         if self.original.steps.iter().any(|step| step.request_fault().is_some()) {
             return self.narrow(&self.original.steps, run);
         }
-        // The user or `--known` has chosen the faults of a schedule, and other faults could lead to a
-        // different bug.
+        // Never replace an explicit schedule with request faults. The user or `--known` chose its faults, and
+        // others could lead to a different bug.
         let has_time = Instant::now() + 3 * SWEEP_TIME < self.deadline;
         if case.schedule.is_some() || run.details.invariants.is_empty() || !has_time {
             return Ok(None);
@@ -62,7 +65,8 @@ impl Narrowing<'_> {
         let Some((_, failed)) = self.first_failure(std::slice::from_ref(&sweep))? else { return Ok(None) };
         let Some(swept) = record_of(&failed)? else { return Ok(None) };
 
-        // A sweep also hits the role's other peers, which the timed faults didn't affect.
+        // Keep only the steps whose peer the timed faults affected. The sweep also hit requests to the
+        // sender's other peers.
         let mut steps = super::first_candidate(&sweep, &swept)?.0.steps;
         steps.retain(|step| {
             let peer = step.moment.as_ref().and_then(|moment| moment.peer.as_ref());
@@ -71,7 +75,8 @@ impl Narrowing<'_> {
         Ok(self.narrow(&steps, &swept)?.filter(|named| named.candidate.steps.len() <= MAX_REDUCED_STEPS))
     }
 
-    /// Returns a case that injects these faults at every request of their senders.
+    /// Returns a case that injects each fault at every request of its sender. `faults` holds (fault, sender,
+    /// peer).
     fn sweep(&self, faults: &[(RequestFault, String, String)]) -> Option<Case> {
         if faults.is_empty() {
             return None;
@@ -102,8 +107,8 @@ impl Narrowing<'_> {
             let candidate = self.candidate(group, run);
             match group.len() {
                 0 => return Ok(Some(NamedCase { candidate, is_reliable: false })),
-                // A kill at any request can hit a concurrent operation by luck, so another step may be
-                // better.
+                // Accept a single step only if it fails reliably. Any kill can hit a concurrent operation by
+                // luck, so another step may be better.
                 1 => {
                     if let Some(candidate) = self.confirm(group, run)? {
                         return Ok(Some(NamedCase { candidate, is_reliable: true }));
@@ -125,13 +130,13 @@ impl Narrowing<'_> {
         {
             return Ok(Some(NamedCase { candidate, is_reliable: true }));
         }
-        // More repetitions make the failure more likely.
+        // The case is unreliable, so double its length to repeat the faults more often.
         candidate.time_limit *= 2;
         Ok(Some(NamedCase { candidate, is_reliable: false }))
     }
 
-    /// Returns a reliable case with these steps, if there is one. It prefers brief faults, which make a
-    /// recheck faster.
+    /// Returns a case with these steps if it fails `CONFIRMATIONS` times in a row. Tries brief faults first,
+    /// because they make a recheck faster.
     fn confirm(&self, steps: &[AnyStep], run: &RealRun) -> Result<Option<Candidate>, Refusal> {
         let mut brief = steps.to_vec();
         for step in brief.iter_mut().filter(|step| lasting(step) > MAX_GAP) {
@@ -167,7 +172,8 @@ impl Narrowing<'_> {
         let awaited = rows.filter(|row| steps.iter().any(|step| waits_for(step, row, &self.original.roles)));
         let seen = awaited.filter_map(|row| u32::try_from(row.seen).ok()).min();
         let interval = seen.and_then(|seen| duration(run).checked_div(seen)).unwrap_or_default();
-        // Nearly every group has some rare request, and long runs would use up the budget.
+        // Wait less for a group of steps. Nearly every group has a rare request, and long runs would use up
+        // the budget.
         let limit = if steps.len() == 1 { MAX_WAIT } else { MAX_WAIT / 2 };
         let wait = Duration::from_secs((interval * OCCURRENCES).min(limit).as_secs());
         self.original.repeating(steps.to_vec(), wait)
@@ -178,14 +184,14 @@ impl Narrowing<'_> {
     }
 }
 
-/// Returns the faults that the story of a finding names, best first.
+/// Returns the faults that a finding lists as likely causes, the likeliest first.
 fn cited_faults<'r>(run: &'r RealRun, finding: Option<&Finding>) -> Vec<&'r RecordedFault> {
     let Some(story) = finding.and_then(|finding| finding.story.as_ref()) else { return Vec::new() };
     story.fault_ids.iter().filter_map(|id| run.faults.get(*id)).collect()
 }
 
-/// Returns the faults at requests that the timed faults of a run may have acted like, each with its sender
-/// and peer.
+/// Returns the request faults that could have the same effect as the run's timed faults, as (fault, sender,
+/// peer).
 fn similar_faults(run: &RealRun, finding: Option<&Finding>) -> Vec<(RequestFault, String, String)> {
     let mut suspects = cited_faults(run, finding);
     if suspects.is_empty() {
@@ -193,7 +199,7 @@ fn similar_faults(run: &RealRun, finding: Option<&Finding>) -> Vec<(RequestFault
     }
     let mut similar = Vec::new();
     for (from, to) in calls_between_roles(run) {
-        // The clients make calls too, but have no role.
+        // Skip calls from the harness's clients, which are not a role.
         if run.nodes.iter().all(|node| node.role != from) {
             continue;
         }
@@ -210,8 +216,8 @@ fn similar_faults(run: &RealRun, finding: Option<&Finding>) -> Vec<(RequestFault
     similar
 }
 
-/// Returns the distinct steps that fired in a run, likeliest cause first. The faults that the story cites are
-/// followed by their neighbors in time, because two faults that act together are usually close.
+/// Returns the distinct steps that fired in a run, likeliest cause first. The finding's suspected faults come
+/// first, followed by the faults nearest in time, because two faults that act together are usually close.
 fn ranked(steps: &[AnyStep], run: &RealRun, finding: Option<&Finding>, roles: &Roles) -> Vec<AnyStep> {
     let cited = cited_faults(run, finding);
     let noticed = finding.and_then(|finding| finding.at_millis).map_or(u64::MAX, |at| Span::millis(at).0);
@@ -234,8 +240,8 @@ fn ranked(steps: &[AnyStep], run: &RealRun, finding: Option<&Finding>, roles: &R
     distinct
 }
 
-/// Returns the groups to try, in order: no step, the first steps alone and together, each half, and all but a
-/// quarter.
+/// Returns the subsets to try, in order: the empty set, each of the first items alone, the first few
+/// together, each half, and everything but one quarter.
 fn subsets<T: Clone>(items: &[T]) -> Vec<Vec<T>> {
     let count = items.len();
     let mut groups: Vec<Vec<usize>> = vec![Vec::new()];
@@ -243,7 +249,7 @@ fn subsets<T: Clone>(items: &[T]) -> Vec<Vec<T>> {
     for range in [0..SMALL_GROUP.min(count / 2), 0..count / 2, count / 2..count] {
         groups.push(range.collect());
     }
-    // The halves may have separated two steps that are both needed.
+    // Also leave out each quarter, in case two required steps are in different halves.
     for quarter in (0..4).rev() {
         groups.push((0..count).filter(|index| index * 4 / count != quarter).collect());
     }
@@ -255,7 +261,8 @@ fn subsets<T: Clone>(items: &[T]) -> Vec<Vec<T>> {
         .collect()
 }
 
-/// Says what the faults of a reduced run did, unless the finding already says so.
+/// Adds a sentence about the request faults of a reduced run to the finding, unless it already describes
+/// them.
 pub(super) fn describe_faults(finding: &mut Finding, run: &RealRun) {
     let distinct =
         run.faults.iter().unique_by(|fault| (fault.kind.clone(), request_of(fault).as_ref().map(key)));
@@ -265,8 +272,8 @@ pub(super) fn describe_faults(finding: &mut Finding, run: &RealRun) {
     let mut synopsis = finding.synopsis();
     let text = synopsis.sentences.concat().to_lowercase();
     let mut parts = clauses.clone();
-    // The finding may have shortened a long request name. With only one request, the words around it are
-    // enough.
+    // With a single fault, compare only the text around the request's name, because the finding may have
+    // truncated the name.
     if let [clause] = clauses[..]
         && let Some(request) = request_of(&run.faults[0])
     {

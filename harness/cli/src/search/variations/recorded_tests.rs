@@ -18,7 +18,8 @@ fn recorded(name: &str) -> Outcome {
     outcome
 }
 
-/// The names of the recorded runs that replace the variations, and their finding. The last run repeats.
+/// Mock variations that return the named recorded runs in order, and then repeat the last. The second field
+/// is the finding to recheck.
 struct Playback<'a>(&'a [&'a str], SavedFinding);
 
 impl Variations for Playback<'_> {

@@ -1,4 +1,4 @@
-//! Tries the fault of a finding at the other requests of its role, during a recheck.
+//! During a recheck, injects a finding's request fault at every other request that the same role sends.
 //!
 //! A change can move a bug to another request, for example by renaming a table. So no run counts until the
 //! fault has been tried at every request that the role was seen to send. If the finding's own request no
@@ -15,20 +15,22 @@ use nemesis::{AnyStep, RequestCounts, RequestFault, Roles};
 use crate::conditions::requests::{MAX_REDUCED_STEPS, key, targets_sender, waits_for};
 use crate::search::candidate::SMALL_GROUP;
 
-/// A request is skipped, and reported, after this many runs have waited for it in vain.
+/// The number of runs that may fail to hit a request before it is skipped and reported as untested.
 const MAX_MISSES: u32 = 3;
 const KILLS_PER_RUN: usize = 4;
 
-/// A kind of fault, and the key of a request.
+/// A fault's name, and the request to inject it at, as `[sender, peer, name]`.
 type Pair = (String, [String; 3]);
 
-/// The requests in the passing runs of a recheck.
+/// Tracks the requests seen in the passing runs of a recheck, and at which of them the finding's faults have
+/// been tried.
 pub(super) struct Survey {
-    /// The finding's steps at requests.
+    /// The steps of the finding that inject a fault at a request.
     steps: Vec<AnyStep>,
     roles: Roles,
     table: RequestTable,
-    /// The numbers of runs with a step for each pair. Concurrent runs prefer different pairs.
+    /// The number of runs started for each (fault, request) pair. New runs prefer the lowest counts, so that
+    /// concurrent runs test different pairs.
     started: BTreeMap<Pair, u32>,
     finished: BTreeMap<Pair, u32>,
 }
@@ -78,14 +80,16 @@ impl Survey {
         });
 
         let mut steps = rows.iter().map(|row| moved(step, row)).collect_vec();
-        // An error handler's requests only occur after the finding's other fault.
+        // Keep the finding's other fault, because the requests of an error handler only occur after that
+        // fault.
         if self.steps.len() <= MAX_REDUCED_STEPS {
             steps.extend(self.steps.iter().filter(|other| *other != step).map(|other| self.updated(other)));
         }
         Some((steps, rows.into_iter().map(pair).collect()))
     }
 
-    /// Returns the step, moved to the most similar request if its own no longer occurs.
+    /// Returns a copy of the step. If its request no longer occurs, the copy targets the most similar request
+    /// instead.
     pub(super) fn updated(&self, step: &AnyStep) -> AnyStep {
         self.successor(step).map_or_else(|| step.clone(), |row| moved(step, row))
     }
@@ -94,8 +98,8 @@ impl Survey {
         step.request_fault()?;
         let peer = step.moment.as_ref()?.peer.as_ref();
         let rows = self.table.rows();
-        // If no role sends the peer a named request, the application may be broken, or TLS may hide the
-        // request.
+        // Don't pick a replacement if the peer receives no recognizable request at all. The application may
+        // be broken, or TLS may hide the request.
         let is_peer_in_use = rows
             .iter()
             .any(|row| peer.is_none_or(|peer| *peer == row.to) && row.name != RequestCounts::UNNAMED);
@@ -105,7 +109,8 @@ impl Survey {
         self.sent_by_role(step).into_iter().find(|row| was_hit(step, row))
     }
 
-    /// Returns the requests of the step's role, starting with those that are most similar to its own.
+    /// Returns the requests that the step's role sends, ordered by similarity to the request that the step
+    /// targets.
     fn sent_by_role(&self, step: &AnyStep) -> Vec<&RequestCounts> {
         let Some(moment) = &step.moment else { return Vec::new() };
         let similarity = |row: &&RequestCounts| {
@@ -119,7 +124,8 @@ impl Survey {
         rows.sorted_by_key(similarity).rev().collect()
     }
 
-    /// Says which requests are gone, and which were tried.
+    /// Returns notes on the targeted requests that no longer occur, and on how many requests each fault was
+    /// tried at.
     pub(super) fn notes(&self) -> Vec<String> {
         let mut notes = Vec::new();
         for step in &self.steps {
@@ -151,7 +157,7 @@ fn was_hit(step: &AnyStep, row: &RequestCounts) -> bool {
 fn moved(step: &AnyStep, row: &RequestCounts) -> AnyStep {
     let mut step = step.clone();
     if let Some(moment) = &mut step.moment {
-        // A star stays a wildcard, because the row may stand for a family such as `GET /users/*`.
+        // Don't escape `*`, because the row may cover a group of requests such as `GET /users/*`.
         moment.pattern.clone_from(&row.name);
         moment.peer = Some(row.to.clone());
     }

@@ -13,11 +13,12 @@ use runner::folder::RunSetup;
 use super::{BugReport, Markdown, Readme};
 use crate::fault_sentences::and_list;
 
-/// A longer script or configuration file is attached instead of quoted.
+/// The maximum length of a script or configuration file that is quoted in the README. Longer files are
+/// attached.
 const MAX_QUOTED_LINES: usize = 12;
 
 impl Readme<'_> {
-    /// Such as `Start 3 nodes: api (n1, n2) and db (n3).`
+    /// Returns the first reproduction step, as in `Start 3 nodes: api (n1, n2) and db (n3).`
     pub(super) fn first_step(&self) -> String {
         let roles = self.report.settings.layout.roles();
         let nodes = count(roles.nodes().len() as u64, "node");
@@ -80,7 +81,7 @@ impl Readme<'_> {
         });
         out.block("The nodes are these Compose services:", &containers.collect_vec());
 
-        // The other nodes of a role differ only in their names and addresses.
+        // Show only the first node of each role, because the others differ only in their names and addresses.
         let roles = settings.layout.roles().as_slice();
         for role in roles {
             let Some(&node) = role.nodes().first() else { continue };
@@ -97,13 +98,14 @@ impl Readme<'_> {
         let program = process.program_name.clone().unwrap_or_else(|| file_name(&process.program));
         let words = [&program].into_iter().chain(&process.arguments).collect_vec();
 
-        // Quoting must not hide a secret from the redaction.
+        // Redact before shell-quoting, because quoting can change a secret so that it no longer matches.
         let quoted = words.iter().map(|word| quote(&out.redactions.apply(word))).collect_vec();
         let command = quoted.chunks(8).map(|words| words.join(" ")).join(" \\\n    ");
         let label = out.escaped(label);
         out.block(&format!("This command starts {label}:"), &[command]);
 
-        // The user's own scripts are in the report already.
+        // Include only the scripts of catalog systems, because the user's own scripts have already been
+        // copied into the report.
         let scripts = settings.layout.unpacked_scripts(node, run);
         let mut files = scripts.as_deref().map(files_in).unwrap_or_default();
         files.retain(|script| words.iter().any(|word| Path::new(word).file_name() == script.file_name()));
