@@ -29,13 +29,14 @@ fn main() -> Result<(), BadSchedule> {
     let mut nemesis = Nemesis::new(schedule, nodes, seed, Time::seconds(9));
     let mut now = Time::default();
     loop {
-        // What the caller knows of the cluster at this moment.
+        // A real caller would report the current leader here, so that the nemesis can resolve
+        // `isolate-leader`.
         let seen = Seen { leader: Some(NodeId(1)), ..Seen::default() };
         match nemesis.next(now, &seen) {
             Action::Inject(fault) => println!("{now} inject {fault}"),
             Action::Heal(fault) => println!("{now} heal   {fault}"),
             Action::Skip(aim, why) => println!("{now} skip   {aim}: {why}"),
-            // Real time would pass here.
+            // A real caller would sleep here. The example just advances its clock.
             Action::Wait(until) => now = until,
             Action::Done => return Ok(()),
         }

@@ -1,5 +1,5 @@
-//! URLs in environments of the tests' own. The expectations are what `psql`, `mariadb`, `redis-cli` and
-//! `etcdctl` do.
+//! Tests URL resolution with fake environment variables and configuration files. The expected results match
+//! the behavior of `psql`, `mariadb`, `redis-cli` and `etcdctl`.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
@@ -8,7 +8,8 @@ use tempfile::TempDir;
 
 use super::*;
 
-/// A machine with these files, whose user `me` has the home folder `home`. `ROOT` stands for its folder.
+/// A temporary directory that acts as the root of a file system. The user is `me`, with the home directory
+/// `home`. In file contents and resolved URLs, `ROOT` is a placeholder for the temporary directory's path.
 struct Machine(TempDir);
 
 impl Machine {
@@ -23,7 +24,7 @@ impl Machine {
         machine
     }
 
-    /// A machine with one file, which may have any encoding.
+    /// Creates a machine with a single file, whose content doesn't have to be UTF-8.
     fn with_bytes(name: &str, content: &[u8]) -> Machine {
         let machine = Machine::with(&[(name, "")]);
         fs::write(machine.0.path().join(name), content).unwrap();
@@ -34,7 +35,8 @@ impl Machine {
         self.0.path().to_str().unwrap()
     }
 
-    /// Takes `NAME=VALUE … URL`. Returns the whole URL and its password.
+    /// Resolves a URL that may be preceded by environment variables, as in `PGPORT=7 postgres://db`. Returns
+    /// the resolved URL and the password, separated by a space.
     fn resolve(&self, command: &str) -> Result<String, UrlError> {
         let (variables, text) = command.rsplit_once(' ').unwrap_or(("", command));
         let variables = variables.split_whitespace().map(|variable| variable.split_once('=').unwrap());
@@ -47,7 +49,7 @@ impl Machine {
         let Resolved { url, password } =
             WrittenUrl::parse(text)?.resolve(&GivenLogin::default(), &environment)?;
 
-        // This is how a run records it for `harness heal`.
+        // A run records the printed URL for `harness heal`, so check that the URL survives a round trip.
         let recorded = WrittenUrl::parse(&url.to_string()).unwrap();
         assert_eq!(recorded.resolve(&GivenLogin::default(), &Environment::default()).unwrap().url, url);
         let whole = format!("{url} {}", password.expose()).replace("%2F", "/").replace(self.root(), "ROOT");
@@ -160,7 +162,8 @@ fn postgres_reads_its_password_file_as_bytes() {
 
     assert!(take_password("postgres://db?password=one ").is_err(), "the space may be a part of the password");
 
-    // An empty parameter hides the variable, also after the password was taken out of the URL.
+    // An empty `password=` overrides `PGPASSWORD`, so the password file is used. `take_password` must
+    // preserve this behavior.
     let (url, _) = take_password("postgres://u@[::1]/d?password=").unwrap();
     assert_eq!(resolve(b"*:*:*:*:file", &format!("PGPASSWORD=variable {url}")), " file");
 }
@@ -320,7 +323,8 @@ fn password_is_taken_out_wherever_it_stands() {
     }
 }
 
-/// The password consists of `Q`, which is in no message, and of all that has a meaning in a URL.
+/// Each password mixes URL delimiters with the letter `Q`. No message contains a `Q`, so a `Q` in the output
+/// is a leak.
 #[test]
 fn no_part_of_a_password_is_ever_returned() {
     let places = [

@@ -39,7 +39,7 @@ pub struct Url {
     pub hosts: Vec<Host>,
     /// The database name, which may be empty.
     pub database: String,
-    /// None if connections are not encrypted.
+    /// The TLS settings, or `None` if connections are not encrypted.
     pub tls: Option<TlsSettings>,
     /// Extra parameters to send when logging in.
     pub startup: Startup,
@@ -51,23 +51,25 @@ pub struct Url {
 pub struct TlsSettings {
     /// The CA certificates to trust instead of the system's.
     pub ca: Option<PathBuf>,
-    /// The certificate of the clients.
+    /// The client certificate.
     pub certificate: Option<PathBuf>,
-    /// The private key of that certificate.
+    /// The private key of the client certificate.
     pub key: Option<PathBuf>,
     /// Whether to skip host name verification.
     pub ignores_name: bool,
 }
 
 impl WrittenUrl {
-    /// Fills in what the URL lacks: first from `given`, and then as the system's own client would.
+    /// Fills in the settings that the URL omits. `given` takes precedence over the environment variables and
+    /// files that the system's standard client, such as `psql`, would read.
     pub fn resolve(&self, given: &GivenLogin, environment: &Environment) -> Result<Resolved, UrlError> {
         let scheme = self.scheme;
         let mut settings = self.settings.clone();
         settings.add_missing(Settings::of_login(given));
         (scheme.client.complete)(&mut settings, environment)?;
 
-        // Whether TLS is on depends on the hosts, and decides which other files the client reads.
+        // Resolve the hosts first, because they determine whether TLS is on by default. The client's TLS
+        // defaults are only looked up if TLS is on.
         let hosts = Host::list(&settings, scheme)?;
         let has_tls = has_tls(scheme, &settings, &hosts)?;
         let is_socket = hosts.iter().any(|host| host.socket.is_some());
@@ -134,14 +136,15 @@ fn has_tls(scheme: &Scheme, settings: &Settings, hosts: &[Host]) -> Result<bool,
         let is_consistent = hosts.iter().all(|host| host.socket.is_some()) && scheme.has_tls != Some(true);
         return if is_consistent { Ok(false) } else { Err(Problem::MixedSockets) };
     }
-    // No password crosses a network unencrypted unless the user says so.
+    // Default to TLS for remote hosts, so that a password isn't sent in plain text by accident.
     let by_default = settings.has_certificates() || !hosts.iter().all(Host::is_loopback);
     Ok(scheme.has_tls.or(requested).unwrap_or(by_default))
 }
 
 impl TlsSettings {
     fn of(settings: &Settings, scheme: &Scheme) -> Result<TlsSettings, Problem> {
-        // The paths are recorded for `harness heal`, which may run in another directory.
+        // Make the paths absolute, because they are recorded for `harness heal`, which may run in another
+        // directory.
         let path = |key| settings.file(key).and_then(|path| std::path::absolute(path).ok());
         let tls = TlsSettings {
             ca: path(Key::Ca),
@@ -152,8 +155,8 @@ impl TlsSettings {
         if tls.certificate.is_some() != tls.key.is_some() {
             return Err(Problem::IncompleteCertificate);
         }
-        // `mysql_async` 0.37 detects a host name mismatch by an error message that `rustls` no longer
-        // produces.
+        // Reject `verify-ca` for MySQL, because `mysql_async` 0.37 can't skip the host name check. It
+        // recognizes a name mismatch by an error message that `rustls` no longer produces.
         if tls.ignores_name && scheme.protocol == "mysql" {
             return Err(Problem::VerifyCaForMySql);
         }
@@ -171,12 +174,12 @@ impl Url {
         self.scheme.protocol
     }
 
-    /// Whether it is the URL of a SQL database.
+    /// True if the URL points to a SQL database.
     pub fn is_sql(&self) -> bool {
         self.scheme.is_sql()
     }
 
-    /// Where the system's own client looks for a password, for messages.
+    /// Lists the places where the system's standard client looks for a password, for use in error messages.
     pub fn password_sources(&self) -> &'static str {
         self.scheme.client.password_sources
     }

@@ -1,7 +1,7 @@
 //! Parses a URL as the user wrote it, without consulting the environment.
 //!
-//! Web URL parsers accept only one host. The `tokio-postgres` parser supports neither certificates nor
-//! environment variables, and echoes its input in errors.
+//! Existing parsers don't fit. Web URL parsers accept only one host. The `tokio-postgres` parser supports
+//! neither certificates nor environment variables, and echoes its input in errors.
 
 use std::path::Path;
 
@@ -20,7 +20,7 @@ const EMPTY_PASSWORD: &str = "password=";
 pub struct WrittenUrl {
     pub(crate) scheme: &'static Scheme,
     pub(crate) settings: Settings,
-    /// The text without its password.
+    /// The URL without its password.
     public: String,
 }
 
@@ -43,7 +43,8 @@ pub fn take_password(system: &str) -> Result<(String, Option<Password>), UrlErro
             .map_err(|why| Problem::Unusable(Box::new(why)))?;
         return Ok((url.public, url.settings.password));
     }
-    // Drivers have other forms, such as `host=db password=…` and `user:…@tcp(db)/name`.
+    // Reject connection strings that aren't URLs, because they may contain a password. Examples are
+    // `host=db password=…` and `user:…@tcp(db)/name`.
     if system.contains(['=', '@']) && !Path::new(system).exists() {
         return Err(Problem::NeitherFileNorUrl.into());
     }
@@ -74,7 +75,8 @@ impl WrittenUrl {
         }
         url.public.push_str(place);
         url.read_query(query)?;
-        // Versions of libpq disagree about whether such a space is a part of the password.
+        // Reject a trailing space after the password, because versions of libpq disagree about whether the
+        // space is part of the password.
         if text.ends_with(' ') && query.rsplit('&').next().is_some_and(|last| last.starts_with("password=")) {
             return Err(Problem::SpaceAfterPassword.into());
         }
@@ -95,7 +97,7 @@ impl WrittenUrl {
         }
     }
 
-    /// The URL for a list of addresses whose nodes speak this protocol.
+    /// Builds a URL from a protocol name and a list of node addresses.
     pub fn of_addresses(protocol: &str, addresses: &[String]) -> Result<WrittenUrl, UrlError> {
         let scheme = Scheme::of_protocol(protocol);
         let scheme = scheme.ok_or_else(|| Problem::NoScheme { protocol: protocol.to_owned() })?;
@@ -113,7 +115,7 @@ impl WrittenUrl {
         self.scheme.protocol
     }
 
-    /// Whether it is the URL of a SQL database.
+    /// True if the URL points to a SQL database.
     pub fn is_sql(&self) -> bool {
         self.scheme.is_sql()
     }
@@ -182,14 +184,16 @@ impl WrittenUrl {
             let (name, value) = text.split_once('=').unwrap_or((text, ""));
             let name = decode(name)?;
             let value = decode(value)?;
-            // An unknown name may be the rest of a password with `&` in it.
+            // Report an unknown parameter by its position. Its name could be the rest of a password that
+            // contains `&`.
             let Some((name, meaning)) = client.find(&name).filter(|_| text.contains('=')) else {
                 return Err(match meant_by(&name, &client.names()) {
                     Some(meant) => Problem::MisspeltParameter { number, meant: meant.to_owned() },
                     None => Problem::UnknownParameter { number },
                 });
             };
-            // libpq lets a parameter replace an earlier value. Other clients disagree about which one counts.
+            // Reject conflicting values, because clients disagree about which value wins. Postgres is exempt:
+            // libpq always uses the last value.
             if let Meaning::Sets(key) = meaning
                 && self.scheme.protocol != "postgres"
                 && self.settings.get(key).is_some_and(|earlier| earlier != value)
@@ -201,7 +205,8 @@ impl WrittenUrl {
             if requested_tls.is_some() && requested_tls != self.settings.requests_tls() {
                 return Err(Problem::ContradictoryTls { name });
             }
-            // An empty password hides `PGPASSWORD`, so it must stay in the URL.
+            // Leave the password out of the printable URL. The exception is an empty `password=` for
+            // Postgres, which must stay because it overrides `PGPASSWORD`.
             let is_password = matches!(meaning, Meaning::Sets(Key::Password));
             let hides_variable = text == EMPTY_PASSWORD && self.scheme.protocol == "postgres";
             if hides_variable {
@@ -216,7 +221,7 @@ impl WrittenUrl {
     }
 }
 
-/// `LOGIN@PLACE?QUERY`. A missing part is empty.
+/// The parts of a URL after the scheme: `LOGIN@PLACE?QUERY`. A missing part is empty.
 struct Parts<'a> {
     login: &'a str,
     /// The hosts and the database.
@@ -225,8 +230,8 @@ struct Parts<'a> {
 }
 
 impl<'a> Parts<'a> {
-    /// Splits a URL after its scheme. A password only needs percent-encoding if a client could mistake part
-    /// of it for a host.
+    /// Splits the part of a URL that follows `://`. Unescaped delimiters in a password are accepted, unless
+    /// another client could mistake part of the password for a host.
     fn of(text: &'a str, scheme: &Scheme) -> Result<Parts<'a>, Problem> {
         // The login ends at the last `@` before the first parameter.
         let mut question_marks = text.match_indices('?').map(|(at, _)| at);
@@ -235,7 +240,8 @@ impl<'a> Parts<'a> {
         let (login, rest) = at_sign.map_or(("", text), |at| (&text[..at], &text[at + 1..]));
         let (place, query) = rest.split_once('?').unwrap_or((rest, ""));
 
-        // For libpq and `redis-cli`, it ends at the first `@`, unless a slash comes before that.
+        // libpq and `redis-cli` end the login at the first `@` before any slash. Reject the URL if their rule
+        // splits it differently and still yields a valid host.
         let authority = text.split('/').next().unwrap_or_default();
         let strict_at_sign = authority.find('@');
         if strict_at_sign != at_sign && (at_sign.is_some() || scheme.protocol == "postgres") {
@@ -245,7 +251,8 @@ impl<'a> Parts<'a> {
                 return Err(Problem::Ambiguous);
             }
         }
-        // Without a colon, such a login would be printed as a user.
+        // Reject a user name that contains URL delimiters. It may include a password, and user names are
+        // printed.
         let user = login.split(':').next().unwrap_or_default();
         if user.contains(['/', '?', '&', '=']) && scheme.protocol != "redis" {
             return Err(Problem::Ambiguous);
@@ -259,7 +266,8 @@ fn begins_with_parameter(text: &str) -> bool {
     text.split_once('=').is_some_and(|(name, _)| !name.is_empty() && is_word(name))
 }
 
-/// The name and the port of `db`, `db:5432`, `[::1]:5432` or `%2Ftmp`. Both may be empty.
+/// Splits an address such as `db`, `db:5432`, `[::1]:5432` or `%2Ftmp` into its decoded host name and its
+/// port. Either may be empty.
 fn address(text: &str) -> Result<(String, &str), Problem> {
     let text = text.trim();
     let (name, port) = text.rsplit_once(':').filter(|_| !text.ends_with(']')).unwrap_or((text, ""));

@@ -12,12 +12,13 @@ pub struct Screen {
     board: Board,
     limit: Duration,
     overtime: Mutex<Duration>,
-    /// The current step, unless the run is in its main phase. The time limit only applies to that phase.
+    /// The activity to show in the status line, or `None` while the workload runs. The line then shows the
+    /// time limit and the active faults instead.
     activity: Mutex<Option<String>>,
 }
 
 impl Screen {
-    /// `limit` is the time limit of the run.
+    /// Creates the display for a run whose time limit is `limit`.
     pub fn new(limit: Duration) -> Screen {
         Screen { board: Board::new(), limit, overtime: Mutex::default(), activity: Mutex::default() }
     }
@@ -28,7 +29,7 @@ impl Screen {
     }
 
     fn summary(&self, live: &Live) -> String {
-        // Many systems have no leader.
+        // Show nothing if no leader is known, because many systems never have a leader.
         let leader = live.leader.map_or_else(String::new, |leader| format!("{leader} leads  "));
         let faults = if live.faults.is_empty() { "no fault".to_owned() } else { live.faults.join(", ") };
         let overtime = *self.overtime.lock().unwrap_or_else(PoisonError::into_inner);

@@ -1,13 +1,14 @@
 //! Measures memory use and CPU time with the kernel's counters.
 //!
 //! The kernel records each process's peak memory. Resetting the peak before a task shows how much the task
-//! adds. The kernel counts pages, so results below a few hundred kilobytes mean little. Reused memory isn't
-//! counted either, so benchmarks measure each row in its own process, and keep its history in memory.
+//! adds. The kernel counts pages, so results below a few hundred kilobytes mean little. Memory that was freed
+//! earlier and is then reused doesn't count as growth. Benchmarks therefore use a new process for each
+//! measurement, and don't free the input history.
 
 use std::fs;
 use std::time::Duration;
 
-/// The memory of this process when the work began.
+/// The memory use of this process at the start of a measurement.
 #[derive(Debug)]
 pub struct Mark {
     bytes: u64,
@@ -16,8 +17,8 @@ pub struct Mark {
 impl Mark {
     /// Records the current memory use. Returns `None` if the kernel doesn't report it.
     pub fn set() -> Option<Mark> {
-        // 5 resets the peak. Where that is not allowed, the earlier peak counts, so the growth is too small,
-        // not too large.
+        // Writing 5 to `clear_refs` resets the peak (`VmHWM`). If the write fails, use the old peak as the
+        // baseline, which can only underestimate the growth.
         let reset = fs::write("/proc/self/clear_refs", "5").is_ok();
         Some(Mark { bytes: status(if reset { "VmRSS:" } else { "VmHWM:" })? })
     }
@@ -32,7 +33,7 @@ fn status(field: &str) -> Option<u64> {
     in_status(&fs::read_to_string("/proc/self/status").ok()?, field)
 }
 
-/// A field in bytes. A line reads `VmHWM:     1234 kB`.
+/// Parses a field of `/proc/self/status`, such as `VmHWM: 1234 kB`, and returns its value in bytes.
 fn in_status(text: &str, field: &str) -> Option<u64> {
     let line = text.lines().find_map(|line| line.strip_prefix(field))?;
     let kilobytes: u64 = line.trim().strip_suffix("kB")?.trim().parse().ok()?;
@@ -55,9 +56,9 @@ mod tests {
 
     #[test]
     fn allocation_is_measured() {
-        let mark = Mark::set().expect("this kernel says");
+        let mark = Mark::set().expect("the kernel reports memory use");
         let pages = vec![1_u8; 64 << 20];
-        let grown = mark.growth().expect("this kernel says");
+        let grown = mark.growth().expect("the kernel reports memory use");
         assert!(grown >= 60 << 20, "{grown} of {}", pages.len());
     }
 

@@ -1,9 +1,9 @@
-//! Adapters that only programs written against an earlier release need
-//! (`docs/contributing/compatibility.md`).
+//! Adapters that keep programs written for earlier releases compiling. See
+//! `docs/contributing/compatibility.md`.
 
 use crate::source::Model;
 
-/// The ops of a history.
+/// The kind of ops that a history contains.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Ops {
     /// Ops of this data type.
@@ -22,12 +22,13 @@ impl From<Model> for Ops {
     }
 }
 
-/// Whether a checker ran out of time or memory, by the reason in a `results.json` that has no key for it.
+/// True if `reason` says that the checker ran out of time or memory. This is the fallback for old
+/// `results.json` files, which lack `checker_gave_up`.
 pub(crate) fn gave_up(reason: Option<&str>) -> bool {
     reason.is_some_and(|reason| reason.starts_with("the checker ran out of "))
 }
 
-/// Results for build servers, with a field for each format.
+/// The old API for writing CI reports, which has one field per report format.
 pub mod build_server {
     use std::path::PathBuf;
     use std::time::Duration;
@@ -49,16 +50,16 @@ pub mod build_server {
         pub summary: Option<PathBuf>,
     }
 
-    /// One verdict.
+    /// The result of one run or one checked history.
     #[derive(Clone, PartialEq, Eq, Debug)]
     pub struct Case {
-        /// The seed of the run, or the file.
+        /// The seed of the run, or the name of the history file.
         pub name: String,
-        /// How long it took.
+        /// The duration of the run or check.
         pub took: Duration,
         /// The verdict.
         pub outcome: Outcome,
-        /// The page with the evidence, in the folder of the run.
+        /// The path of the HTML report in the run directory.
         pub page: Option<PathBuf>,
     }
 
@@ -128,7 +129,7 @@ mod tests {
 
     use crate::source::{FormatArg, Model, Ops, SemanticsArg, Source};
 
-    /// The ops of a history with this one invocation.
+    /// Infers the kind of ops from a history that consists of a single invocation.
     fn ops_of(f: &str, value: &str) -> Ops {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("ops.edn");

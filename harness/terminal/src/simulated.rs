@@ -55,12 +55,12 @@ pub fn flags_of(plan: &AnyPlan, schedule: Option<&Path>) -> String {
     words
 }
 
-/// The value of `--nemesis`.
+/// Formats a set of fault kinds as the value of `--nemesis`.
 pub fn faults_flag(kinds: &Kinds) -> String {
     if *kinds == Kinds::of(Kind::SIMULATED) { "all".to_owned() } else { kinds.to_string() }
 }
 
-/// The range with this seed only.
+/// Returns the range that contains only `seed`.
 pub fn only(seed: u64) -> Range<u64> {
     seed..seed.saturating_add(1)
 }
@@ -74,7 +74,8 @@ pub fn seeds_run(start: u64, runs: u64) -> String {
     }
 }
 
-/// Why some runs have no verdict: a line for each reason, with the number of runs and the first seeds.
+/// Explains why some runs have no verdict. Returns one line per reason, with the number of runs and the first
+/// few seeds.
 pub fn no_verdicts(swept: &SweepResult) -> Vec<String> {
     let line = |NoVerdict { why, runs, seeds }: &NoVerdict| {
         let first: Vec<String> = seeds.iter().take(SHOWN).map(u64::to_string).collect();

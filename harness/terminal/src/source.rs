@@ -41,19 +41,19 @@ pub struct Source {
     pub format: Format,
     /// How ambiguous lines are interpreted.
     pub reading: Reading,
-    /// The run that recorded it, if there is one.
+    /// The run that recorded the history, if any.
     pub run: Option<RunRecord>,
-    /// Whether it was [joined](Source::together) from several files.
+    /// True if the history was [merged](Source::together) from several files.
     pub is_joined: bool,
-    /// The unit of its times, if the user has named it.
+    /// The unit of the timestamps, if the user specified it.
     unit: Option<TimeUnit>,
     /// Remarks collected while opening the files.
     remarks: Remarks,
-    /// Its model, if it has turned out to be only eventually consistent.
+    /// The name of the eventually consistent model that [`Source::look_for_final_reads`] selected, if any.
     eventual: Option<&'static str>,
 }
 
-/// The history in the directory of a run, or of a Jepsen test.
+/// Finds the history file in a run directory or a Jepsen test directory.
 fn history_in(folder: &Path) -> Result<PathBuf, Refusal> {
     let known = [HISTORY, "history.edn", "history.txt", "jepsen.log"];
     let found = known
@@ -74,7 +74,8 @@ fn plain_or_compressed(name: &str) -> impl Iterator<Item = String> {
 fn open_file(path: &Path) -> io::Result<Box<dyn BufRead>> {
     const BUFFER: usize = 64 << 10;
     let mut file = BufReader::with_capacity(BUFFER, File::open(path)?);
-    // The first bytes of a pipe can't be read a second time.
+    // Only decompress regular files. The decompressor needs the file reopened from the start, which doesn't
+    // work for a pipe.
     match Compression::detect(file.fill_buf()?) {
         Some(format) if path.is_file() => {
             Ok(Box::new(BufReader::with_capacity(BUFFER, format.open(File::open(path)?)?)))
@@ -83,8 +84,9 @@ fn open_file(path: &Path) -> io::Result<Box<dyn BufRead>> {
     }
 }
 
-/// The model of a history at `store/WORKLOAD/TIME/`, if that workload of Maelstrom is eventually consistent.
-/// Its `history.txt` does not say which reads are final.
+/// Returns the eventually consistent model for a Maelstrom history, if its workload has one. The workload's
+/// name comes from the path, `store/WORKLOAD/TIME/`, because Maelstrom's `history.txt` doesn't mark final
+/// reads.
 fn eventual_in_maelstrom(history: &Path) -> Option<&'static str> {
     let path = history.canonicalize().ok().filter(|path| path.with_file_name("results.edn").exists())?;
     match path.ancestors().nth(2)?.file_name()?.to_str()? {
@@ -125,9 +127,10 @@ fn is_for_porcupine(start: &[u8]) -> bool {
 pub struct RunRecord {
     /// `valid`, `invalid` or `unknown`.
     pub verdict: String,
-    /// Why it is not valid.
+    /// The reason for an invalid or unknown verdict.
     pub reason: Option<String>,
-    /// True if the verdict is due to neither a violation in the history nor the checker giving up.
+    /// True if the run found no violation in the history and its checker didn't give up. An invalid or
+    /// unknown verdict then has a cause that checking the history again can't reveal.
     beyond_history: bool,
     workload: Option<String>,
     /// The names of the workload's flags that were given.
@@ -136,8 +139,8 @@ pub struct RunRecord {
     model: Option<Model>,
     /// The isolation level that the run has checked, for transactions.
     pub isolation: Option<Isolation>,
-    /// True if the user named the run directory rather than the history file. The run's own verdict then
-    /// counts.
+    /// True if the user passed the run directory rather than the history file. The run's recorded verdict
+    /// then affects the result too.
     pub names_folder: bool,
     /// The summary for the HTML report.
     pub summary: RunSummary,
@@ -147,7 +150,7 @@ pub struct RunRecord {
     record: RealRun,
 }
 
-/// The details of the engines that write no `run.json`.
+/// The fields to read from `results.json` for engines that write no `run.json`, such as the simulator.
 #[derive(Default, Deserialize)]
 struct OtherEngine {
     workload: Option<String>,
@@ -187,7 +190,7 @@ impl RunRecord {
         Names::new(self.clients, nodes.iter().map(|node| (node.name.to_string(), node.role.clone())))
     }
 
-    /// Names the nodes whose data the run has not tested, if there are any.
+    /// Returns a coverage note about the nodes at which no read succeeded, if there are any.
     pub fn note_on_service(&self) -> Option<String> {
         runner::report::note_on_service(&self.record.details.nodes_without_service)
     }
@@ -243,7 +246,8 @@ impl Source {
             (Some(format), _) => format,
             // An empty file is an empty history in any format.
             (None, None) => Format::JsonLines,
-            // `Format` has no variant for this format. See `format_name`.
+            // Use JSON Lines as a placeholder, because `Format` has no variant for this untimed format.
+            // `format_name` returns the real name.
             (None, _) if opening.untimed().is_some() => Format::JsonLines,
             (None, Some(begins)) => {
                 let known = FormatArg::names();
@@ -276,8 +280,8 @@ impl Source {
         Source { unit, ..self }
     }
 
-    /// Finds out whether a set or a counter promises only eventual consistency. Final reads show that, and so
-    /// does the name of its workload in a store of Maelstrom. This may read the whole file.
+    /// Selects an eventually consistent model for a set or counter history that has final reads, or that
+    /// comes from an eventually consistent Maelstrom workload. This may read the whole file.
     pub fn look_for_final_reads(&mut self) -> Result<(), Refusal> {
         if self.run.is_some() {
             return Ok(());
@@ -314,15 +318,17 @@ impl Source {
         if chosen != Model::Auto {
             return Ok(chosen);
         }
-        // Some ops belong to several data types; the run knows its workload.
+        // Prefer the model of the recorded workload to inference, because several data types share the same
+        // ops.
         if let Some(model) = self.run.as_ref().and_then(|run| run.model) {
             return Ok(model);
         }
         self.inference.ops().map_err(|why| refuse(&self.path, why))
     }
 
-    /// Finds the workload whose checker applies when no [`Model`] does. Uses `--model` if given, then the
-    /// recorded or detected workload, and then the first unrecognized op.
+    /// Finds the workload whose checker should be used, among the workloads that have no [`Model`] variant.
+    /// The choice is based on `--model` if given, else on the recorded or detected workload, else on the
+    /// first unrecognized op.
     pub fn workload(&self, model_name: &str) -> Result<Option<&'static Entry>, Refusal> {
         let recorded = self.run.as_ref().and_then(|run| run.workload.as_deref());
         let name =
@@ -337,7 +343,7 @@ impl Source {
         Ok(found)
     }
 
-    /// This workload with the flags of the run that has recorded the history.
+    /// Returns `workload` configured with the flags of the run that recorded the history.
     pub fn as_recorded(&self, workload: &'static Entry) -> Choice {
         let names = self.run.as_ref().map_or(&[][..], |run| &run.workload_flags);
         let flags =
@@ -359,20 +365,22 @@ impl Source {
             .map_err(|error| unfit_ops(&path, format, chosen.name(), chosen, &error))
     }
 
-    /// The lines of the history with ops of type `O`.
+    /// Returns a reader that parses the history line by line, with ops of type `O`.
     pub fn reader<O: Operation>(self) -> Reader<impl BufRead, O> {
         let reader = self.opening.into_reader(self.format).by(self.reading);
         if let Some(unit) = self.unit { reader.in_unit(unit) } else { reader }
     }
 }
 
-/// The history in the directory of a run.
+/// The name of the history file in a run directory.
 const HISTORY: &str = "history.jsonl";
 /// The history of a reduced simulated run, stored next to the original history.
 const SMALL: &str = "small-history.jsonl";
 
-/// Reads the run record next to a history. A missing record means an interrupted run only if the user named
-/// the directory, because the history may have been copied there.
+/// Reads the run record next to a history file.
+///
+/// If `run.json` exists but `results.json` doesn't, the run was interrupted. This is only reported if the
+/// user passed the directory, because a history file may have been copied there from elsewhere.
 fn read_run(history: &Path, names_folder: bool) -> Result<Option<RunRecord>, Refusal> {
     let folder = history.with_file_name("");
     let setup = match RunSetup::read(&folder) {
@@ -394,7 +402,8 @@ fn read_run(history: &Path, names_folder: bool) -> Result<Option<RunRecord>, Ref
     let observed: Observed = stored.parse_details()?;
     let mut record = stored.with_details(observed);
 
-    // The record describes the original run, so little of it applies to the reduced history.
+    // For a reduced history, keep only the verdict and use the reduced failure. The rest of the record
+    // describes the original run.
     let mut reason = record.reason.clone();
     if history.ends_with(SMALL) {
         record = empty(record.verdict).with_details(Observed::default());
@@ -411,7 +420,8 @@ fn read_run(history: &Path, names_folder: bool) -> Result<Option<RunRecord>, Ref
 
     let setup = setup.unwrap_or_default();
     let workload = workload.as_deref().or(setup.workload.as_deref());
-    // Simulated runs don't name their isolation level.
+    // Simulated runs don't record an isolation level, so `list-append` defaults to strict serializability
+    // below.
     let isolation = setup.expect.and_then(|level| level.parse().ok());
     Ok(Some(RunRecord {
         verdict: record.verdict.to_string(),
@@ -429,12 +439,13 @@ fn read_run(history: &Path, names_folder: bool) -> Result<Option<RunRecord>, Ref
     }))
 }
 
-/// The workloads that are newer than the closed list of [`Model`]. Each is a model of its own.
+/// Returns the workloads that have no [`Model`] variant, because they were added after that enum was
+/// released. Their names are accepted as model names.
 pub fn workloads_without_model() -> impl Iterator<Item = &'static Entry> {
     registry::entries().iter().filter(|entry| entry.name().parse::<Name>().is_err())
 }
 
-/// The data type of a workload, if its ops do not determine it.
+/// Returns the model that checks a workload, or `None` if it should be inferred from the ops.
 fn model_of(workload: Name) -> Option<Model> {
     match workload {
         Name::Set => Some(Model::Set),

@@ -135,7 +135,7 @@ fn losses(status: &Reply) -> Option<Losses> {
 
 const WHY: &str = "this workload is only for cache-server";
 
-/// A protocol lists the workloads that it supports, so this is never called.
+/// These methods are never called, because this workload is only registered for the Redis protocol.
 impl Asking for AsyncSets {
     type Open = ();
 

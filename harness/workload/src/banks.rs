@@ -24,7 +24,7 @@ pub struct Banks {
     pub greatest: u8,
     /// How ops are spread over keys.
     pub spread: Spread,
-    /// The limits at which a key is replaced.
+    /// The op limits at which a key is retired and replaced by a new key.
     pub share: Share,
     /// Whether Redis stores each account as a string, instead of each bank as a hash.
     pub as_strings: bool,

@@ -18,10 +18,11 @@ use crate::store::{Asked, Asking, InvalidResponse, Reply, Request};
 /// A read-heavy workload with unique writes and client-side caching. It requires the Redis protocol.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct CachedReads {
-    /// How many hot keys there are. They share half of the ops.
+    /// The number of frequently used keys, which together receive half of the ops.
     pub hot: usize,
-    /// The number of quiet keys, which share the other half. A partitioned node still sends invalidations for
-    /// the writes that it receives itself, so stale reads only show up on rarely written keys.
+    /// The number of rarely used keys, which together receive half of the ops. A partitioned node still sends
+    /// invalidations for the writes that it receives itself, so stale reads only show up on rarely written
+    /// keys.
     pub quiet: usize,
     /// How long a cached value may still be read after it was overwritten.
     pub outdated: Outdated,
@@ -89,7 +90,7 @@ impl Commands for CachedReads {
     }
 }
 
-/// Never used: a protocol lists the workloads that it supports.
+/// These methods are never called, because this workload is only registered for the Redis protocol.
 impl Asking for CachedReads {
     type Open = <Registers as Asking>::Open;
 

@@ -1,8 +1,8 @@
 //! Combines generators by mixing them, running them in sequence, or giving each its own processes.
 //!
-//! Each combinator's constructor documents its guarantees. All of them guarantee that *a part observes
-//! exactly the history lines of its own ops*, as if it were running alone. A part's invariants, such as its
-//! limit on ops per key, therefore hold in any combination.
+//! The combined generators are called *parts*. Each combinator's constructor documents its guarantees. All of
+//! them guarantee that *a part observes exactly the history lines of its own ops*, as if it were running
+//! alone. A part's invariants, such as its limit on ops per key, therefore hold in any combination.
 //!
 //! Parts don't coordinate, so two parts can generate the same keys or values. Give them different subjects,
 //! or use a checker that tolerates duplicates.
@@ -74,7 +74,8 @@ impl<G: Generator> Generator for Mix<G> {
 
     fn next(&mut self, now: Now<'_>) -> Next<G::Op> {
         let mut left: Vec<usize> = (0..self.parts.len()).filter(|&part| !self.parts[part].done).collect();
-        let (mut waits, mut next_due) = (false, None);
+        let mut waits = false;
+        let mut next_due = None;
         while let Some(part) = self.drawn(&left) {
             left.retain(|&other| other != part);
             match self.parts[part].inner.next(now) {
@@ -82,7 +83,10 @@ impl<G: Generator> Generator for Mix<G> {
                     self.invoked_by.insert(process, part);
                     return Next::Invoke { process, key, op };
                 }
-                Next::Wait { until } => (waits, next_due) = (true, earlier(next_due, until)),
+                Next::Wait { until } => {
+                    waits = true;
+                    next_due = earlier(next_due, until);
+                }
                 Next::Done => self.parts[part].done = true,
             }
         }
@@ -118,7 +122,7 @@ impl<G: Generator> Generator for Mix<G> {
 pub struct Phases<G> {
     parts: Vec<G>,
     current: usize,
-    /// Whether the current part is done and its ops are still open.
+    /// True if the current part is done, but some of its ops are still in flight.
     ending: bool,
     open: BTreeSet<Process>,
 }
@@ -168,7 +172,8 @@ impl<G: Generator> Generator for Phases<G> {
     }
 
     fn conclude(&mut self) {
-        (self.current, self.ending) = (0, false);
+        self.current = 0;
+        self.ending = false;
         self.parts.iter_mut().for_each(G::conclude);
     }
 
@@ -219,7 +224,7 @@ pub fn reserve<G: Generator>(
 }
 
 impl<G> Reserve<G> {
-    /// The part that a process belongs to.
+    /// Returns the index of the part that owns this process's slot.
     fn part_of(&self, process: Process) -> usize {
         let place = process.0 % self.concurrency.max(1);
         self.parts.partition_point(|part| part.end <= place)
@@ -232,7 +237,8 @@ impl<G: Generator> Generator for Reserve<G> {
 
     fn next(&mut self, now: Now<'_>) -> Next<G::Op> {
         let count = self.parts.len();
-        let (mut waits, mut next_due) = (false, None);
+        let mut waits = false;
+        let mut next_due = None;
         for number in (0..count).map(|step| (self.turn + step) % count) {
             if self.parts[number].done {
                 continue;
@@ -244,7 +250,10 @@ impl<G: Generator> Generator for Reserve<G> {
                     self.turn = (number + 1) % count;
                     return Next::Invoke { process, key, op };
                 }
-                Next::Wait { until } => (waits, next_due) = (true, earlier(next_due, until)),
+                Next::Wait { until } => {
+                    waits = true;
+                    next_due = earlier(next_due, until);
+                }
                 Next::Done => self.parts[number].done = true,
             }
         }

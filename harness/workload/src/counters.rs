@@ -1,7 +1,7 @@
 //! Counters: ops add a number or read the sum.
 //!
-//! A duplicated or lost add shows up in every later sum. Adds use only a few distinct amounts, because the
-//! checker treats adds with the same amount and an unknown outcome as interchangeable.
+//! A duplicated or lost add shows up in every later sum. Adds use only a few distinct amounts to keep
+//! checking fast: the checker treats adds with the same amount and an unknown outcome as interchangeable.
 
 use checker::Checker;
 use checker::counter::{self, Op, Ret};
@@ -22,7 +22,7 @@ pub struct Counters {
     pub greatest: u8,
     /// How ops are spread over keys.
     pub spread: Spread,
-    /// The limits at which a key is replaced.
+    /// The op limits at which a key is retired and replaced by a new key.
     pub share: Share,
 }
 

@@ -26,13 +26,14 @@ const TRIES: u32 = 3;
 /// The workload for an event store.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Events {
-    /// How many hot streams are in use at a time. They share half of the ops.
+    /// The number of frequently used streams at any time. Together they receive half of the ops.
     pub hot: usize,
-    /// How many quiet streams are in use at a time. They share the other half.
+    /// The number of rarely used streams at any time. Together they receive half of the ops.
     pub quiet: usize,
     /// The number of ops after which a stream is replaced.
     pub ops_per_stream: u32,
-    /// Whether clients also subscribe, and resume later where they stopped.
+    /// True if clients also subscribe to streams. Each subscription resumes where the client's previous
+    /// subscription stopped.
     pub follows: bool,
     /// True if clients also delete streams, set their metadata, and retry appends from before a deletion.
     pub deletes: bool,
@@ -100,16 +101,16 @@ impl Workload for Events {
 struct EventOps {
     keys: Keys,
     rng: ChaCha8Rng,
-    /// The number of the last event.
+    /// The ID of the most recently generated event. IDs are unique within a run.
     number: u64,
     /// The latest revision of each stream, according to the results so far.
     last: BTreeMap<Key, Option<u64>>,
     open: BTreeMap<Process, (Key, Op)>,
-    /// Appends to repeat.
+    /// The appends that are waiting to be retried, each with its stream.
     again: VecDeque<(Key, Op)>,
     /// The number of concurrent processes.
     slots: usize,
-    /// The nodes of the final reads: process p talks to node p mod n.
+    /// The nodes that serve the final reads. Process `p` connects to `nodes[p % nodes.len()]`.
     nodes: Vec<NodeId>,
     finish: Option<Finish>,
     given_up: usize,
@@ -146,10 +147,11 @@ impl EventOps {
         Op::Append { expected, events }
     }
 
-    /// Deletes the stream, or sets its metadata.
+    /// Generates an op that deletes the stream or sets its metadata.
     fn change(&mut self, stream: &Key) -> Op {
         self.number += 1;
-        let (event, last) = (self.number, self.last.get(stream).copied().flatten());
+        let event = self.number;
+        let last = self.last.get(stream).copied().flatten();
         if self.rng.random_bool(0.6) {
             let expected =
                 last.filter(|_| self.rng.random_bool(0.3)).map_or(Expected::Any, Expected::Exactly);
@@ -172,7 +174,8 @@ impl EventOps {
         }
     }
 
-    /// Resumes a subscription where the process stopped.
+    /// Generates a subscription to `stream` or to all events. It resumes where this process's previous
+    /// subscription to the same events stopped.
     fn follow(&mut self, process: Process, stream: Key) -> (Key, Op) {
         let (stream, prefix) = match self.rng.random_range(0..4) {
             0 => (stream, None),
@@ -199,7 +202,8 @@ impl EventOps {
                 Next::Invoke { process: *process, key: Some(Key::new(ALL)), op: Op::Read { last: None } }
             }
             None if self.nodes.iter().all(|node| finish.done.contains(node)) => Next::Done,
-            // There are fewer clients than nodes, and each client has asked its node.
+            // All clients are idle, and none is connected to an unread node, so stop. This happens if there
+            // are fewer clients than nodes.
             None if now.free.len() == self.slots => Next::Done,
             None => Next::Wait { until: None },
         }
@@ -267,7 +271,8 @@ impl Generator for EventOps {
             Kind::Info(_) if is_append => self.again.push_back((key, op)),
             Kind::Ok(ret) => {
                 match ret {
-                    // The revision belongs to the metadata stream, not to this one.
+                    // Ignore this revision, because it refers to the metadata stream rather than to the
+                    // stream `key`.
                     Ret::Appended { .. } if matches!(op, Op::SetMetadata { .. }) => {}
                     Ret::Changed { .. } => self.repeat_old(&key),
                     Ret::Appended { revision, .. } => {

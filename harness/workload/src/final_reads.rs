@@ -21,7 +21,8 @@ pub struct FinalReads<Op> {
     progress: Progress,
 }
 
-/// The state of the reads. It doesn't depend on their type, so it is compiled only once.
+/// The scheduling state of the final reads. It is separate from the generic `FinalReads` so that its code is
+/// compiled only once.
 #[derive(Clone, Debug, Default)]
 struct Progress {
     due: VecDeque<Read>,
@@ -37,7 +38,7 @@ struct Progress {
 
 #[derive(Clone, Debug)]
 struct Read {
-    /// The position of its op in [`FinalReads::ops`].
+    /// The index of this read's op in [`FinalReads::ops`].
     position: usize,
     /// The number of failures on each node.
     failures: BTreeMap<Option<NodeId>, u32>,
@@ -92,15 +93,16 @@ impl Progress {
         Some((process, position))
     }
 
-    /// Chooses the process for a retry. Returns `None` if it is better to wait for one that is busy.
+    /// Chooses the process for a retry. Returns `None` to wait for a busy process that is more likely to
+    /// succeed.
     fn for_retry(&self, free: &[Process]) -> Option<Process> {
         let served: Vec<Process> =
             free.iter().copied().filter(|process| self.served.contains(process)).collect();
         if !served.is_empty() {
             return in_turn(&served, self.last);
         }
-        // A rejection is often quicker than a result, so the process at the only working node may still be
-        // busy.
+        // Wait if any busy process hasn't failed yet. Errors often return faster than results, so that
+        // process may be connected to the only working node.
         let is_promising = |process: &Process| !self.failed.contains(process);
         if self.open.keys().any(is_promising) { None } else { in_turn(free, self.last) }
     }
@@ -134,8 +136,8 @@ pub(crate) fn in_turn(processes: &[Process], last: Option<Process>) -> Option<Pr
 mod tests {
     use super::*;
 
-    /// Reads the keys with one client per node, of which only `primary` succeeds. Returns how many reads were
-    /// given up.
+    /// Runs final reads with one client per node, where only the node `primary` serves reads. Returns the
+    /// number of abandoned reads.
     fn given_up(keys: u32, nodes: u16, primary: u16) -> usize {
         let mut reads = FinalReads::new((0..keys).map(|key| (None, key)));
         let mut free: Vec<Process> = (0..nodes).map(|node| Process(node.into())).collect();
@@ -148,7 +150,7 @@ mod tests {
                     open.push(process);
                 }
                 Next::Wait { .. } => {
-                    // A rejection is quicker than a result, so the primary responds last.
+                    // Make the primary respond last, because real errors usually return faster than results.
                     open.sort_by_key(|process| process.0 != u64::from(primary));
                     let process = open.pop().expect("it waits only while an op is open");
                     let node = NodeId(u16::try_from(process.0).unwrap());

@@ -101,8 +101,8 @@ pub trait Generator: Send {
     /// Notifies the generator that this process's login is no longer valid.
     fn end_login(&mut self, _process: Process) {}
 
-    /// Asks for ops with these names soon, in place of an earlier request. A run uses it to try rare ops
-    /// after the last fault. A generator that chooses all of its ops often can ignore it.
+    /// Asks the generator to invoke the named ops soon, replacing any earlier list. The runner uses this to
+    /// try rare ops after the last fault. A generator without rare ops can ignore it.
     fn prefer(&mut self, _ops: &[String]) {}
 }
 
@@ -171,7 +171,8 @@ pub trait Workload: Send + Sync + 'static {
     /// Creates the generator. The seed determines all of its random choices.
     fn generator(&self, seed: u64) -> Box<dyn Generator<Op = Self::Op, Ret = Self::Ret>>;
 
-    /// Reinterprets an outcome as a careful client would, given how long the op took.
+    /// Adjusts an op's outcome before it is recorded, given how long the op took. For example, a lock that
+    /// was granted so late that it may have expired is recorded as `info`.
     ///
     /// # Errors
     /// Fails if the user's client program omits a result that the workload needs.
@@ -230,8 +231,8 @@ pub trait Workload: Send + Sync + 'static {
         self
     }
 
-    /// Sets the isolation level that transactions are expected to have. Some transactions stay open until up
-    /// to `stay_open` others have committed.
+    /// Sets the isolation level to check. `stay_open` is the maximum number of other commits that a long
+    /// transaction stays open for, and 0 disables long transactions.
     #[must_use]
     fn with_isolation(self, _level: Isolation, _stay_open: u32) -> Self
     where
@@ -247,8 +248,9 @@ pub trait Workload: Send + Sync + 'static {
         None
     }
 
-    /// An op that reads everything under this key and changes nothing, with the key for its history line. A
-    /// run uses it to tell a lost write from a stale read. `None` if the workload has no such op.
+    /// Returns an op that reads all data under `key`, together with the key to record on its history line.
+    /// The runner uses the op to distinguish a lost write from a stale read. Returns `None` if the workload
+    /// has no such op.
     fn read_of(&self, _key: &Key) -> Option<(Option<Key>, Self::Op)> {
         None
     }

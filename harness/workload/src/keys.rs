@@ -32,7 +32,7 @@ pub enum Spread {
     },
 }
 
-/// The limits at which a key is replaced.
+/// The op limits at which a key is retired and replaced by a new key.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Share {
     /// The maximum number of ops.
@@ -41,10 +41,10 @@ pub struct Share {
     pub unanswered: u32,
 }
 
-/// The keys of a run: those in use, and all that were used.
+/// The active keys of a run, and a record of every key used so far.
 ///
-/// A key is never chosen again once it reaches either limit in its `Share`. A new key takes the rank of the
-/// key that it replaces.
+/// A key is never chosen again once it reaches either limit in [`Share`]. A new key replaces it, and is
+/// chosen with the same probability.
 #[derive(Clone, Debug)]
 pub struct Keys {
     spread: Spread,

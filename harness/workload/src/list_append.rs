@@ -100,7 +100,7 @@ struct Txns {
     rng: ChaCha8Rng,
     /// The last value that was appended.
     last: i64,
-    /// The keys that each process may have changed, one entry for each append.
+    /// The keys that each process's in-flight transaction appends to, with one entry per append.
     open: BTreeMap<Process, Vec<Key>>,
     /// The state of the long transactions, if they are enabled.
     long: Option<LongTransactions>,

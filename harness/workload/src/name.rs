@@ -19,15 +19,15 @@ pub enum Name {
     Register,
     /// [`Registers`]: reads, writes and compare-and-sets over few values.
     CasRegister,
-    /// [`Sets`].
+    /// [`Sets`]: adds of unique elements, and reads of the whole set.
     Set,
-    /// [`Counters`].
+    /// [`Counters`]: adds of small numbers, and reads of the sum.
     Counter,
-    /// [`UniqueIds`].
+    /// [`UniqueIds`]: requests for new IDs.
     UniqueIds,
-    /// [`Banks`].
+    /// [`Banks`]: transfers between accounts, and reads of all balances.
     Bank,
-    /// [`ListAppend`].
+    /// [`ListAppend`]: transactions that append to lists and read them.
     ListAppend,
     /// [`Locks`]. For all stores but the simulated cache.
     Lock,
@@ -66,7 +66,7 @@ impl Name {
     /// The general key-value workloads, which are the enum's first variants.
     pub const ALL: [Name; 7] = *Name::VARIANTS.first_chunk().unwrap();
 
-    /// The workloads for all real stores.
+    /// The general key-value workloads in [`Name::ALL`], plus `lock`.
     pub const STORED: [Name; 8] = *Name::VARIANTS.first_chunk().unwrap();
 
     /// The workloads for the etcd protocol.

@@ -37,7 +37,7 @@ pub struct PerKey<S: Subject> {
     subject: S,
     keys: Keys,
     rng: ChaCha8Rng,
-    /// The key that each process may have changed.
+    /// The key of each process's in-flight write.
     open: BTreeMap<Process, Key>,
     /// The processes whose next op is a read.
     readers: BTreeSet<Process>,
@@ -83,7 +83,9 @@ impl<S: Subject> Generator for PerKey<S> {
             return;
         }
         let changed = self.open.remove(&seen.process);
-        if let Some(key) = changed.filter(|_| matches!(seen.kind, Kind::Info(_))) {
+        if let Some(key) = changed
+            && matches!(seen.kind, Kind::Info(_))
+        {
             self.keys.unanswered(&key);
         }
     }

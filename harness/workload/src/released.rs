@@ -1,5 +1,5 @@
-//! Adapters that only programs written against an earlier release need
-//! (`docs/contributing/compatibility.md`).
+//! Adapters that keep programs written for earlier releases compiling. See
+//! `docs/contributing/compatibility.md`.
 
 use std::ops::ControlFlow;
 
@@ -32,7 +32,7 @@ impl Visitor for TableOf {
 
 #[doc(hidden)]
 impl Choice {
-    /// The workload that these fields of a plan describe.
+    /// Builds a `Choice` from the fields in which older run plans stored the workload and its flags.
     pub fn of_plan_fields(name: Name, fencing: bool, requests_progress: bool) -> Choice {
         let progress = (!requests_progress).then_some(watch::NO_PROGRESS_REQUESTS);
         Choice::new(name.entry()).with_flags(progress.into_iter().chain(fencing.then_some(lock::FENCING)))

@@ -20,7 +20,7 @@ use crate::sql::Table;
 pub struct Sets {
     /// How ops are spread over keys.
     pub spread: Spread,
-    /// The limits at which a key is replaced.
+    /// The op limits at which a key is retired and replaced by a new key.
     pub share: Share,
 }
 

@@ -14,7 +14,7 @@
 //!   which fails thousands of ops a second, would flood the history. A replacement process backs off too,
 //!   because its node may be the same or just as unhealthy.
 //! * An op times out after [`PATIENCE`], however many calls it takes. It may still take effect afterwards.
-//! * Real ops take real time, so real clients are [persistent](ClientSlots::persistent).
+//! * With real nodes, clients [stay with a node that times out](ClientSlots::persistent).
 //!
 //! Like a generator, [`ClientSlots`] is a pure state machine. It receives the time and the history lines, and
 //! returns the next action. It learns outcomes from those lines, so its view matches the history. In each
@@ -76,7 +76,8 @@ struct Slot {
     backoff_until: u64,
     /// The start time of the latest op.
     began: u64,
-    /// True if the current or next op was requested to be a read.
+    /// True if the slot asked the generator to make its current or next op a read, which happens after a
+    /// timeout.
     reads: bool,
 }
 
@@ -88,7 +89,7 @@ struct Slot {
 pub struct Slots {
     nodes: Vec<NodeId>,
     all: Vec<Slot>,
-    /// Whether no more ops are invoked in this phase.
+    /// True once the current phase is closed, so that no more ops are invoked.
     closed: bool,
     is_persistent: bool,
 }
@@ -118,7 +119,8 @@ impl Slots {
         slot.busy = false;
         slot.failures = if answered { 0 } else { slot.failures + 1 };
         slot.backoff_until = if is_persistent {
-            // Always apply the minimum backoff after a failure, so that a retry goes to a different client.
+            // Measure the backoff from the op's start. After a failure, still wait the minimum backoff from
+            // its end, so that a retry goes to a different client.
             let shortest = time.saturating_add(backoff(slot.failures.min(1)));
             shortest.max(slot.began.saturating_add(backoff(slot.failures)))
         } else {
@@ -134,7 +136,9 @@ impl Slots {
     fn stride(&self) -> u64 {
         let slots = self.all.len();
         let nodes = self.nodes.len();
-        // With fewer slots than nodes, slots have to switch nodes to reach them all.
+        // A process number modulo the node count selects the node, so a stride that is a multiple of `nodes`
+        // keeps the slot on its node. With fewer slots than nodes, slots must rotate instead to reach every
+        // node.
         let keeps_node = self.is_persistent && slots >= nodes;
         let stride = (1..=nodes).map(|times| times * slots).find(|stride| !keeps_node || stride % nodes == 0);
         stride.expect("the last multiple fits") as u64
@@ -164,10 +168,11 @@ impl Slots {
     /// Cancels this process's backoff, because its op only failed due to a conflict with concurrent ops.
     pub fn conflicted(&mut self, process: Process) {
         let slot = self.slot(process);
-        (slot.failures, slot.backoff_until) = (0, 0);
+        slot.failures = 0;
+        slot.backoff_until = 0;
     }
 
-    /// The slot that a process is or was in.
+    /// Returns the index of a process's slot. This also works for retired processes.
     pub fn place(&self, process: Process) -> usize {
         let place = process.0 % self.all.len() as u64;
         usize::try_from(place).expect("a slot number fits into usize")
@@ -233,9 +238,9 @@ impl<G: Generator> ClientSlots<G> {
     /// Makes clients stay with a node whose ops time out, because a partitioned node is the most likely to
     /// return wrong results.
     ///
-    /// A replacement process uses the same node, provided that there are at least as many slots as nodes. It
-    /// starts with a read, unless such a read has just timed out. An op's duration counts towards the
-    /// backoff.
+    /// A replacement process uses the same node, provided that there are at least as many slots as nodes. Its
+    /// first op is forced to be a read, unless the op that timed out was itself a forced read. An op's
+    /// duration counts towards the backoff.
     #[must_use]
     pub fn persistent(mut self) -> ClientSlots<G> {
         self.slots.is_persistent = true;
@@ -264,7 +269,8 @@ impl<G: Generator> ClientSlots<G> {
     /// Processes the invocation or completion of an op that `next` returned.
     pub fn observe(&mut self, seen: &Observation<G::Op, G::Ret>) {
         if !matches!(seen.kind, Kind::Invoke(_)) {
-            let (answered, unknown) = (matches!(seen.kind, Kind::Ok(_)), matches!(seen.kind, Kind::Info(_)));
+            let answered = matches!(seen.kind, Kind::Ok(_));
+            let unknown = matches!(seen.kind, Kind::Info(_));
             self.ended(seen.process, seen.time, answered, unknown);
             let slot = &self.slots.all[self.place(seen.process)];
             if slot.reads {

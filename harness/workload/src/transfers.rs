@@ -77,11 +77,11 @@ struct TransferOps {
     accounts: Vec<Key>,
     streams: Vec<Key>,
     rng: ChaCha8Rng,
-    /// The number of the last transfer.
+    /// The event ID of the most recently generated transfer.
     number: u64,
     /// The highest position in any response so far.
     last: u64,
-    /// The nodes of the final queries: process p talks to node p mod n.
+    /// The nodes that serve the final queries. Process `p` connects to `nodes[p % nodes.len()]`.
     nodes: Vec<NodeId>,
     /// The remaining final queries for each node, in order.
     due: BTreeMap<NodeId, VecDeque<Due>>,
@@ -126,7 +126,8 @@ impl TransferOps {
             }
         }
         let is_done = self.due.values().all(VecDeque::is_empty) && self.open.is_empty();
-        // With fewer clients than nodes, some nodes have no client.
+        // Also stop if every client is idle. Any remaining queries are then for nodes without a client, which
+        // happens if there are fewer clients than nodes.
         let is_stuck = now.free.len() == self.slots;
         if is_done || is_stuck { Next::Done } else { Next::Wait { until: None } }
     }

@@ -1,4 +1,4 @@
-//! Flipped bits: where they hit, and whether a program has read them.
+//! Chooses bits to flip, and detects reads and writes that touch a flipped bit.
 
 use std::ops::Range;
 use std::time::Duration;
@@ -12,11 +12,11 @@ use crate::model::{FileSystem, Inode, Op};
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub struct Flip {
-    /// The path of its file, relative to the root of the disk.
+    /// The path of the corrupted file, relative to the root of the disk.
     pub path: String,
-    /// The position of its byte, from 0.
+    /// The offset of the corrupted byte in the file.
     pub offset: u64,
-    /// Its position in that byte, from 0 for the lowest.
+    /// The index of the bit within the byte, where 0 is the least significant bit.
     pub bit: u8,
     pub(crate) inode: Inode,
 }

@@ -10,7 +10,7 @@ use crate::model::content::{PAGE, index, pages_of, pieces};
 use crate::model::{Inode, Kind, Name, Op};
 use crate::state::State;
 
-/// The longest name, in bytes.
+/// The maximum length of a file name, in bytes.
 pub(crate) const MAX_NAME: usize = 255;
 
 /// The entries of a directory.
@@ -59,7 +59,8 @@ pub(crate) fn read(state: &mut State, inode: Inode, offset: u64, size: u64) -> V
     state.files.node(inode).content().read(offset, size)
 }
 
-/// Checks that there is space for a write. On a full disk, a file can still use its existing blocks (rule 8).
+/// Checks that there is space for a write. On a full disk, a file can still use its existing blocks (rule 8
+/// in the `model` module).
 pub(crate) fn claim_space_for_write(state: &mut State, inode: Inode, bytes: Range<u64>) -> Result<(), Errno> {
     let content = state.files.node(inode).content();
     let grows = bytes.end > content.len().next_multiple_of(PAGE);
@@ -81,7 +82,8 @@ pub(crate) fn store(state: &mut State, inode: Inode, offset: u64, data: &[u8]) -
     Ok(())
 }
 
-/// `fallocate`. Reserved space takes no memory.
+/// Implements `fallocate`. Preallocated space uses no memory, so it doesn't count towards the disk's
+/// capacity.
 pub(crate) fn allocate(state: &mut State, inode: Inode, bytes: Range<u64>, mode: i32) -> Result<(), Errno> {
     let len = state.files.node(inode).content().len();
     let reserves = bytes.end > len && mode & libc::FALLOC_FL_PUNCH_HOLE == 0;

@@ -1,8 +1,8 @@
-//! The process and the system call behind an op.
+//! Identifies the process and the system call that caused a file system op.
 //!
-//! A request of FUSE names only its thread. That thread waits for the answer, so `/proc` still shows its
-//! call. Unlike the files about its memory, those that are read here take no lock that a waiting program can
-//! hold.
+//! A FUSE request only carries a thread ID. The thread is blocked until it gets the reply, so `/proc` still
+//! shows its system call. The `/proc` files read here can't cause a deadlock, because unlike `maps` or `mem`,
+//! they take no lock that a blocked program can hold.
 
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
@@ -13,11 +13,13 @@ use nix::libc;
 use crate::model::content::PAGE;
 use crate::model::{FileSystem, Inode, Op};
 
-/// How long a thread that has sent a request may need to begin waiting for it, on a busy machine.
+/// How long to wait for a thread to block after it has sent a FUSE request. `/proc` only shows the system
+/// call of a blocked thread.
 const TIMEOUT: Duration = Duration::from_secs(2);
 const POLL: Duration = Duration::from_micros(20);
 
-/// The kernel splits a write after an incomplete first page, and into pieces of at least so many bytes.
+/// The minimum size of the pieces into which the kernel splits a large write. The first piece of an unaligned
+/// write can be smaller.
 const MIN_SPLIT: usize = 128 << 10;
 
 /// Pairs the numbers of system calls with their names.
@@ -25,7 +27,7 @@ macro_rules! named {
     ($($number:ident),*) => { &[$((libc::$number, stringify!($number))),*] };
 }
 
-/// The calls that lead to ops.
+/// The numbers and names of the system calls that can cause a file system op.
 const CALLS: &[(libc::c_long, &str)] = named!(
     SYS_write,
     SYS_pwrite64,
@@ -74,7 +76,7 @@ const OLDER_CALLS: &[(libc::c_long, &str)] = named!(
 #[cfg(not(target_arch = "x86_64"))]
 const OLDER_CALLS: &[(libc::c_long, &str)] = &[];
 
-/// What has caused an op, as far as the kernel tells.
+/// The process and system call that caused an op, as far as `/proc` reveals them.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 #[non_exhaustive]
 pub struct Cause {
@@ -82,14 +84,14 @@ pub struct Cause {
     pub process: Option<(u32, String)>,
     /// The system call, such as `fdatasync`.
     pub call: Option<&'static str>,
-    /// For a file with several names, the path by which the process has opened it.
+    /// The path by which the process opened the file. Only set if the file has several hard links.
     pub path: Option<String>,
-    /// Whether it is the next piece of the previous write: of a call that the kernel has split, or of mapped
-    /// pages.
+    /// True if this op continues the previous write. This happens when the kernel splits one system call into
+    /// several requests, or writes adjacent memory-mapped pages.
     pub is_continuation: bool,
 }
 
-/// A call in which a thread waits.
+/// The system call in which a thread is blocked.
 #[derive(Clone, PartialEq, Eq)]
 pub(crate) struct SystemCall {
     pub(crate) number: libc::c_long,
@@ -97,8 +99,8 @@ pub(crate) struct SystemCall {
 }
 
 impl SystemCall {
-    /// The call of the thread with this folder in `/proc`, which must have sent a request that is not
-    /// answered yet.
+    /// Reads a thread's current system call. `thread` is its directory in `/proc`. The thread must be waiting
+    /// for the reply to a FUSE request.
     pub(crate) fn of(thread: &Path) -> Option<SystemCall> {
         let began = Instant::now();
         let line = loop {
@@ -119,7 +121,7 @@ impl SystemCall {
         name.strip_prefix("SYS_")
     }
 
-    /// How many bytes it writes, if its arguments say so.
+    /// Returns the byte count of a `write` or `pwrite64` call, or `None` for other calls.
     fn size(&self) -> Option<u64> {
         matches!(self.number, libc::SYS_write | libc::SYS_pwrite64).then_some(self.arguments[2])
     }
@@ -127,9 +129,9 @@ impl SystemCall {
 
 /// Finds the causes of consecutive ops.
 pub(crate) struct Tracer {
-    /// The top of the disk, as programs see it.
+    /// The disk's mount point, as programs see it.
     top: PathBuf,
-    /// The previous op, if it was a write that the next one may continue.
+    /// The previous op, if it was a write that the next op may continue.
     unfinished: Option<Unfinished>,
 }
 
@@ -145,7 +147,8 @@ impl Tracer {
     }
 
     pub(crate) fn cause(&mut self, files: &FileSystem, op: &Op, caller: Option<u32>) -> Cause {
-        // No thread waits for the writing of mapped pages.
+        // Ignore the caller for memory-mapped pages, because no thread is blocked in a system call that wrote
+        // them.
         let caller = caller.filter(|_| !matches!(op, Op::Store(..)));
         let mut cause = Cause::default();
         let mut call = None;
@@ -163,7 +166,8 @@ impl Tracer {
         cause
     }
 
-    /// Most calls on a file have its descriptor as their first argument.
+    /// Returns the path by which the caller opened the op's file, if the file has several hard links. This
+    /// only works if the file descriptor is the system call's first argument, as it usually is.
     fn opened_path(&self, files: &FileSystem, op: &Op, thread: &Path, call: &SystemCall) -> Option<String> {
         let inode = match op {
             Op::Write(inode, ..)
@@ -181,8 +185,8 @@ impl Tracer {
         (found == Some(inode)).then(|| path.to_string_lossy().into_owned())
     }
 
-    /// Returns whether this op continues the previous one. The kernel splits a write only at the end of a
-    /// page.
+    /// Returns true if `op` is the next piece of a write that the kernel has split. Also remembers `op` if
+    /// another piece may follow, which requires that it ends on a page boundary.
     fn follow_write(&mut self, op: &Op, caller: Option<u32>, call: Option<SystemCall>) -> bool {
         let previous = self.unfinished.take();
         let (Op::Write(inode, offset, data) | Op::Store(inode, offset, data)) = op else { return false };
@@ -203,7 +207,8 @@ impl Tracer {
     }
 }
 
-/// A thread can have a name of its own, so this is the name of the first one.
+/// Returns the ID and name of a thread's process. The name comes from the main thread, because other threads
+/// can have their own names.
 fn process_of(thread: &Path) -> Option<(u32, String)> {
     let status = fs::read(thread.join("status")).ok()?;
     let status = String::from_utf8_lossy(&status);

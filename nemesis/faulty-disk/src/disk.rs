@@ -27,10 +27,10 @@ pub struct Settings {
     pub sync_delay: Duration,
     /// The capacity in bytes. All-zero pages don't count, and each file takes an extra 1 KiB.
     pub capacity: u64,
-    /// Whether old data becomes durable without a sync.
+    /// True if unsynced data becomes durable after a while, as with the kernel's background writeback.
     pub writes_back: bool,
-    /// Whether `sync_file_range` becomes an op. A signal can then interrupt it, which looks like
-    /// [`Op::LateSyncAll`].
+    /// True if `sync_file_range` calls are intercepted and recorded as ops. If a signal interrupts an
+    /// intercepted call, it is recorded as [`Op::LateSyncAll`].
     pub sees_writeback: bool,
 }
 
@@ -50,21 +50,21 @@ impl Default for Settings {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 #[non_exhaustive]
 pub struct Counts {
-    /// The programs that have mounted it.
+    /// The number of programs that have mounted the disk.
     pub mounts: u64,
-    /// The bytes that they have written.
+    /// The number of bytes written.
     pub written: u64,
-    /// The syncs that they have requested.
+    /// The number of syncs requested.
     pub syncs: u64,
-    /// The syncs that a fault has delayed.
+    /// The number of syncs that a fault delayed.
     pub slowed: u64,
     /// The number of calls that failed because of a disk-full fault.
     pub refused: u64,
-    /// The syncs that have failed.
+    /// The number of syncs that failed.
     pub failed_syncs: u64,
     /// The number of bytes that the failed syncs should have made durable.
     pub dropped: u64,
-    /// The reads that have returned a flipped bit.
+    /// The number of reads that returned a flipped bit.
     pub flipped_reads: u64,
 }
 
@@ -76,7 +76,7 @@ pub struct Disk {
     folder: PathBuf,
 }
 
-/// Changes how a disk treats syncs until it is dropped.
+/// A guard that overrides how a disk handles syncs. Dropping the guard ends the override.
 #[must_use = "dropping it ends its effect"]
 pub struct Guard {
     shared: Arc<Shared>,
@@ -95,9 +95,9 @@ impl Disk {
         Ok(Disk { shared, server, folder })
     }
 
-    /// Returns the arguments that make [`HELPER`](crate::HELPER) start `program` as `name`. Append the
-    /// program's own arguments. The program and its children see this disk in place of the directory, and
-    /// earlier programs lose access to it.
+    /// Returns the arguments that make [`HELPER`](crate::HELPER) start `program` with `name` as its
+    /// `argv[0]`. Append the program's own arguments. The program and its children see this disk in place of
+    /// the directory, and earlier programs lose access to it.
     pub fn helper_arguments(&self, program: &Path, name: &OsStr) -> Vec<OsString> {
         let mode = if self.shared.lock().settings.sees_writeback { WITH_RANGES } else { WITHOUT_RANGES };
         vec![
@@ -130,8 +130,10 @@ impl Disk {
         self.shared.lock().has_overflowed
     }
 
-    /// Calls `observer` with each future op, the state before it and its time. The disk is locked during the
-    /// call. Stores into mappings appear as writes. Returns the initial state for these ops.
+    /// Registers `observer`, and returns the current state of the file system.
+    ///
+    /// The observer gets each later op, the state before the op, and its time. The disk is locked while the
+    /// observer runs. Writes through memory mappings are reported as ordinary writes.
     pub fn observe(
         &self,
         mut observer: impl FnMut(&FileSystem, &Op, Duration) + Send + 'static,
@@ -146,9 +148,9 @@ impl Disk {
         state.files.clone()
     }
 
-    /// Like [`observe`](Disk::observe), but also reports the cause of each op, and collects the stores into
-    /// all mapped files before each sync. This slows programs down. They must be in this process's PID
-    /// namespace.
+    /// Like [`observe`](Disk::observe), but also reports the cause of each op, and records pending writes to
+    /// memory-mapped files before each sync. This slows programs down, and requires them to be in this
+    /// process's PID namespace.
     pub fn trace(
         &self,
         mut observer: impl FnMut(&FileSystem, &Op, Cause, Duration) + Send + 'static,
@@ -162,7 +164,7 @@ impl Disk {
         state.files.clone()
     }
 
-    /// The paths of the files that the latest program has changed through a mapping.
+    /// Returns the paths of the files that the most recently started program wrote through a memory mapping.
     pub fn mapped_files(&self) -> Vec<String> {
         self.shared.lock().mapped.values().cloned().collect()
     }
@@ -186,7 +188,8 @@ impl Disk {
         let mut state = self.shared.lock();
         state.make_durable();
         state.settled = state.now();
-        // A database that has just created its files leaves many versions of their pages behind.
+        // Return freed memory to the OS. Initializing a database creates many unsynced page versions, which
+        // were just dropped.
         crate::sys::release_free_memory();
     }
 
@@ -195,8 +198,8 @@ impl Disk {
         self.guard(|faults| &mut faults.holds)
     }
 
-    /// Completes all calls immediately, even if a fault blocks them. A process can't stop or exit while it
-    /// waits for the disk.
+    /// Completes all calls immediately while the guard exists, even if a fault would block them. Use this to
+    /// stop or kill a process, which can do neither while it waits for the disk.
     pub fn pass_syncs(&self) -> Guard {
         self.guard(|faults| &mut faults.passes)
     }
@@ -212,14 +215,14 @@ impl Disk {
         Guard { shared: Arc::clone(&self.shared), counter }
     }
 
-    /// Sets a trap for the `nth` call whose path `matches`, counting from 1. Paths are relative to the disk's
-    /// root.
+    /// Sets a [`Trap`] that triggers on the `nth` call of the given kind whose path satisfies `matches`,
+    /// counting from 1. Paths are relative to the disk's root.
     pub fn trap(&self, call: Call, nth: u64, matches: impl Fn(&str) -> bool + Send + 'static) -> Trap {
         Trap::set(Arc::clone(&self.shared), call, nth.max(1), Box::new(matches))
     }
 
-    /// Loses unsynced data. The programs must have exited, because the kernel writes back their mapped pages
-    /// on exit.
+    /// Simulates a power failure, which loses unsynced data according to `pattern`. The programs that use the
+    /// disk must have exited, because the kernel writes back their mapped pages on exit.
     pub fn cut_power(&self, pattern: Pattern, rng: &mut impl Rng) -> Outcome {
         let mut state = self.shared.lock();
         state.disconnect();
@@ -229,7 +232,7 @@ impl Disk {
         outcome
     }
 
-    /// Deletes all files. Its programs must have exited.
+    /// Deletes all files. The programs that use the disk must have exited.
     pub fn erase(&self) {
         let mut state = self.shared.lock();
         state.disconnect();
@@ -247,7 +250,7 @@ impl Disk {
         self.shared.change(|state| state.faults.is_stuck = is_stuck);
     }
 
-    /// While a disk is full, no file can be created or grow.
+    /// Sets whether the disk is full. On a full disk, no file can be created or grow.
     pub fn set_full(&self, is_full: bool) {
         self.shared.lock().faults.is_full = is_full;
     }
@@ -269,7 +272,8 @@ impl Disk {
         Some(flip)
     }
 
-    /// Restores the flipped bits that have not been overwritten. Its programs must have exited.
+    /// Restores the flipped bits that have not been overwritten. The programs that use the disk must have
+    /// exited.
     pub fn repair_bits(&self) {
         let mut state = self.shared.lock();
         for flip in std::mem::take(&mut state.flips) {

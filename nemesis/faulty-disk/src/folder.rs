@@ -35,7 +35,8 @@ impl Image {
             let mut names: Vec<_> = fs::read_dir(top.join(&folder))?.collect::<io::Result<_>>()?;
             names.sort_by_key(fs::DirEntry::file_name);
             for found in names {
-                let (path, about) = (folder.join(found.file_name()), found.metadata()?);
+                let path = folder.join(found.file_name());
+                let about = found.metadata()?;
                 let unused = Inode(Inode::ROOT.0 + 1 + inodes.len() as u64);
                 let inode = *inodes.entry((about.dev(), about.ino())).or_insert(unused);
                 let (kind, content) = match about.file_type() {
@@ -76,7 +77,8 @@ impl Image {
                 Kind::Socket => continue,
                 Kind::Fifo => mkfifo(&path, Mode::from_bits_truncate(mode))?,
                 Kind::Symlink => symlink(OsStr::from_bytes(&content.read(0, u64::MAX)), &path)?,
-                // Its owner must be able to fill it, and to delete it.
+                // Always give the owner full access, so that the directory can be populated and later
+                // deleted.
                 Kind::Folder => {
                     fs::create_dir(&path)?;
                     fs::set_permissions(&path, Permissions::from_mode(mode | 0o700))?;
@@ -107,8 +109,8 @@ pub(crate) fn permissions(mode: u32) -> u16 {
     (mode & 0o7777) as u16
 }
 
-/// Reads a file, and subtracts the memory that it takes from `remaining`. Also returns its pages of written
-/// zeros.
+/// Reads a file, and subtracts its memory use from `remaining`. Returns its content, and the numbers of the
+/// all-zero pages that were actually written, as opposed to being holes.
 fn read(path: &Path, remaining: &mut u64) -> io::Result<(Content, BTreeSet<u64>)> {
     let mut file = File::open(path)?;
     // Find the holes first, because preallocated space is reported as data once it has been read.

@@ -34,7 +34,7 @@ const CACHE_TIME: Duration = Duration::from_hours(24);
 const OPEN_FLAGS: FopenFlags = FopenFlags::FOPEN_KEEP_CACHE;
 const BLOCK: u32 = 4096;
 
-/// Serves a mount until its last process has ended. All files belong to `owner`, a user and a group.
+/// Serves a mount until its last process exits. `owner` is the UID and GID that own all files.
 pub(crate) fn serve(
     shared: Arc<Shared>,
     id: MountId,
@@ -46,7 +46,7 @@ pub(crate) fn serve(
         Mount { shared, id, owner, processes, listings: Mutex::default(), syncing_writes: Mutex::default() };
     match Session::from_fd(mount, device, SessionACL::All, Config::default()) {
         Ok(session) => session.run(),
-        // A fault has killed the program already.
+        // Not an error: the program was killed before the FUSE session started.
         Err(error) if error.kind() == io::ErrorKind::NotConnected => Ok(()),
         Err(error) => Err(error),
     }
@@ -147,7 +147,9 @@ impl Mount {
         is_data_only: bool,
         reply: ReplyEmpty,
     ) {
-        let (inode, thread, mount) = (Inode(inode.0), request.pid(), self.id);
+        let inode = Inode(inode.0);
+        let thread = request.pid();
+        let mount = self.id;
         let written = lock(&self.syncing_writes).remove(&thread);
         let written = written.filter(|(through, _)| *through == handle).map(|(_, bytes)| bytes);
         let state = state_or_fail!(self, request, reply);
@@ -158,7 +160,8 @@ impl Mount {
 
         let (shared, processes) = (Arc::clone(&self.shared), Arc::clone(&self.processes));
         let request_sync = move || {
-            // The kernel could have written any mapped page before this sync.
+            // When tracing, first record pending writes to memory-mapped files, because the kernel could have
+            // written those pages before this sync.
             if is_traced {
                 processes.collect_stores(&shared, mount);
             }
@@ -177,7 +180,8 @@ impl Mount {
             });
         };
 
-        // The FUSE thread must not read a program's memory, so such syncs get their own thread.
+        // Use a separate thread if the sync has to inspect the program's memory. Doing that on the FUSE
+        // thread could deadlock with a program that is waiting for the disk.
         if !is_traced && !may_be_msync {
             request_sync();
         } else if let Err(error) = spawn("disk-sync", request_sync) {
@@ -185,7 +189,8 @@ impl Mount {
         }
     }
 
-    /// Remembers a piece of a write that the kernel is going to sync.
+    /// Records the byte range of an `O_DSYNC` write, for the sync request that the kernel sends next. The
+    /// pieces of a split write are merged into one range.
     fn expect_sync(&self, thread: u32, handle: FileHandle, piece: Range<u64>) {
         let mut writes = lock(&self.syncing_writes);
         let earlier = writes.remove(&thread).filter(|(through, _)| *through == handle);
@@ -257,7 +262,8 @@ impl Filesystem for Mount {
         }
         let time = match modified {
             Some(TimeOrNow::SpecificTime(time)) => Some(time.duration_since(UNIX_EPOCH).unwrap_or_default()),
-            // A truncation has set the time already.
+            // Skip the update if the file was resized above, because resizing already set the modification
+            // time.
             Some(TimeOrNow::Now) if new_len.is_none() => Some(state.now()),
             _ => None,
         };
@@ -442,7 +448,7 @@ impl Filesystem for Mount {
         let bytes = offset..offset + u64::from(size);
         state.note_newer(inode, bytes.clone());
 
-        // Only the pages of mappings come from the kernel's cache.
+        // The writeback cache is disabled, so a write from the page cache must come from a memory mapping.
         let is_store = write_flags.contains(WriteFlags::FUSE_WRITE_CACHE);
         if is_store && state.is_traced {
             return answer(reply, calls::store(&mut state, inode, offset, data));

@@ -1,11 +1,11 @@
-//! Finds the stores into mapped files that the kernel has not written yet.
+//! Finds writes to memory-mapped files (*stores*) that the kernel has not written back yet.
 //!
-//! FUSE learns of a store only when its page is written back. So the pages are read from the memory of the
-//! processes, and compared with the model. Making the kernel write them would be simpler, but it would then
-//! wait for this process in a call that SIGKILL does not end.
+//! FUSE only sees a store when its page is written back. This module therefore reads the pages from the
+//! processes' memory, and compares them with the model. Forcing a writeback would be simpler, but the kernel
+//! would then wait for this process in a call that SIGKILL can't interrupt.
 //!
-//! Nothing here may hold the state's lock while it reads `/proc`, or run on the thread of FUSE: a process can
-//! keep its memory locked while it waits for the disk.
+//! To avoid deadlocks, never read `/proc` here while holding the disk's state lock, or on the FUSE thread. A
+//! process can hold the lock on its address space while it waits for the disk.
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};
@@ -24,26 +24,28 @@ use crate::model::Inode;
 use crate::model::content::{Content, index};
 use crate::state::{MountId, Shared};
 
-/// The size of an entry of `pagemap`, and the bit that says that its page is in memory.
+/// The size of a `/proc/PID/pagemap` entry in bytes. An entry has the `PRESENT` bit set if its page is in
+/// memory.
 const ENTRY: usize = 8;
 const PRESENT: u64 = 1 << 63;
-/// How many entries are read at once.
+/// The number of `pagemap` entries to read per call.
 const CHUNK: u64 = 8192;
-/// How often a page is read that other threads keep writing.
+/// The maximum number of attempts to read a page that other threads keep modifying.
 const MAX_READS: usize = 10;
 
 /// The processes that can map the files of one mount.
 pub(crate) struct Processes {
-    /// Their own `/proc`, whose ids are those in the requests of FUSE.
+    /// The `/proc` directory that these processes see. Its PIDs match the PIDs in FUSE requests.
     proc: OwnedFd,
     /// The minor number of the mount's device. The major number is 0.
     device: u32,
-    /// The processes that do not see the mount. They never will, since it is only inherited. Its lock also
-    /// lets only one thread collect stores at a time.
+    /// A cache of the processes that can't see the mount. It stays valid because a process can only inherit
+    /// the mount. The mutex also serializes calls to `collect_stores`.
     strangers: Mutex<BTreeSet<Process>>,
 }
 
-/// A folder in `/proc`, and its inode, which differs when the id is reused.
+/// Identifies a process by its `/proc` directory and that directory's inode number. The inode number
+/// distinguishes processes that reuse a PID.
 type Process = (PathBuf, u64);
 
 /// A shared mapping of a file on the disk.
@@ -51,7 +53,8 @@ struct Mapping {
     addresses: Range<u64>,
     inode: Inode,
     offset: u64,
-    /// Only `smaps` has these. All are in bytes.
+    /// The page size. This and the next two fields are in bytes, and are 0 unless the mapping was read from
+    /// `smaps`.
     page_size: u64,
     resident: u64,
     dirty: u64,
@@ -62,22 +65,24 @@ impl Processes {
         Processes { proc, device, strangers: Mutex::default() }
     }
 
-    /// Hands all stores so far to the model, as unsynced writes.
+    /// Records all pending changes to memory-mapped files in the model, as unsynced writes.
     pub(crate) fn collect_stores(&self, shared: &Shared, mount: MountId) {
         let mut strangers = self.strangers.lock().unwrap_or_else(PoisonError::into_inner);
         for (process, _) in self.members(&mut strangers) {
-            // `smaps` takes much longer.
+            // Check `maps` first, because reading `smaps` is much slower.
             if self.mappings(&process.join("maps")).is_empty() {
                 continue;
             }
             for mapping in self.mappings(&process.join("smaps")).iter().filter(|mapping| mapping.dirty > 0) {
-                // A process that has ended or unmapped the file has made the kernel write its pages.
+                // Ignore errors. If the process has exited or unmapped the file, the kernel has written its
+                // pages back.
                 drop(mapping.collect(&process, shared, mount));
             }
         }
     }
 
-    /// The bytes of this file that a thread is syncing with `msync`. None if it is in another call.
+    /// Returns the byte range of the file that a thread is syncing with `msync`, or `None` if the thread is
+    /// in a different system call.
     pub(crate) fn bytes_of_msync(&self, thread: u32, inode: Inode) -> Option<Range<u64>> {
         let thread = self.top().join(thread.to_string());
         let call = SystemCall::of(&thread).filter(|call| call.number == libc::SYS_msync)?;
@@ -112,7 +117,8 @@ impl Processes {
         members
     }
 
-    /// Reads `maps` or `smaps`. In the second, lines such as `Rss: 8 kB` follow the line of each mapping.
+    /// Parses a `maps` or `smaps` file, and returns the shared mappings of files on this disk. In `smaps`,
+    /// each mapping's line is followed by statistics such as `Rss: 8 kB`.
     fn mappings(&self, list: &Path) -> Vec<Mapping> {
         let device = format!("00:{:02x}", self.device);
         let mut mappings: Vec<Option<Mapping>> = Vec::new();
@@ -137,7 +143,8 @@ impl Processes {
 }
 
 impl Mapping {
-    /// None unless it is a shared mapping of a file on this device.
+    /// Parses the fields of a line in `maps`. Returns `None` unless it is a shared mapping of a file on
+    /// `of_device`.
     fn parse(words: &[&str], of_device: &str) -> Option<Mapping> {
         let [addresses, access, offset, device, inode] = words else { return None };
         if !access.ends_with('s') || *device != of_device {
@@ -166,7 +173,8 @@ impl Mapping {
             let changed: Vec<_> =
                 addresses.drain(..).filter_map(|at| Some((at, self.change(&memory, at, &known)?))).collect();
 
-            // A page that the kernel has sent meanwhile may be newer than what was read, so it is read again.
+            // If a FUSE request changed a page while the lock was released, our copy may be stale. Read such
+            // pages again instead of storing them.
             let mut state = shared.lock();
             let overtaken = state.overtaken.take().unwrap_or_default();
             if state.content_in_use(mount, self.inode).is_none() {
@@ -179,7 +187,8 @@ impl Mapping {
                 if overtaken.iter().any(|(inode, bytes)| *inode == self.inode && overlaps(bytes)) {
                     addresses.push(address);
                 } else {
-                    // A full disk is recorded in `has_overflowed`, which the report reads.
+                    // Ignore a disk-full error. Exceeding the capacity is reported separately, through
+                    // `has_overflowed`.
                     let _ = calls::store(&mut state, self.inode, offset, &page);
                 }
             }
@@ -194,7 +203,8 @@ impl Mapping {
         self.offset + (address - self.addresses.start)
     }
 
-    /// The page at this address, if it differs from this content. A truncation may have removed it.
+    /// Reads the page at `address`, and returns it if it differs from the file content `known`. Returns
+    /// `None` if the page can't be read, for example after a truncation.
     fn change(&self, memory: &File, address: u64, known: &Content) -> Option<Vec<u8>> {
         let before = known.read(self.offset_of(address), self.page_size);
         let mut page = vec![0; before.len()];
@@ -202,13 +212,15 @@ impl Mapping {
         (page != before).then_some(page)
     }
 
-    /// The addresses of the pages that are in memory. Reading another one would call the disk.
+    /// Returns the addresses of the mapping's resident pages. Reading any other page would cause a page fault
+    /// and send a request to the disk.
     fn resident_pages(&self, process: &Path) -> io::Result<Vec<u64>> {
         let table = File::open(process.join("pagemap"))?;
         let mut pages = self.addresses.start / self.page_size..self.addresses.end / self.page_size;
         let mut resident = Vec::new();
-        // A database may map a terabyte, and use only its beginning. Its other threads may load pages
-        // meanwhile, so the count is only a hint, and the scan goes on for as long as it finds some.
+        // Stop early, because a database may map a terabyte and use only the start. The resident size from
+        // `smaps` may be out of date, so stop only once it is reached and a whole chunk has no resident
+        // pages.
         let mut has_found = true;
         while !pages.is_empty() && (has_found || (resident.len() as u64) < self.resident / self.page_size) {
             let count = CHUNK.min(pages.end - pages.start);
@@ -226,7 +238,7 @@ impl Mapping {
     }
 }
 
-/// A file of `/proc`; empty if its process has ended. Paths in it need not be UTF-8.
+/// Reads a `/proc` file, replacing invalid UTF-8. Returns an empty string if the process has exited.
 fn read(path: &Path) -> String {
     String::from_utf8_lossy(&fs::read(path).unwrap_or_default()).into_owned()
 }

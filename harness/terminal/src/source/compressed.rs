@@ -6,10 +6,10 @@ use std::process::{Child, ChildStdout, Command, Stdio};
 
 /// A compression format.
 pub(super) struct Compression {
-    /// The program that decompresses it.
+    /// The program that decompresses this format.
     pub(super) program: &'static str,
     pub(super) extension: &'static str,
-    /// The first bytes of a file.
+    /// The magic bytes at the start of a file in this format.
     magic: &'static [u8],
 }
 
@@ -51,7 +51,8 @@ pub(super) struct Decompressor {
 impl Read for Decompressor {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let length = self.output.read(buffer)?;
-        // A damaged archive must not pass for a shorter history.
+        // Check the exit status at the end of the output, so that a damaged archive isn't mistaken for a
+        // shorter history.
         if length > 0 || buffer.is_empty() || self.child.wait()?.success() {
             return Ok(length);
         }
@@ -69,7 +70,7 @@ impl Read for Decompressor {
 
 impl Drop for Decompressor {
     fn drop(&mut self) {
-        // Both calls fail only if the program has already exited.
+        // Ignore errors, which only occur if the program has already exited.
         let _ = self.child.kill();
         let _ = self.child.wait();
     }

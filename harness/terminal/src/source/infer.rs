@@ -1,8 +1,8 @@
 //! Infers the data type of a history from its ops.
 //!
-//! Many histories begin with a read, which most data types have. So lines are read until one is specific: a
-//! transfer belongs to a bank, and an `add` to a set or a counter, depending on what the first answered read
-//! returns.
+//! Many histories begin with a read, which most data types have, so inference continues until a line
+//! identifies the type. For example, a `transfer` implies a bank. An `add` implies a set if reads return
+//! lists, and a counter if they return single values.
 
 use checker::{kv, log};
 use history::{Asked, Glimpse, Operation, Txn, Unreadable, meant_by, printable};
@@ -23,11 +23,11 @@ pub(crate) struct Inference {
     reads: bool,
     /// The kind of value that a read returned.
     read: Option<Shape>,
-    /// An op that no data type has.
+    /// The name of an op that no [`Model`] supports, if one was seen.
     unknown: Option<String>,
 }
 
-/// A kind of value.
+/// The shape of a JSON value: a scalar, an array or an object.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Shape {
     One,
@@ -37,7 +37,8 @@ enum Shape {
 
 /// The names of all ops.
 fn known_ops() -> Vec<&'static str> {
-    // These data types have no workload.
+    // Gets a data type's op names from its error for an unknown op. This is needed for `kv` and `log`, which
+    // have no workload in the registry.
     fn of<O: Operation>() -> &'static str {
         match O::read_ask(&Asked { f: String::new(), value: Value::Null }) {
             Err(Unreadable::UnknownF { known, .. }) => known,
@@ -49,9 +50,9 @@ fn known_ops() -> Vec<&'static str> {
     words.filter(|word| !matches!(*word, "" | "and")).unique().collect()
 }
 
-/// Whether an op called `read` or `write` has the steps of a transaction.
+/// True if the line's value is a list of transaction steps, such as `[["r", 1, 2]]`.
 fn has_steps(line: Glimpse<'_>) -> bool {
-    // In JSON, the steps may still be in a tuple with their key.
+    // In JSON, the steps may be wrapped in a `[key, steps]` pair, so try both forms.
     let is_steps = |value: &Value| {
         value[0].is_array() && Txn::read_ask(&Asked { f: line.f.to_owned(), value: value.clone() }).is_ok()
     };
@@ -59,10 +60,12 @@ fn has_steps(line: Glimpse<'_>) -> bool {
 }
 
 impl Inference {
-    /// Reads a line. Returns whether the data type is known now.
+    /// Processes a line. Returns true if no more lines are needed, because the model is identified or the op
+    /// is unknown.
     pub(crate) fn observe(&mut self, line: Glimpse<'_>) -> bool {
         let of = Some::<Model>;
-        // A transaction whose steps are ops of a workload belongs to that workload.
+        // Some workloads wrap their own ops in a `txn`. Classify such a transaction by the name of its first
+        // step.
         let step = line.value[0][0].as_str().filter(|_| line.f == "txn");
         let is_op = |step: &&str| workloads_without_model().any(|entry| entry.has_op(step));
         self.found = match step.filter(is_op).unwrap_or(line.f) {
@@ -71,7 +74,8 @@ impl Inference {
             "append" if line.value.is_number() || line.result.is_some_and(Value::is_number) => of(Model::Log),
             "append" if line.value.is_object() => of(Model::Events),
             "delete" | "set-metadata" => of(Model::Events),
-            // In a log, an append returns its offset; in a map of strings, it returns nothing.
+            // Wait for a result to tell the models apart: an append to a log returns an offset, and an append
+            // to a key-value store returns nothing.
             "append" if !line.answered => {
                 self.appends = true;
                 None
@@ -110,7 +114,7 @@ impl Inference {
         self.found.is_some()
     }
 
-    /// The model for the same ops if they are only eventually consistent.
+    /// Returns the name of the eventually consistent variant of the inferred model, if there is one.
     pub(crate) fn eventual_model(&self) -> Option<&'static str> {
         match self.found? {
             Model::Set => Some("eventual-set"),
@@ -119,7 +123,7 @@ impl Inference {
         }
     }
 
-    /// The op that no [`Model`] has, if reading has stopped at one.
+    /// Returns the name of the unrecognized op that ended inference, if any.
     pub(crate) fn unknown_op(&self) -> Option<&str> {
         self.unknown.as_deref()
     }
@@ -169,7 +173,7 @@ mod tests {
 
     use super::*;
 
-    /// Infers from answered ops, given by name and value.
+    /// Infers the model from successful ops, each given as a name and a value.
     fn ops(lines: &[(&str, Value)]) -> Result<Model, String> {
         let mut inference = Inference::default();
         let _ = lines
@@ -180,7 +184,8 @@ mod tests {
 
     #[test]
     fn every_known_op_is_recognized_and_suggested() {
-        // The registry recognizes the ops of the other workloads.
+        // Skip the ops of workloads without a `Model`. They are looked up in the registry instead of being
+        // inferred.
         let has_model = |f: &&str| !workloads_without_model().any(|entry| entry.has_op(f));
         for f in known_ops().into_iter().filter(has_model) {
             assert!(!ops(&[(f, Value::Null)]).is_err_and(|why| why.contains("unknown op")), "{f}");

@@ -1,4 +1,4 @@
-//! What a user can say about a history: its format, its data type, and the meaning of ambiguous lines.
+//! Command-line options for reading a history: its format, its data type, and the meaning of ambiguous lines.
 
 use clap::ValueEnum;
 use history::{Format, Reading, TimeUnit};
@@ -67,7 +67,7 @@ pub enum Model {
 }
 
 impl Model {
-    /// All data types, without `Auto`, which is the first.
+    /// All variants except `Auto`. This relies on `Auto` being declared first.
     pub const ALL: [Model; 16] = *Model::VARIANTS.last_chunk().unwrap();
 
     /// The name on the command line.

@@ -16,24 +16,25 @@ const MOST_NAMED: usize = 8;
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct Remarks {
-    /// Sentences for the user.
+    /// Notes to show to the user.
     pub notes: Vec<String>,
     /// Whether `--semantics` decides the meaning of any line.
     pub has_ambiguous_lines: bool,
-    /// Whether any time was used.
+    /// True if any timestamp in the history was used.
     pub has_times: bool,
-    /// Whether only some lines have a time.
+    /// True if some lines have a timestamp and others don't.
     pub lacks_some_times: bool,
     /// The reason why the timestamps may not measure elapsed time, if any.
     pub doubt: Option<&'static str>,
-    /// The unit that was guessed and another plausible one, if there is one.
+    /// The guessed time unit and a plausible alternative, if the guess is ambiguous.
     pub units: Option<(TimeUnit, TimeUnit)>,
-    /// The modifiers that the model does not know, each with the index of the first op that has it.
+    /// The modifier fields, such as `final?`, that were ignored because the model doesn't support them. Each
+    /// comes with the index of the first op that has it.
     pub unread_modifiers: Vec<(String, u64)>,
-    /// A value of lock ops that the model has ignored, but that [may name a
+    /// A value on a lock op that the model ignored, although it [may name a
     /// lock](Reader::possible_lock_name).
     pub possible_lock_name: Option<String>,
-    /// The first read whose answer [no correct system gives](Reader::with_impossible_answers).
+    /// The first read with a result that [no correct system returns](Reader::with_impossible_answers).
     pub impossible_answer: Option<Attempt<Plain, Answered>>,
 }
 
@@ -62,7 +63,7 @@ impl Remarks {
     }
 }
 
-/// Remarks about the file that limit the verdict. An error if only some of the ops have keys.
+/// Returns the reader's [`notes`]. Fails if some ops have a key and others don't.
 pub fn remarks<R: BufRead, O: Operation>(path: &Path, reader: &Reader<R, O>) -> Result<Vec<String>, Refusal> {
     if let Some(mixed) = reader.mixed_keys() {
         return Err(refuse(
@@ -80,7 +81,7 @@ pub fn remarks<R: BufRead, O: Operation>(path: &Path, reader: &Reader<R, O>) -> 
 /// Returns notes on what a reader skipped or guessed.
 pub fn notes<R: BufRead, O: Operation>(reader: &Reader<R, O>) -> Vec<String> {
     let mut notes = reader.remarks();
-    // To a model that checks every read strictly, a final read is just a read.
+    // Don't report the final-read marker as unknown. A model that checks every read can safely ignore it.
     let modifiers = reader.unread_modifiers().map(|(name, _)| name).filter(|name| *name != FINAL_READ);
     let unknown: Vec<Cow<'_, str>> =
         reader.unknown_fields().chain(modifiers).take(MOST_NAMED).map(printable).collect();

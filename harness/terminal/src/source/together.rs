@@ -15,10 +15,10 @@ type Client = (usize, Process);
 /// The fields that determine a line's position in the merged history.
 struct Entry {
     time: u64,
-    /// None for a line about a fault.
+    /// The client that recorded the line, or `None` for a nemesis line.
     client: Option<Client>,
     begins: bool,
-    /// Whether it ends an op with `ok` or `fail`.
+    /// True if the line completes an op with `ok` or `fail`.
     completes: bool,
 }
 
@@ -90,18 +90,21 @@ impl Source {
         let from = Box::new(Cursor::new(writer.into_inner()));
         let source = Source::from_lines(from, joined, FormatArg::Jsonl, semantics, None)?;
         remarks.notes.push("line numbers refer to all files merged in timestamp order".to_owned());
-        // Only the joined history shows whether most ops are too short. Its times have been converted.
-        let (remarks, unit) = (Remarks { doubt: None, ..remarks }, unit.and(Some(TimeUnit::Nanoseconds)));
+        // Discard the per-file warning about implausibly short ops, which only makes sense for the merged
+        // history. The merged timestamps are already in nanoseconds.
+        let remarks = Remarks { doubt: None, ..remarks };
+        let unit = unit.and(Some(TimeUnit::Nanoseconds));
         Ok(Source { is_joined: true, unit, remarks, ..source })
     }
 }
 
-/// Sorts lines by timestamp. Among lines with equal timestamps, invocations come first and completions last,
-/// so that their ops overlap. The exception is a completion that the same client follows with another
-/// invocation.
+/// Returns the indexes of `entries`, sorted by timestamp.
 ///
-/// If two clients do that at the same timestamp, this is only one of several possible orders. The caller must
-/// then make sure that a violation doesn't depend on it.
+/// Among lines with equal timestamps, invocations come first and completions last, so that the ops overlap.
+/// However, a completion always stays before the same client's next invocation.
+///
+/// If two clients each complete an op and invoke another at the same timestamp, several orders are possible.
+/// The caller must make sure that a violation doesn't depend on the chosen order.
 fn order(entries: &[Entry]) -> Vec<usize> {
     let mut turns: Vec<u32> = Vec::with_capacity(entries.len());
     // Each client's last line, and how many follow-up ops it has invoked at that timestamp.
@@ -113,8 +116,8 @@ fn order(entries: &[Entry]) -> Vec<usize> {
         if let Some((before, _)) = before.filter(|_| *begins) {
             turns[before] = 2 * round - 1;
         }
-        // An `info` line orders no ops, but it frees the locks of its client. So it comes as early as
-        // possible.
+        // Among equal timestamps, put `ok` and `fail` last. Put `info` as early as possible, because it
+        // releases its client's locks and adds no ordering constraint.
         turns.push(if *completes { u32::MAX } else { 2 * round });
         last.extend(client.map(|client| (client, (number, round))));
     }

@@ -1,16 +1,16 @@
-//! Files of transactions that have no order in real time. They can only be read as a whole.
+//! Reads transaction histories that have no real-time order. These files can't be streamed line by line.
 
 use history::{History, Txn, TxnRead, Untimed};
 
 use super::{Remarks, Source, refuse, unreadable};
 use frontend::exit::Refusal;
 
-/// The name of the format with a line for each step.
+/// The name of the text format that has one line per transaction step.
 const STEPS: &str = "polysi-text";
 
 impl Source {
-    /// Whether it has transactions, but does not say when they began. Then only [`Source::read_untimed`] can
-    /// read it.
+    /// True if the file contains transactions but doesn't record when they began. Only
+    /// [`Source::read_untimed`] can read such a file.
     pub fn is_untimed(&self) -> bool {
         self.opening.untimed().is_some()
     }
@@ -39,9 +39,12 @@ impl Source {
         Err(refuse(&self.path, why))
     }
 
-    /// Reads the whole history, in which all transactions overlap. Also returns how many lines belong to it.
+    /// Reads the whole history, treating all transactions as concurrent. Returns the history, its number of
+    /// lines, and remarks for the user.
     pub fn read_untimed(self) -> Result<(History<Txn, TxnRead>, u64, Remarks), Refusal> {
-        let (path, format, mut remarks) = (self.path.clone(), self.format, Remarks::default());
+        let path = self.path.clone();
+        let format = self.format;
+        let mut remarks = Remarks::default();
         let has_steps = self.opening.untimed() == Some(Untimed::Steps);
         let history = if has_steps {
             self.opening.read_steps().map_err(|error| refuse(&path, format_args!("as {STEPS}: {error}")))?

@@ -7,8 +7,8 @@ use serde_json::Value;
 
 use super::retries::merge_retries;
 
-/// The field that a history adds to the arguments of a retry, with the value of [`Call::retry_of`]. It is not
-/// a valid name for an argument.
+/// The extra argument that marks a retry in a history file. Its value is [`Call::retry_of`]. User-defined
+/// arguments can't have this name.
 pub const RETRY_OF: &str = "@retry-of";
 
 /// A user-defined op.
@@ -17,8 +17,8 @@ pub struct Call {
     pub(super) f: String,
     pub(super) value: Value,
     pub(super) is_write: bool,
-    /// True if the recorded result is ambiguous. It is treated as null, but could also be equal to the
-    /// argument.
+    /// True if the completion's `value` equals the argument, and could be either an echo or the real result.
+    /// The result is then treated as null.
     pub(super) is_answer_unclear: bool,
     pub(super) retry_of: Option<u64>,
 }
@@ -29,7 +29,7 @@ impl Call {
         self.value.get(name)
     }
 
-    /// The index at which the operation was first invoked, if this call repeats it.
+    /// If this call is a retry, returns the history index of the first attempt's invocation.
     pub fn retry_of(&self) -> Option<u64> {
         self.retry_of
     }
@@ -63,7 +63,7 @@ pub fn calls_of(history: History<Plain, Answered>) -> History<Call, Value> {
     let History { attempts, nemesis, lines, torn } = history;
     let attempts = attempts.into_iter().map(|attempt| {
         let Attempt { process, node, key, op: Plain(asked), invoked, completed, outcome } = attempt;
-        let mut op = Call::read_ask(&asked).expect("a call has any name");
+        let mut op = Call::read_ask(&asked).expect("a call accepts any op name");
         let used = fields[&op.f];
         let answers_in_value = used.value && !used.result;
         let outcome = match outcome {

@@ -63,7 +63,7 @@ pub struct Survival {
     pub op: String,
     /// The number of acknowledged ops whose values must appear.
     pub acknowledged: usize,
-    /// The number of these ops whose values provably appear.
+    /// The number of acknowledged ops whose values were definitely found.
     pub kept: usize,
     /// The index at which each lost op was invoked.
     pub lost: Vec<u64>,
@@ -112,8 +112,8 @@ impl Finding {
         }
     }
 
-    /// Returns the results that a line of a history records. A damaged line has none, and the checker reports
-    /// it.
+    /// Returns the findings recorded on a history line. Returns an empty list for a malformed line, which the
+    /// checker reports separately.
     pub fn recorded_in(line: &NemesisOp) -> Vec<Finding> {
         findings_on(line).unwrap_or_default()
     }
@@ -145,7 +145,7 @@ fn findings_on(line: &NemesisOp) -> Result<Vec<Finding>, serde_json::Error> {
     if line.f == INVARIANTS { Vec::deserialize(&line.value) } else { Ok(Vec::new()) }
 }
 
-/// The checker that reads the findings.
+/// A checker that derives its verdict from the findings recorded in the history.
 pub(super) struct Recorded;
 
 impl Checker<Call, Value> for Recorded {

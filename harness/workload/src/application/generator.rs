@@ -37,7 +37,7 @@ pub(super) struct Clients {
     retries: Retries,
     /// The processes whose next op should be a read, if one is available.
     readers: BTreeSet<Process>,
-    /// The ops to invoke soon, whatever their weights.
+    /// The names of the ops to invoke soon, ahead of the weighted random choice.
     preferred: Vec<String>,
     final_ops: Option<FinalReads<Call>>,
     final_logins: u32,
@@ -109,7 +109,8 @@ impl Clients {
             return None;
         }
         let mut f = self.preferred.choose(&mut self.rng)?.as_str();
-        // A chain of sources can't be longer than this without a cycle.
+        // Follow the op's dependencies until one can be invoked. The loop is bounded in case they form a
+        // cycle.
         for _ in 0..self.ops.len() {
             let spec = self.ops.get(f).filter(|spec| spec.weight > 0)?;
             if self.is_possible(f, Some(process)) {
@@ -133,7 +134,8 @@ impl Clients {
                     self.last_unique += 1;
                     (spec.unique_offset + self.last_unique).into()
                 }
-                // A seed that runs again on the same database must not repeat its UUIDs.
+                // Mix in the run's offset, so that rerunning a seed against the same database generates
+                // different UUIDs.
                 Argument::Uuid => uuid(self.rng.random::<u128>() ^ u128::from(spec.unique_offset)).into(),
                 Argument::Range(range) => self.rng.random_range(range.clone()).into(),
                 Argument::OneOf(values) => values.choose(&mut self.rng).cloned().unwrap_or_default(),
@@ -168,7 +170,7 @@ impl Clients {
         Some(Next::Invoke { process, key: None, op })
     }
 
-    /// Keeps the parts of a result that any client can use as `earlier` arguments.
+    /// Stores the parts of a result that any client can use as `Argument::Earlier` values.
     fn remember_for_all(&mut self, call: &Call, answer: &Value) {
         for (f, sources) in &mut self.offers {
             let Some(offers) = sources.get_mut(&call.f) else { continue };
@@ -181,7 +183,8 @@ impl Clients {
         }
     }
 
-    /// Keeps a login, and the parts of a result that the same client can use as `last` arguments.
+    /// Updates the client's session after a successful op. Records a login, and the parts of the result that
+    /// this client can use as `Argument::Last` values.
     fn remember_in_session(&mut self, seen: &Observation<Call, Value>, call: &Call, answer: &Value) {
         let session = self.sessions.entry(seen.process).or_default();
         if self.ops[&call.f].is_login {
@@ -305,14 +308,15 @@ impl Generator for Clients {
             if !self.retries.is_acknowledged(seen.process) {
                 self.remember_for_all(&call, answer);
             }
-            // The result of a retry may be old, or belong to another client.
+            // Don't update the session from a retry, because the service may replay an old result, possibly
+            // another client's.
             if call.retry_of.is_none() {
                 self.remember_in_session(seen, &call, answer);
             }
         }
         self.retries.complete(seen, &mut self.rng);
-        // After `info`, this process invokes no further op. A failed final op gets a new login, perhaps at
-        // another node.
+        // Drop the session after `info`, because the process invokes no more ops. Also drop it after a failed
+        // final op, to force a new login that may reach another node.
         let has_failed_at_end = self.final_ops.is_some() && matches!(seen.kind, Kind::Fail(_));
         if matches!(seen.kind, Kind::Info(_)) || has_failed_at_end {
             self.sessions.remove(&seen.process);
@@ -320,7 +324,7 @@ impl Generator for Clients {
     }
 
     fn conclude(&mut self) {
-        // Logins may have expired while the clients were idle.
+        // Make the clients log in again, because their logins may have expired while they were idle.
         self.sessions.clear();
         let ops = Arc::clone(&self.ops);
         let due: Vec<_> = ops.iter().filter(|(f, spec)| spec.is_final && self.is_possible(f, None)).collect();

@@ -35,7 +35,7 @@ pub(crate) fn definition() -> Definition<Application> {
     Definition::new(NAME, description, |choice: &Choice| Application(Arc::clone(choice.ops()))).with_any_ops()
 }
 
-/// The workload.
+/// A workload that runs the ops defined in a system file.
 pub(crate) struct Application(Arc<Ops>);
 
 impl Workload for Application {

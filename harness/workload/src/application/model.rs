@@ -7,8 +7,8 @@
 //! States are opaque. The program gets back exactly the string that it printed.
 //!
 //! If the program fails, every uncached step leads to a state that allows all ops. That can only add
-//! linearizations, so an *invalid* verdict is still sound, but a *valid* one is not. This matters because
-//! reduction ignores results, and so tries ops in states that no linearization of the history reaches.
+//! linearizations, so an *invalid* verdict is still sound, but a *valid* one is not. Failures are most likely
+//! during reduction, which tries ops in states that no linearization of the history reaches.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 

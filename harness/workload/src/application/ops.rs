@@ -25,7 +25,7 @@ pub struct OpSpec {
     /// The offset added to unique arguments, which otherwise count from 1. It is the same for all ops in a
     /// run.
     pub unique_offset: u64,
-    /// Set if clients may repeat the op, because all attempts together take effect at most once.
+    /// The scope in which the op is idempotent, or `None` if clients must not retry it.
     pub idempotency: Option<Idempotency>,
 }
 
@@ -56,14 +56,14 @@ pub enum Argument {
     OneOf(Vec<Value>),
     /// A value from the result of an earlier successful op, falling back to that op's arguments.
     Earlier {
-        /// The name of that op.
+        /// The name of the op that supplies the value.
         op: String,
         /// The path to the value, as field names and list indexes.
         path: Vec<String>,
     },
     /// Like `Earlier`, but uses the same client's latest successful call of the op.
     Last {
-        /// The name of that op.
+        /// The name of the op that supplies the value.
         op: String,
         /// The path to the value, as field names and list indexes.
         path: Vec<String>,

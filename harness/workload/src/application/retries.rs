@@ -1,7 +1,8 @@
 //! Repeats idempotent operations, and merges their attempts again for the invariants.
 //!
 //! An operation is repeated at three moments: while it is still in flight, after an unknown outcome, and
-//! after a success, as if the client had missed the response. The first and the last need no fault.
+//! after a success, as if the client had missed the response. Retries therefore occur even in a run without
+//! faults.
 //!
 //! The service promises that all attempts together take effect at most once. So they form one operation,
 //! which takes effect between the first invocation and the first acknowledgement.
@@ -24,11 +25,12 @@ const DUPLICATE_PROBABILITY: f64 = 0.1;
 /// The probability of a retry while the outcome is unknown. Some clients give up, because a retry could
 /// repair the half-finished work that an invariant should find.
 const RETRY_PROBABILITY: f64 = 0.75;
-/// Limits the table, because a retry waits forever if its sender never returns.
+/// The maximum number of tracked operations. Without a limit, retries whose sender never becomes available
+/// again would accumulate.
 const MAX_TRACKED: usize = 256;
 
-/// The identity that all attempts must share, since a service may keep separate idempotency keys for each
-/// one.
+/// The client identity that all attempts at an operation must share, because a service may scope idempotency
+/// keys to a user or a session.
 #[derive(PartialEq, Eq)]
 pub(super) enum Sender {
     /// Any client that logged in with these arguments. Without a login, all clients are the same user.
@@ -54,14 +56,16 @@ struct Tracked {
 pub(super) struct Retries {
     /// The operations, by the index of their first invocation.
     tracked: BTreeMap<u64, Tracked>,
-    /// The operation that each busy process is attempting.
+    /// Maps each busy process to the key in `tracked` of the operation that it is attempting.
     open: BTreeMap<Process, u64>,
-    /// The time of a concurrent duplicate, which would come too late if it waited for the rate limit.
+    /// The time at which a concurrent duplicate is due, if any. The duplicate bypasses the rate limit so that
+    /// it overlaps the original attempt.
     pub(super) urgent: Option<u64>,
 }
 
 impl Retries {
-    /// Notes the first invocation of an idempotent operation.
+    /// Starts tracking an idempotent operation at its first invocation, and may schedule a concurrent
+    /// duplicate.
     pub(super) fn track(
         &mut self,
         seen: &Observation<Call, Value>,
@@ -111,12 +115,12 @@ impl Retries {
         None
     }
 
-    /// True if another attempt at the open operation of this process has already succeeded.
+    /// True if the operation that `process` is attempting has already succeeded in another attempt.
     pub(super) fn is_acknowledged(&self, process: Process) -> bool {
         self.open.get(&process).and_then(|index| self.tracked.get(index)).is_some_and(|op| op.is_acknowledged)
     }
 
-    /// Notes the outcome of an attempt, and decides whether another follows.
+    /// Records the outcome of an attempt, and decides whether to schedule a retry.
     pub(super) fn complete(&mut self, seen: &Observation<Call, Value>, rng: &mut ChaCha8Rng) {
         let Some(index) = self.open.remove(&seen.process) else { return };
         let Some(op) = self.tracked.get_mut(&index) else { return };

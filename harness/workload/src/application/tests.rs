@@ -166,7 +166,8 @@ fn op_is_retried_at_most_three_times() {
 
 #[test]
 fn merged_op_succeeds_if_any_attempt_does_and_fails_only_if_all_do() {
-    // The attempts complete at indexes 1 and 3.
+    // `decisive` is the index of the completion that the merged op keeps: 1 for the first attempt, 3 for the
+    // retry.
     for (first, retry, decisive) in [
         ("ok", "ok", 1),
         ("ok", "fail", 1),
@@ -187,7 +188,7 @@ fn merged_op_succeeds_if_any_attempt_does_and_fails_only_if_all_do() {
     }
 }
 
-/// A fake model program that calls a function.
+/// A fake model program. The fields are the step function and the next response.
 struct Function(fn(&Value) -> Value, Value);
 
 impl Steps for Function {

@@ -32,7 +32,7 @@ pub(crate) fn definition() -> Definition<EventualCounters> {
     .for_programs()
 }
 
-/// The workload, and its checker.
+/// The `eventual-counter` workload, which also acts as its own checker.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct EventualCounters {
     pub(super) settle: Duration,

@@ -41,7 +41,7 @@ impl<S: Subject> Converging<S> {
     }
 
     fn node_of(&self, process: Process) -> usize {
-        usize::try_from(process.0 % self.reads.len() as u64).expect("it is below a length")
+        usize::try_from(process.0 % self.reads.len() as u64).expect("a node index fits in usize")
     }
 }
 

@@ -36,7 +36,7 @@ const SETTLE: Flag =
 /// The argument of a final read.
 const FINAL: &str = "final";
 
-/// Whether a read with these fields is final.
+/// Parses a read's invocation, and returns true if it is marked as a final read.
 fn is_final(Asked { f, value }: &Asked) -> Result<bool, Unreadable> {
     match value {
         Value::Null => Ok(false),
@@ -66,7 +66,7 @@ fn assess_keys<O: Operation>(
     let verdict = first
         .map_or(Verdict::Valid { linearization: None }, |first| Verdict::Invalid { witness: first.into() });
 
-    // Without a final read, a key could have lost everything.
+    // Add a caveat if a key has no successful final read, because lost adds on that key would go unnoticed.
     let reads = attempts.iter().filter(|attempt| attempt.op.is_read() && attempt.ret().is_some());
     let read: BTreeSet<_> =
         reads.filter(|read| read.op.ask().value == FINAL).map(|read| read.key.as_ref()).collect();

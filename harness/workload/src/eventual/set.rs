@@ -27,7 +27,7 @@ pub(crate) fn definition() -> Definition<EventualSets> {
         .for_programs()
 }
 
-/// The workload, and its checker.
+/// The `eventual-set` workload, which also acts as its own checker.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct EventualSets {
     pub(super) settle: Duration,
@@ -43,7 +43,7 @@ pub(crate) enum Element {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Op {
     Add(Element),
-    /// An add, under the name that Maelstrom's workload `broadcast` gives it.
+    /// The same operation as `Add`, under the name that Maelstrom's `broadcast` workload uses.
     Broadcast(Element),
     Read {
         is_final: bool,
@@ -186,7 +186,7 @@ fn answered_reads<'a>(ops: &Ops<'a, Op>) -> impl Iterator<Item = (&'a Attempt<Op
     ops.iter().filter(|op| op.op.added().is_none()).filter_map(|read| Some((*read, read.ret()?)))
 }
 
-/// Finds a read with an element that no add explains, or with one element twice.
+/// Finds a read that returned a duplicate, or an element that can't have been added by then.
 fn find_invented(ops: &Ops<'_, Op>) -> Option<Witness> {
     // Map each element to its first add that didn't fail, and to the latest read that returned it.
     let mut adds: FxHashMap<&Element, (&Attempt<Op, Ret>, Option<u64>)> = FxHashMap::default();
@@ -215,8 +215,8 @@ fn find_invented(ops: &Ops<'_, Op>) -> Option<Witness> {
     None
 }
 
-/// Finds a final read that is missing a known element, and counts the acknowledged adds that were kept or
-/// lost.
+/// Finds a final read that lacks an element that had already been acknowledged or read. Also counts the kept
+/// and lost adds in `fates`.
 fn find_missing(ops: &Ops<'_, Op>, fates: &mut Fates) -> Option<Witness> {
     let is_final = |read: &Attempt<Op, Ret>| read.op == Op::Read { is_final: true };
     let final_reads: Vec<(_, FxHashSet<&Element>)> = answered_reads(ops)
@@ -224,11 +224,12 @@ fn find_missing(ops: &Ops<'_, Op>, fates: &mut Fates) -> Option<Witness> {
         .map(|(read, all)| (read, all.iter().collect()))
         .collect();
 
-    // Check each element once per acknowledged add. A read only counts if it was the first op to reveal the
-    // element.
+    // A source is an op that proves that an element exists, so later final reads must contain the element.
+    // Every acknowledged add is a source. A read is a source only for elements that no earlier op revealed.
     let mut sources: Vec<_> = ops.iter().filter(|op| op.ret().is_some() && !is_final(op)).copied().collect();
     sources.sort_by_key(|source| acknowledged(source));
-    let (mut known, mut first) = (FxHashSet::default(), None);
+    let mut known = FxHashSet::default();
+    let mut first = None;
     for source in sources {
         let added = source.op.added();
         for element in added.into_iter().chain(source.ret().into_iter().flatten()) {

@@ -1,5 +1,5 @@
-//! Compares both checkers with their definitions on small random histories, and runs the generator to its
-//! end.
+//! Compares the set and counter checkers with brute-force implementations on small random histories, and
+//! tests the generator's final reads.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -14,7 +14,7 @@ use history::{Attempt, History, Key};
 use super::{Claim, EXPIRY_FACTOR, Purpose};
 use crate::store::object;
 
-/// The checker for leases of this duration.
+/// A checker for lease expiry. The field is the TTL of each lease.
 pub(super) struct LeasesEndOnTime(pub(super) Duration);
 
 impl Checker<Op, Ret> for LeasesEndOnTime {

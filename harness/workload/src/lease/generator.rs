@@ -16,7 +16,8 @@ use rand_chacha::ChaCha8Rng;
 use super::{Claim, LOCKS, LONGEST_EXPIRY, Purpose, TTL};
 use crate::generator::{Generator, Next, Now};
 
-/// How long a holder waits before an ordinary step. All times are in nanoseconds.
+/// The delay before a lock holder's next op, unless that op is timed to race with the expiry. All times are
+/// in nanoseconds.
 const USE: Range<u64> = 1_000_000..200_000_000;
 /// The typical delay between a lease's deadline and the leader's proposal to revoke it.
 const EXPIRY_LAG: Range<u64> = 0..150_000_000;
@@ -26,7 +27,7 @@ const REST: Range<u64> = 1_000_000..50_000_000;
 /// A client that has a lock.
 struct Holder {
     lock: Key,
-    /// The claim that granted the holder's current lease.
+    /// The value of the `acquire` op that created the holder's current lease. It also serves as the lease ID.
     lease: Claim,
     /// The holder's next op, to be invoked at `due`.
     op: Op,
@@ -65,7 +66,8 @@ impl Clients {
         Clients { rng, last_hold: 0, open, holders, idle_until, unused, awaited, concluded: false }
     }
 
-    /// The next op of a client without a lock.
+    /// Chooses the next op for a client that holds no lock: either revoking an unused lease or acquiring a
+    /// lock.
     fn request(&mut self) -> Option<(Key, Op)> {
         if let Some((lock, lease)) = self.unused.pop() {
             return Some((lock, Op::Release(lease.number())));
@@ -119,7 +121,8 @@ impl Clients {
             Kind::Ok(_) => {
                 self.awaited.remove(&lock);
                 let lease = before.filter(|_| claim.purpose == Purpose::Renew).unwrap_or(claim);
-                // After a move, revoke the old lease to test that the key survives.
+                // If the lock's key moved to a new lease, queue the old lease for revocation. The key must
+                // survive that revocation.
                 self.unused.extend(before.filter(|before| *before != lease).map(|old| (lock.clone(), old)));
                 if let Some((op, wait)) = self.choose_step(lease, seen.time - invoked) {
                     self.holders.insert(seen.process, Holder { lock, lease, op, due: seen.time + wait });
@@ -130,8 +133,8 @@ impl Clients {
                     |lease: Claim| Holder { lock, lease, op: Op::Release(lease.number()), due: seen.time };
                 self.holders.extend(before.map(|lease| (seen.process, releasing(lease))));
             }
-            // The client is gone. Other clients revoke the leases that it may have, so that the lock is soon
-            // used again.
+            // The process is retired after `info`. Let other clients revoke the leases that it may hold, so
+            // that the lock soon becomes available again.
             Kind::Info(_) => {
                 let granted = (claim.purpose != Purpose::Renew).then_some(claim);
                 self.unused.extend(before.into_iter().chain(granted).map(|lease| (lock.clone(), lease)));
@@ -152,7 +155,7 @@ impl Generator for Clients {
     type Ret = Ret;
 
     fn next(&mut self, now: Now<'_>) -> Next<Op> {
-        // Holders come first: their leases may expire.
+        // Serve lock holders first, because their leases may expire.
         let holder = self.first_due(|process| now.free.contains(process));
         if let Some((_, process)) = holder.filter(|(due, _)| *due <= now.time) {
             let Holder { lock, op, .. } = &self.holders[&process];
@@ -186,7 +189,8 @@ impl Generator for Clients {
         if let Op::Acquire(number) = open.op {
             self.acquired(open, Claim::of(number), seen);
         } else {
-            // If the release had no effect, the lease expires.
+            // Forget the holder whatever the outcome of the release. If the release had no effect, the lease
+            // will expire.
             self.holders.remove(&seen.process);
         }
         self.idle_until.insert(seen.process, seen.time + self.rng.random_range(REST));

@@ -44,7 +44,8 @@ pub(crate) fn definition() -> Definition<Leases> {
         let is_given = !choice.flags().is_empty();
         is_given.then(|| Box::new(check::LeasesEndOnTime(choice.duration(LEASE_TIME))) as _)
     };
-    // A history that has these ops but names no workload is treated as a `lock` history.
+    // `with_any_ops` keeps this workload from being detected by its op names, which are the same as those of
+    // `lock`.
     Definition::new("lease", description, |_| Leases)
         .with_flags(&[LEASE_TIME])
         .with_other_checker(checker)
@@ -83,12 +84,16 @@ enum Purpose {
     TakeAtEnd,
     /// Renew the holder's lease.
     Renew,
-    /// Move the key to a new lease. The value is the number of earlier moves during this hold.
+    /// Attach the lock's key to a new lease. The value is the number of earlier moves since the lock was
+    /// taken.
     Move(u64),
 }
 
-/// The decoded value of an `acquire`. The last nine digits identify the hold, and the leading digits encode
-/// the purpose. If the op grants a lease, the whole number is both the lease ID and the key's value.
+/// The decoded value of an `acquire`.
+///
+/// The last nine decimal digits identify the *hold*, which is one client's ownership of a lock from taking it
+/// to releasing it. The leading digits encode the purpose. If the op grants a lease, the whole number is both
+/// the lease ID and the key's value.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 struct Claim {
     hold: u64,

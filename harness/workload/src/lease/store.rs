@@ -17,7 +17,7 @@ use crate::store::{
     Revision, Step, Txn,
 };
 
-/// The step of an op whose request is in flight.
+/// The current step of a lease op, which can take several requests.
 #[derive(Clone, Copy, Debug)]
 pub enum Stage {
     /// Taking or releasing the lock.

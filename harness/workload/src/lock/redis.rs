@@ -1,5 +1,5 @@
-//! Locks on Redis. A lock is an expiring key whose value is the hold ID. The protected resource is a second
-//! key, which stores the fencing token of the latest write.
+//! Locks on Redis. A lock is an expiring key whose value is the unique ID of the `acquire` op that took it.
+//! The protected resource is a second key, which stores the fencing token of the latest write.
 
 use checker::lock::{Op, Ret};
 use history::Key;
@@ -8,7 +8,7 @@ use super::{Locks, register};
 use crate::redis::{Command, Commands, Dialect, Reply};
 use crate::store::{InvalidResponse, object};
 
-/// Deletes the lock if it still contains this hold ID.
+/// A script that deletes the lock if its value is still the caller's ID.
 const RELEASE: &str =
     "if redis.call('GET', KEYS[1]) ~= ARGV[1] then return 0 end return redis.call('DEL', KEYS[1])";
 

@@ -1,5 +1,6 @@
-//! Locks on an etcd-like store. A lock is a key whose value is the hold ID, attached to a lease with the same
-//! ID. A holder releases the lock by revoking the lease, and never renews it.
+//! Locks on an etcd-like store. A lock is a key whose value is the unique ID of the `acquire` op that took
+//! it. The key is attached to a lease with the same ID. A holder releases the lock by revoking the lease, and
+//! never renews it.
 //!
 //! A client that finds a lock taken tests the holder's lease by attaching a probe key to it, on the condition
 //! that the lock is unchanged. If the store doesn't know the lease, the lock has wrongly outlived it.
@@ -16,12 +17,12 @@ use crate::store::{
     Step, Txn,
 };
 
-/// The step of an op whose request is in flight.
+/// The current step of a lock op, which can take several requests.
 #[derive(Clone, Copy, Debug)]
 pub enum Stage {
     /// Reading the lock or the register.
     Reading,
-    /// Testing the lease of another holder.
+    /// Checking that the lease of the lock's current holder still exists.
     Probing(Lease),
     /// Granting a lease.
     Granting,
@@ -55,12 +56,15 @@ impl Asking for Locks {
         reply: Reply,
     ) -> Result<Asked<Self>, InvalidResponse> {
         let (Op::Acquire(number) | Op::Write(number) | Op::Release(number)) = *op;
-        let (name, key, lease) = (object(key), place(op, key), Lease(number.cast_signed()));
+        let name = object(key);
+        let key = place(op, key);
+        let lease = Lease(number.cast_signed());
         let put = Put { key: key.clone(), value: text(number) };
         let unless_changed = |since, step| {
             Request::Txn(Txn { conditions: vec![unchanged(key.clone(), since)], steps: vec![step] })
         };
-        let (over, has_lease) = (|ret| Asked::Over(Outcome::Ok(ret)), reply.answer != Answer::NoLease);
+        let over = |ret| Asked::Over(Outcome::Ok(ret));
+        let has_lease = reply.answer != Answer::NoLease;
         Ok(match (op, stage) {
             (Op::Release(_), _) => over(Ret::of(has_lease)),
             (_, Stage::Reading) => {
@@ -76,8 +80,8 @@ impl Asking for Locks {
                         Asked::Again(Request::Grant(lease, self.expiry_ms.div_ceil(1000)), Stage::Granting)
                     }
                     (_, Some(since)) => {
-                        let (probe, holder) =
-                            (Put { key: part(name, "probe"), ..put }, Lease(known.cast_signed()));
+                        let probe = Put { key: part(name, "probe"), ..put };
+                        let holder = Lease(known.cast_signed());
                         Asked::Again(
                             unless_changed(since, Step::PutWith(probe, holder)),
                             Stage::Probing(holder),

@@ -30,9 +30,10 @@ pub(crate) enum Anomaly {
     UnflaggedRepeat,
     Overtaken,
     Unseen,
-    /// A node has not returned a log up to its end.
+    /// A node responded to the final reads of a log, but never returned the log's last message.
     Unread,
-    /// The message's fate depends on a response that is missing from the history.
+    /// A possible loss or reordering that can't be decided, because the history lacks the result of a dequeue
+    /// or poll.
     Unanswered,
     Repeated,
     /// A message was redelivered after a consumer had requeued it.
@@ -44,7 +45,7 @@ pub(crate) enum Anomaly {
 }
 
 impl Anomaly {
-    /// The name of the finding, which is also its headline.
+    /// Returns the name under which the anomaly appears in reports.
     fn finding_name(self, fates: &Fates) -> String {
         let words = self.to_string().replace('-', " ");
         match self {
@@ -64,7 +65,8 @@ impl Anomaly {
     }
 }
 
-/// How well one occurrence of an anomaly serves as its example.
+/// Ranks the occurrences of an anomaly, from least to most relevant. The report uses the most relevant
+/// occurrence as its example.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Relevance {
     /// The occurrence is a consequence of a different anomaly.
@@ -87,7 +89,7 @@ pub(crate) enum Ruling {
     Invalid,
     Unknown,
     Allowed,
-    /// Allowed, unless the user expects this guarantee.
+    /// Allowed, because the user didn't request the named guarantee with `--expect`.
     AllowedWithout(&'static str),
 }
 
@@ -118,12 +120,13 @@ impl Findings {
         findings
     }
 
-    /// Counts an anomaly that no other one explains.
+    /// Counts an anomaly that is not a consequence of another anomaly.
     pub(crate) fn add(&mut self, anomaly: Anomaly, example: impl FnOnce() -> Example) {
         self.add_with(anomaly, Relevance::Full, example);
     }
 
-    /// Counts an anomaly. Only the first of its most relevant occurrences is described.
+    /// Counts an anomaly. Keeps `example` only if this occurrence is more relevant than all earlier
+    /// occurrences of the same kind.
     pub(crate) fn add_with(
         &mut self,
         anomaly: Anomaly,
@@ -139,8 +142,8 @@ impl Findings {
         }
     }
 
-    /// The relevance of an anomaly in the offsets of these sends. A broker reuses the offsets of messages
-    /// that it has lost.
+    /// Returns the relevance of an offset anomaly that involves these sends. If any of their messages was
+    /// lost, the anomaly is only a consequence, because a broker reuses the offsets of lost messages.
     pub(crate) fn unless_lost(&self, sends: &[Option<usize>]) -> Relevance {
         let has_loss = sends.iter().flatten().any(|send| self.lost_sends.contains(send));
         if has_loss { Relevance::Consequence } else { Relevance::Full }
@@ -162,7 +165,8 @@ impl Findings {
             assessment.caveat = Some(Caveat::Unfit(why));
             return assessment;
         }
-        // The example of this kind becomes the reason for the verdict, so its remark does not repeat it.
+        // Find the anomaly that decides the verdict. Its example is shown as the verdict's reason, so it is
+        // left out of the remarks.
         let first_with = |ruling| self.found.keys().copied().find(|anomaly| rule(*anomaly).0 == ruling);
         let decisive = first_with(Ruling::Invalid).or_else(|| first_with(Ruling::Unknown));
         for (anomaly, Occurrences { count, relevance, example: (sentence, ops) }) in self.found {

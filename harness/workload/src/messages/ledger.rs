@@ -14,15 +14,16 @@ pub(crate) struct Ledger<'a, O: Operation> {
     /// One entry per message, in send order. Phantom messages come last.
     pub(crate) entries: Vec<Entry<'a>>,
     positions: FxHashMap<&'a Message, usize>,
-    /// The first message that was seen at each offset, and the op that saw it there.
+    /// Maps each offset to the first message seen there, as an index into `entries`, and to the op that saw
+    /// the message.
     at_offset: FxHashMap<Offset, (usize, usize)>,
 }
 
-/// One message.
+/// The send, first delivery and offset of one message.
 pub(crate) struct Entry<'a> {
     pub(crate) message: &'a Message,
     pub(crate) send: Option<usize>,
-    /// The delivery that ended first.
+    /// The earliest-completing op that returned the message.
     pub(crate) delivery: Option<usize>,
     /// The first offset reported for the message, and the op that reported it.
     pub(crate) offset: Option<(Offset, usize)>,
@@ -181,9 +182,11 @@ impl<'a, O: Operation> Ledger<'a, O> {
         }
     }
 
-    /// Counts the acknowledged messages. Returns the entry and send positions of each stored message for
-    /// which `is_kept` is false. A delivery proves that a message was stored, even if the outcome of its send
-    /// is unknown.
+    /// Returns `(entry index, send op)` for each stored message for which `is_kept` is false, and counts the
+    /// acknowledged and kept messages in `findings`.
+    ///
+    /// A message counts as stored if its send was acknowledged, or if it was delivered after a send with an
+    /// unknown outcome.
     pub(crate) fn undelivered(
         &self,
         is_kept: impl Fn(usize, &Entry<'a>) -> bool,
@@ -219,7 +222,9 @@ impl<'a, O: Operation> Ledger<'a, O> {
         let sender = &self.attempts[send];
         let anomaly = if proof.is_some() { Anomaly::Lost } else { Anomaly::Unseen };
         let is_acknowledged = sender.ret().is_some();
-        findings.fates.lost.extend(sender.completed.filter(|_| is_acknowledged && proof.is_some()));
+        if is_acknowledged && proof.is_some() {
+            findings.fates.lost.extend(sender.completed);
+        }
         if proof.is_some() {
             findings.lost_sends.insert(send);
         }

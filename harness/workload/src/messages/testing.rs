@@ -19,7 +19,8 @@ pub(crate) struct Call<'a> {
     pub(crate) rng: &'a mut ChaCha8Rng,
 }
 
-/// An op in flight. It takes effect at one time, and ends at a later one.
+/// An op in flight. The broker executes it when it is first due, and the client gets the outcome after a
+/// second delay.
 struct Flight<W: Workload> {
     invocation: Observation<W::Op, W::Ret>,
     due: u64,
@@ -36,7 +37,9 @@ pub(crate) fn run<W: Workload>(
     let mut rng = ChaCha8Rng::seed_from_u64(seed);
     let mut clients = ClientSlots::new(4, vec![NodeId(1), NodeId(2)], workload.generator(seed));
     let (mut history, mut flights) = (Pairing::default(), Vec::<Flight<W>>::new());
-    let (mut now, mut index, mut is_healed) = (0, 0, false);
+    let mut now = 0;
+    let mut index = 0;
+    let mut is_healed = false;
     let mut record = |clients: &mut ClientSlots<_>, line: Observation<W::Op, W::Ret>| {
         clients.observe(&line);
         history.push(Line::Client(line));

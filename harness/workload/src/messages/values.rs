@@ -12,7 +12,7 @@ use serde_json::{Map, Value, json};
 pub(crate) enum Message {
     Number(i64),
     Text(Arc<str>),
-    /// Any other JSON. It cannot be sent, so its delivery is a phantom.
+    /// Any other JSON value. Clients can't send such a value, so delivering it is a phantom anomaly.
     Other(Arc<str>),
 }
 
@@ -64,7 +64,7 @@ pub(crate) struct Offset(i64, Option<u32>);
 
 impl Offset {
     pub(crate) const EXPECTED: &str = "an integer, or a pair such as [1700000000000, 0]";
-    /// Kafka's clients report this if they do not know the offset.
+    /// The offset -1, which Kafka clients report if they don't know a message's offset.
     pub(crate) const NONE: Offset = Offset(-1, None);
 
     pub(crate) fn read(value: &Value) -> Option<Offset> {

@@ -25,7 +25,7 @@ impl Checker<Op, Ret> for Queue {
         self.find(&history.attempts).assess(&history.attempts, |anomaly| self.rule(anomaly))
     }
 
-    /// Without timestamps, only a `drain` can prove a loss.
+    /// Timestamps are optional, but without them only a `drain` op can prove that a message is lost.
     fn time_use(&self, _: &Op) -> TimeUse {
         TimeUse::Optional
     }
@@ -56,8 +56,8 @@ impl Queue {
             for ops in queues_of(attempts).into_values() {
                 let analysis = Analysis::of(self, attempts, ops, findings);
                 let taken_unseen = analysis.find_overtaken(findings);
-                // A timeout that explains a reordering can't also explain a loss. Only a FIFO queue needs
-                // reorderings explained.
+                // A timed-out dequeue that explains a reordering can't also explain a loss. A non-FIFO queue
+                // may reorder freely, so all of its timeouts remain available to explain losses.
                 analysis.find_missing(if self.is_fifo { taken_unseen } else { 0 }, findings);
             }
         })

@@ -1,4 +1,4 @@
-//! Producers and consumers of a queue, and the drain at the end.
+//! Generates the ops of a queue's producers and consumers, and drains the queue at the end of the run.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -21,8 +21,8 @@ const MAX_BACKLOG: u64 = 2000;
 /// The delay after an empty dequeue during the drain, in nanoseconds.
 const EMPTY_PAUSE: u64 = 100_000_000;
 
-/// The interval between abandoned messages, in nanoseconds. Abandoning a message requires a client restart,
-/// and may stall an ordered queue.
+/// The interval, in nanoseconds, at which some consumer disconnects without acknowledging its message. This
+/// is kept rare because it restarts the client, and may stall an ordered queue.
 const ABANDON_INTERVAL: Range<u64> = 500_000_000..1_500_000_000;
 
 pub(super) struct Clients {
@@ -33,11 +33,12 @@ pub(super) struct Clients {
     backlog: u64,
     /// The acks or the close that each consumer still has to send, in reverse order.
     due: BTreeMap<Process, Vec<Op>>,
-    /// The earliest time to abandon the next message, or `None` if no more should be abandoned.
+    /// The earliest time at which the next consumer disconnects without an ack, or `None` if consumers always
+    /// ack.
     abandons_from: Option<u64>,
     /// The open op of each process, and when it began.
     open: BTreeMap<Process, (Op, u64)>,
-    /// Present during the drain.
+    /// The progress of the final drain, or `None` during the main phase.
     drain: Option<Drain>,
     must_be_empty_for: Duration,
     paused_until: BTreeMap<Process, u64>,
@@ -84,7 +85,7 @@ impl Clients {
     }
 
     fn continue_drain(&mut self, now: Now<'_>) -> Next<Op> {
-        // An open dequeue may still return a message.
+        // Wait for in-flight dequeues before finishing, because they may still return a message.
         if self.is_drained() {
             return if self.open.is_empty() { Next::Done } else { Next::Wait { until: None } };
         }
@@ -140,7 +141,8 @@ impl Generator for Clients {
                 let ops = self.after_delivery(batch, seen.time);
                 self.due.insert(seen.process, ops);
             }
-            // The broker may keep the message assigned to this consumer until it disconnects.
+            // Disconnect after a failed ack, because the broker may not redeliver the message while this
+            // consumer is connected.
             Outcome::Fail(_) if matches!(self.open.get(&seen.process), Some((Op::Ack(_), _))) => {
                 self.due.insert(seen.process, vec![Op::Close]);
             }

@@ -60,8 +60,8 @@ pub(crate) fn definition() -> Definition<Queue> {
         .for_programs()
 }
 
-/// Returns the `queue` workload with its default settings. Its ops and results are accessible in their
-/// history format.
+/// Returns the `queue` workload with its default settings. Its op and result types are private, so callers
+/// access them through the `Operation` trait.
 pub fn queue() -> impl Workload + Clone {
     let redelivery = Duration::from_secs(DEFAULT_REDELIVERY.into());
     Queue {
@@ -74,7 +74,7 @@ pub fn queue() -> impl Workload + Clone {
     }
 }
 
-/// The workload, and its checker.
+/// The `queue` workload, which also acts as its own checker.
 #[derive(Clone, Copy, Debug)]
 #[expect(clippy::struct_excessive_bools, reason = "they are independent flags")]
 pub(crate) struct Queue {

@@ -19,7 +19,7 @@ pub(crate) enum Op {
     Nack(Batch),
     /// Closes this client's connection, which requeues its unacknowledged messages in every queue.
     Close,
-    /// Takes all messages. Jepsen's tests end with it.
+    /// Dequeues all remaining messages. Jepsen's queue tests end with this op.
     Drain,
 }
 

@@ -76,7 +76,8 @@ impl Commands for PopQueue {
             (PopQueue::Set, Op::Enqueue(message)) => Command::changing(["SADD", key, &message.to_string()]),
             (PopQueue::List, Op::Dequeue(_)) => Command::changing(["BLPOP", key, BLOCK_FOR]),
             (PopQueue::Set, Op::Dequeue(_)) => Command::changing(["SPOP", key]),
-            // Only an edited replay file has other operations. `replied` rejects them.
+            // Send a harmless command for other ops, which only occur in an edited replay file. `replied`
+            // then reports an error.
             _ => Command::reading(["EXISTS", key]),
         }
     }

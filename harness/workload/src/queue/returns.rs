@@ -1,4 +1,4 @@
-//! The ops by which consumers give messages back without an ack.
+//! Indexes the nacks and closes, which requeue a consumer's unacknowledged messages.
 
 use history::{Attempt, Process};
 use rustc_hash::FxHashMap;
@@ -9,13 +9,13 @@ use crate::messages::Message;
 /// The nacks and closes of one queue. Ops are named by their positions in the history.
 #[derive(Default)]
 pub(super) struct Returns<'a> {
-    /// Each list is in ascending order.
+    /// The positions of each process's `close` ops, in ascending order.
     closes: FxHashMap<Process, Vec<usize>>,
     nacks: FxHashMap<(Process, &'a Message), Vec<usize>>,
 }
 
 impl<'a> Returns<'a> {
-    /// Ops come in the order of their invocations.
+    /// Records a nack or close unless it failed. Ops must be recorded in invocation order.
     pub(super) fn observe(&mut self, op: usize, attempt: &'a Attempt<Op, Ret>) {
         match &attempt.op {
             _ if attempt.failed() => {}
@@ -33,7 +33,7 @@ impl<'a> Returns<'a> {
         self.closes.is_empty() && self.nacks.is_empty()
     }
 
-    /// The first op that may have given a message back after this delivery to this process.
+    /// Returns the first nack or close by `process` that may have requeued `message` after the op `delivery`.
     pub(super) fn after(&self, delivery: usize, process: Process, message: &'a Message) -> Option<usize> {
         let first_after = |ops: &Vec<usize>| ops.get(ops.partition_point(|op| *op < delivery)).copied();
         let lists = [self.closes.get(&process), self.nacks.get(&(process, message))];

@@ -96,7 +96,8 @@ fn history(bug: Option<Anomaly>, seed: u64, ops: u64) -> History<Op, Ret> {
     run(&STRICT, seed, ops, |call, op| broker.serve(call, op))
 }
 
-/// `valid`, `unknown`, `unfit`, or the anomaly that makes the history invalid.
+/// Checks a history. Returns `valid`, `unknown`, `unfit` if it can't be checked, or the name of the anomaly
+/// that makes it invalid.
 fn verdict(queue: Queue, history: &History<Op, Ret>) -> String {
     let assessment = queue.assess(history, &Budget::default());
     match (assessment.verdict, assessment.caveat) {
@@ -158,7 +159,8 @@ fn broker_that_forgets_what_it_has_delivered_loses_messages() {
     let verdict_of = |queue: Queue| {
         let mut broker = Broker::default();
         let history = run(&queue, 1, 100, |call, op| {
-            // Skip calls whose response is lost, so that only abandoned messages can expose the bug.
+            // Don't execute calls whose response is lost. That way, only a consumer that disconnects without
+            // an ack can expose the bug.
             let outcome = if call.is_answer_lost { Outcome::Ok(Ret::Empty) } else { broker.serve(call, op) };
             broker.messages.retain(|stored| stored.hidden_until.is_none());
             outcome
@@ -293,7 +295,7 @@ fn timeout_on_one_node_restarts_the_drain_on_all_nodes() {
         drain.empty_for().unwrap().as_millis()
     };
     assert_eq!(empty_for(2), 1007 - 1005);
-    assert_eq!(empty_for(999), 1007 - 1, "a replica refuses at once");
+    assert_eq!(empty_for(999), 1007 - 1, "a fast error from a replica is not a timeout");
 }
 
 #[test]

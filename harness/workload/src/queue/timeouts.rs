@@ -1,30 +1,31 @@
-//! Dequeues without an answer. Each may have taken messages unseen, but only as many as it could have
-//! returned.
+//! Accounts for dequeues with an unknown outcome, such as timeouts. Each may have taken messages that the
+//! history doesn't show, up to its batch size.
 
 use history::Attempt;
 
 use super::op::{Op, Ret, Wanted};
 
-/// How many messages some of these dequeues may have taken together.
+/// The total number of messages that a set of dequeues with an unknown outcome may have taken.
 #[derive(Clone, Copy, Default)]
 pub(super) struct Allowance {
     count: usize,
-    /// Whether one of them has asked for a batch without saying how large. It may have taken more than
-    /// `count`.
+    /// True if some dequeue's batch size had to be estimated, so that the real total may exceed `count`.
     is_estimate: bool,
 }
 
-/// Whether dequeues without an answer can explain something, the best case first.
+/// Whether dequeues with an unknown outcome can explain missing or reordered messages. The variants are
+/// ordered from most to least plausible.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Excuse {
     Holds,
-    /// Only with a batch that is larger than all in the history.
+    /// The explanation only works if a dequeue took a larger batch than any in the history.
     Doubtful,
     None,
 }
 
 impl Allowance {
-    /// `largest_batch` is the most that any dequeue of the history has returned.
+    /// Adds a dequeue or drain with an unknown outcome. A dequeue without a limit is assumed to take
+    /// `largest_batch` messages, the most that any dequeue of this queue returned.
     pub(super) fn add(&mut self, unanswered: &Attempt<Op, Ret>, largest_batch: usize) {
         let count = match unanswered.op {
             Op::Drain => usize::MAX,
@@ -37,7 +38,7 @@ impl Allowance {
         self.count = self.count.saturating_add(count);
     }
 
-    /// Whether they can have taken so many messages.
+    /// Decides whether the dequeues added so far could have taken this many messages.
     pub(super) fn excuses(self, messages: usize) -> Excuse {
         if messages <= self.count {
             Excuse::Holds
@@ -49,8 +50,8 @@ impl Allowance {
     }
 }
 
-/// Ends the sentence about a [doubtful](Excuse::Doubtful) excuse.
+/// A hint appended to a finding that is undecided because a dequeue's batch size is unknown.
 pub(super) const UNKNOWN_BATCH: &str = r#"; a dequeue without an answer may have taken a larger batch than any other: record its limit as {"max": N}"#;
 
-/// Ends the sentence about an excuse that is used up.
+/// A note appended to a finding when every dequeue with an unknown outcome already explains another message.
 pub(super) const ALL_NEEDED: &str = "; each dequeue without a response is needed to explain other messages";

@@ -31,8 +31,8 @@ pub const DEFINITE: [&str; 13] = [
     "TRYAGAIN",
 ];
 
-/// The errors with which `cache-server` rejects lists and sets during an upgrade: on an old node, and on a
-/// new one.
+/// Fragments of the errors with which `cache-server` rejects list and set commands during a rolling upgrade.
+/// The first comes from an old node, and the second from an upgraded node.
 const NOT_UPGRADED: [&str; 2] =
     ["cache-server has strings and hashes, and no", "lists, sets, sorted sets and pub/sub are not enabled"];
 
@@ -127,7 +127,9 @@ fn list(
     before: usize,
     depth: usize,
 ) -> Result<Option<(Answer, usize)>, NotAnAnswer> {
-    let (mut replies, mut at, mut failed) = (Vec::new(), 0, None);
+    let mut replies = Vec::new();
+    let mut at = 0;
+    let mut failed = None;
     for _ in 0..count {
         let Some((answer, length)) = parse(&bytes[at..], depth)? else { return Ok(None) };
         at += length;

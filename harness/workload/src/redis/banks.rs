@@ -1,4 +1,5 @@
-//! A bank is a hash with a field for each account that has changed. A transfer is a script.
+//! Maps bank ops to Redis commands. A bank is a hash with a field for each account that has changed, and a
+//! transfer is a Lua script.
 
 use checker::bank::{Op, Ret};
 use history::Key;

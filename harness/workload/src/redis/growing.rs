@@ -1,4 +1,4 @@
-//! Sets, counters and ids: Redis has a command for each of their ops.
+//! Maps the ops of the set, counter and unique ID workloads to Redis commands.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -20,11 +20,11 @@ impl Commands for Sets {
         }
     }
 
-    /// `cache-server` has no sets before 0.1.5, so the elements are appended to a string instead.
+    /// Stores the set as a space-separated string, because `cache-server` has no sets before 0.1.5.
     ///
-    /// Both forms use the same key, and the first add decides its type. Clients therefore can't split a set
-    /// in two during an upgrade: once the cluster supports sets, `WRONGTYPE` leads them back to an existing
-    /// string.
+    /// The string uses the same key as the native set, so an upgrade can't split the elements between the two
+    /// forms. If the key already holds a string, `SADD` fails with `WRONGTYPE` and the client falls back to
+    /// the string again.
     fn fallback(&self, op: &set::Op, key: Option<&Key>, error: &str) -> Option<Command> {
         if !is_unsupported(error) && !error.starts_with("WRONGTYPE ") {
             return None;

@@ -1,4 +1,5 @@
-//! Each list is a Redis list, and a transaction is a script.
+//! Maps list-append transactions to Redis commands. Each list is a Redis list, and each transaction is a Lua
+//! script.
 
 use history::{Key, MicroOp, Seen, Txn, TxnRead};
 
@@ -17,7 +18,7 @@ return read";
 
 impl Commands for ListAppend {
     fn command(&self, op: &Txn, _: Option<&Key>, dialect: Dialect) -> Command {
-        // In a cluster, all keys of a script must be in one slot.
+        // Give all keys the same hash tag, because a cluster requires a script's keys to be in one slot.
         let tag = if dialect == Dialect::Cache { "{lists}" } else { "" };
         let steps = op.0.iter().map(|step| match step {
             MicroOp::Append(key, element) => (format!("{tag}{}", key.as_str()), element.to_string()),

@@ -10,9 +10,9 @@ use history::Key;
 use super::{Command, InvalidResponse, Reply};
 use crate::store::object;
 
-/// The transfer script. Its keys are the source, the destination and a receipt. The receipt is random, so
-/// replicas that each ran the script would diverge. The arguments are the amount, the opening balance, and 1
-/// if overdrafts are allowed.
+/// The transfer script. Its keys are the source, the destination and a receipt. The script writes a random
+/// number to the receipt key, so that replicas diverge if they rerun the script instead of copying its
+/// writes. The arguments are the amount, the opening balance, and 1 if overdrafts are allowed.
 const TRANSFER: &str = "\
 local function balance(key) return tonumber(redis.call('GET', key) or ARGV[2]) end
 local moves = ARGV[3] == '1' or balance(KEYS[1]) >= tonumber(ARGV[1])
@@ -51,7 +51,8 @@ pub(super) fn transaction(
     watched: &Reply,
 ) -> Result<Vec<Command>, InvalidResponse> {
     let Op::Transfer { from, to, amount } = *op else { unreachable!("only transfers watch keys") };
-    let (old, amount) = (balances(bank, watched, 2)?, i64::from(amount));
+    let old = balances(bank, watched, 2)?;
+    let amount = i64::from(amount);
     let set = |account, balance: i64| Command::changing(["SET", &tagged(key, account), &balance.to_string()]);
     Ok(if bank.overdraft || old[0] >= amount {
         vec![set(from, old[0].saturating_sub(amount)), set(to, old[1].saturating_add(amount))]

@@ -23,15 +23,15 @@ use crate::sql::Table;
 /// A workload over registers.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Registers {
-    /// How many hot keys are in use at a time. They share half of the ops.
+    /// The number of frequently used keys at any time. Together they receive half of the ops.
     pub hot: usize,
-    /// How many quiet keys are in use at a time. They share the other half.
+    /// The number of rarely used keys at any time. Together they receive half of the ops.
     pub quiet: usize,
     /// The number of ops after which a key is replaced.
     pub ops_per_key: u32,
     /// The number of writes with an unknown outcome after which a key is replaced.
     pub unanswered_per_key: u32,
-    /// The values, and whether there is a compare-and-set.
+    /// The values to write, which also determine whether compare-and-set is used.
     pub values: Values,
 }
 

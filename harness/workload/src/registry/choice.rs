@@ -8,7 +8,7 @@ use super::definition::Entry;
 use super::flag::{Flag, Form};
 use crate::application::Ops;
 
-/// The workload of a run.
+/// The workload selected for a run, with its flags and any user-defined ops.
 #[derive(Clone, Debug)]
 pub struct Choice {
     entry: &'static Entry,

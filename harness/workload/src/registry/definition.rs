@@ -12,12 +12,12 @@ use crate::generator::Workload;
 use crate::sql::Table;
 use crate::{redis, store};
 
-/// An interface through which a workload's ops can be executed. Any client can also use the ops in their
-/// history format.
+/// An interface through which a workload's ops can be executed. A client that needs none of these can handle
+/// the ops directly in their history format.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub enum Via {
-    /// Lines for a client program.
+    /// JSON lines sent to a user's client program.
     Program,
     /// Calls to a [store].
     Store,
@@ -99,9 +99,10 @@ pub struct Definition<W: Workload> {
 }
 
 impl<W: Workload> Definition<W> {
-    /// `build` creates the workload with the flags that the user has chosen.
+    /// Creates a definition. `build` constructs the workload from the flags that the user chose.
     pub(crate) fn new(name: &'static str, description: &'static str, build: fn(&Choice) -> W) -> Self {
-        let (has_op, ops) = (has_op::<W::Op>, names_of_ops::<W::Op>());
+        let has_op = has_op::<W::Op>;
+        let ops = names_of_ops::<W::Op>();
         let entry =
             Entry { name, description, flags: &[], has_levels: false, forms: Vec::new(), has_op, ops };
         Definition { entry, build, translations: Translations::NONE, other_checker: |_| None }

@@ -141,7 +141,8 @@ mod tests {
         assert!(Name::EVERY.iter().all(|name| names.contains(name.as_str())));
     }
 
-    /// `harness check` reports one verdict for each history.
+    /// A workload must have exactly one checker, because `harness check` reports a single verdict per
+    /// history.
     #[test]
     fn each_workload_has_one_checker() {
         for entry in entries() {

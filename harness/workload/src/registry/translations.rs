@@ -54,12 +54,12 @@ impl<W: Workload> Translations<W> {
         self.store.map(|begin| begin(workload, op, key))
     }
 
-    /// The commands for Redis.
+    /// Returns the workload's mapping to Redis commands, or `None` if it doesn't support Redis.
     pub fn redis<'a>(&self, workload: &'a W) -> Option<&'a RedisCommands<W>> {
         self.redis.map(|commands| commands(workload))
     }
 
-    /// The table in a SQL database.
+    /// Returns the workload's SQL table, or `None` if it doesn't support SQL.
     pub fn table(&self, workload: &W) -> Option<Table> {
         self.table.map(|table| table(workload))
     }

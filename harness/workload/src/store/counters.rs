@@ -1,5 +1,6 @@
-//! Stores a counter as one key per delta. The counter's value is the sum of each delta times the number of
-//! times it was added, so an add that the store executed twice shows up in the sum.
+//! Stores a counter as one key per distinct delta. A key's version counts how often that delta was added. The
+//! counter's value is the sum of each delta times the number of times it was added, so an add that the store
+//! executed twice shows up in the sum.
 
 use super::growing::Growing;
 use crate::Counters;
@@ -19,7 +20,7 @@ impl Growing for Counters {
         Ret::Added
     }
 
-    /// Sums wrap around on overflow, as in the model.
+    /// Sums the `(delta, times added)` pairs. The sum wraps on overflow, as it does in the checker's model.
     fn found(numbers: Vec<(i64, i64)>) -> Ret {
         let sum = |sum: i64, (number, times): (i64, i64)| sum.wrapping_add(number.wrapping_mul(times));
         Ret::Value(numbers.into_iter().fold(0, sum))

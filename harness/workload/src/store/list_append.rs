@@ -99,7 +99,8 @@ fn only_read(txn: &Txn) -> Vec<&Key> {
     keys
 }
 
-/// The lists that were read, and the revision of each one's last change.
+/// Parses the results of reading `keys`. Returns the lists, and each key's last-modified revision in the
+/// order of `keys`.
 fn lists(keys: &[&Key], answers: Vec<Answer>) -> Result<(Lists, Vec<Revision>), InvalidResponse> {
     if answers.len() != keys.len() {
         return Err(InvalidResponse(format!(
@@ -125,7 +126,8 @@ fn answers_after_puts(puts: usize, mut answers: Vec<Answer>) -> Result<Vec<Answe
     Ok(reads)
 }
 
-/// Writes the lists that are appended to if they are unchanged, and reads the others.
+/// Builds the store transaction that commits `txn`. If the appended lists are still at `revisions`, it writes
+/// their new contents and reads the remaining lists.
 fn append(txn: &Txn, lists: &Lists, revisions: &[Revision]) -> Request {
     let mut after = lists.clone();
     carry_out(txn, &mut after);

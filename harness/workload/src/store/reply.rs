@@ -74,9 +74,9 @@ pub struct TxnAnswer {
 pub struct KeyValue {
     /// The key.
     pub key: Bytes,
-    /// Its value.
+    /// The key's value.
     pub value: Bytes,
-    /// The revision of its last change.
+    /// The revision at which the key was last modified.
     pub modified: Revision,
     /// The number of puts since the key was created.
     pub version: i64,

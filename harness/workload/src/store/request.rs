@@ -79,7 +79,7 @@ pub enum Keys {
 pub struct Put {
     /// The key.
     pub key: Bytes,
-    /// Its new value.
+    /// The value to write.
     pub value: Bytes,
 }
 
@@ -158,7 +158,8 @@ pub(crate) fn part(object: &str, part: impl Display) -> Bytes {
     Bytes::from(format!("{object}/{part}"))
 }
 
-/// All parts of an object. The byte after `/` is `0`, so `name0` is the end of the range.
+/// Returns the range of all keys that start with `object/`. The range ends at `object0`, because `0` is the
+/// byte after `/`.
 pub(crate) fn parts(object: &str) -> Keys {
     Keys::Between(Bytes::from(format!("{object}/")), Bytes::from(format!("{object}0")))
 }
@@ -173,7 +174,7 @@ pub(crate) fn look(key: Bytes) -> Step {
     Step::Range(Keys::One(key))
 }
 
-/// The condition that the key has not changed since that revision.
+/// Returns the condition that `key` was last modified at revision `since`.
 pub(crate) fn unchanged(key: Bytes, since: Revision) -> Condition {
     Condition { key, expected: Expected::Modified(since) }
 }

@@ -131,7 +131,8 @@ struct Analysis<'a, 'l> {
     ledger: Ledger<'a, Op>,
     /// The offsets that are known to hold a message, in ascending order.
     offsets: Vec<Offset>,
-    /// The last poll at each node that returned each message. Only a history with a skip needs this.
+    /// For each message and node, the last poll that returned the message. Computed lazily, because it is
+    /// only needed if a consumer skipped a message.
     last_polls: OnceCell<LastPolls<'a>>,
 }
 
@@ -179,8 +180,8 @@ impl Analysis<'_, '_> {
         Some((*op, marker))
     }
 
-    /// Returns the passes from the start of the log that began after the marker was acknowledged. Each comes
-    /// with the poll that returned the marker, if any.
+    /// Returns the final reads: the poll sequences that started at the beginning of the log after its last
+    /// message (the marker) was acknowledged. Each comes with the poll that returned the marker, if any.
     fn final_reads(&self) -> Vec<(&Pass<'_>, Option<usize>)> {
         let Some((send, marker)) = self.marker() else { return Vec::new() };
         let is_final = |pass: &&Pass<'_>| matches!(pass.start, Start::Assigned(op, None) if is_before(&self.attempts[send], &self.attempts[op]));
@@ -189,7 +190,7 @@ impl Analysis<'_, '_> {
         self.log.passes.iter().filter(is_final).map(|pass| (pass, reaches(pass))).collect()
     }
 
-    /// Reports each node that responds to final reads but never returns the marker.
+    /// Reports each node that responds to final reads but never returns the log's last acknowledged message.
     fn find_unread(&self, findings: &mut Findings) {
         let (mut last_polls, mut complete) = (BTreeMap::new(), BTreeSet::new());
         for (pass, reached) in self.final_reads() {
@@ -209,7 +210,8 @@ impl Analysis<'_, '_> {
         }
     }
 
-    /// Reports nodes that return different records between the start of the log and the marker.
+    /// Reports nodes that return different records between the start of the log and its last acknowledged
+    /// message.
     fn find_divergence(&self, findings: &mut Findings) {
         let Some((_, marker)) = self.marker() else { return };
         let mut first: Option<(usize, Vec<&Record>)> = None;
@@ -222,7 +224,8 @@ impl Analysis<'_, '_> {
             let records: Vec<&Record> = pass.records().take(last + 1).map(|(_, record)| record).collect();
             let (other, other_records) = first.get_or_insert_with(|| (op, records.clone()));
             if *other_records != records && self.attempts[*other].node != self.attempts[op].node {
-                // The cause is a skip or an offset conflict, which is the more useful finding.
+                // Rank the divergence as a consequence. It is caused by a skip or an offset conflict, which
+                // is the more useful finding.
                 findings.add_with(Anomaly::Divergence, Relevance::Consequence, || {
                     let same =
                         other_records.iter().zip(&records).take_while(|(one, other)| one == other).count();
@@ -251,7 +254,8 @@ impl Analysis<'_, '_> {
             complete.iter().flat_map(|(pass, _)| pass.records()).map(|(_, record)| &record.1).collect();
         let final_poll = complete.first().map(|(_, op)| *op);
         let marker = self.marker().filter(|_| final_poll.is_some());
-        // Either a delivery or an acknowledged send proves that a message was stored.
+        // A message has vanished if it was acknowledged or delivered before the log's last message was sent,
+        // but no complete final read returned it.
         let has_vanished = |entry: &Entry<'_>| {
             let Some((marker, _)) = marker else { return false };
             let mut proofs = entry.send.into_iter().chain(entry.delivery);
@@ -267,7 +271,8 @@ impl Analysis<'_, '_> {
         // Maps each start offset to the highest offset read by any pass that started at or before it.
         let mut reached: BTreeMap<Option<Offset>, (Offset, usize)> = BTreeMap::new();
         let mut latest_send = None;
-        // A poll that got no response may have advanced the position of its whole consumer group.
+        // Ignore consumer groups if any poll got no response, because that poll may have moved the whole
+        // group past some messages.
         for pass in self.log.passes.iter().filter(|pass| !(pass.is_in_group && has_unanswered_poll)) {
             for (op, (offset, message)) in pass.records() {
                 let furthest = reached.entry(pass.first_offset()).or_insert((*offset, op));

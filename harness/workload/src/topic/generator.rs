@@ -29,21 +29,21 @@ pub(super) struct Clients {
     last_message: i64,
     /// For each log, the first offset of the last poll that returned something.
     recent: [Option<Offset>; LOGS],
-    /// The consumers that have a position in a log.
+    /// The `(process, log)` pairs for which an `assign` has succeeded, so that the process can poll the log.
     assigned: BTreeSet<(Process, usize)>,
     /// The log and the op that each process has in flight.
     open: BTreeMap<Process, (usize, Op)>,
     end: Option<End>,
 }
 
-/// The final reads.
+/// The state of the final phase, which sends a marker message to each log and reads up to it at every node.
 #[derive(Default)]
 struct End {
     nodes: usize,
     markers: [Option<Message>; LOGS],
     /// The read in progress of each process: its log, and when it may poll again.
     reading: BTreeMap<Process, (usize, u64)>,
-    /// The logs that have been read up to their markers, each with the number of the node.
+    /// The `(log, node)` pairs whose final read has reached the log's marker message.
     complete: BTreeSet<(usize, u64)>,
     /// The (log, node) pairs for which a poll succeeded or a read timed out. These reads must complete. A
     /// node is exempt only if it rejects reads.
@@ -56,7 +56,8 @@ impl End {
         process.0 % self.nodes as u64
     }
 
-    /// A log that has a marker, and that the node of this process still has to read.
+    /// Returns a log for this process to read next. The log's marker must be acknowledged, and no process may
+    /// have read it, or be reading it, at the same node.
     fn unread(&self, process: Process) -> Option<usize> {
         let node = self.node_of(process);
         let is_taken =
@@ -127,7 +128,7 @@ impl Clients {
             return Next::Done;
         }
 
-        // Reads that are under way come first, then markers, then new reads.
+        // Continue a read in progress if possible. Otherwise send a missing marker, or else start a new read.
         let mut wake = deadline;
         for process in now.free {
             match end.reading.get(process) {

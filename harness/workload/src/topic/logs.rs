@@ -26,14 +26,15 @@ pub(super) struct Pass<'a> {
 /// Where a pass began.
 #[derive(Clone, Copy)]
 pub(super) enum Start {
-    /// This `assign` chose an offset, or the start of the log.
+    /// An `assign` op, and the offset that it chose. `None` means the start of the log.
     Assigned(usize, Option<Offset>),
-    /// At the start of the log, or where an earlier consumer had stopped.
+    /// No `assign` chose an offset. The pass began at the start of the log, or where an earlier consumer had
+    /// stopped.
     Resumed,
 }
 
 impl<'a> Pass<'a> {
-    /// Its records, each with the poll that returned it.
+    /// Returns the records of this pass in order, each with the poll that returned it.
     pub(super) fn records(&self) -> impl Iterator<Item = (usize, &'a Record)> {
         self.polls.iter().flat_map(|(op, records)| records.iter().map(|record| (*op, record)))
     }
@@ -48,7 +49,7 @@ impl<'a> Pass<'a> {
 /// The logs of a history, by key.
 pub(super) type Logs<'a> = BTreeMap<Option<&'a Key>, Log<'a>>;
 
-/// The connection of a process.
+/// The consumer state of a process's current connection.
 #[derive(Default)]
 struct Consumer<'a> {
     node: Option<NodeId>,
@@ -78,7 +79,8 @@ pub(super) fn logs_of(attempts: &[Attempt<Op, Ret>]) -> Logs<'_> {
     let mut logs = Logs::new();
     let mut consumers: BTreeMap<Process, Consumer<'_>> = BTreeMap::new();
     for (op, attempt) in attempts.iter().enumerate() {
-        // A process that goes to another node has a new connection, without a position.
+        // Reset the consumer if the process switched nodes, because its new connection has no position in any
+        // log.
         let consumer = consumers.entry(attempt.process).or_default();
         if consumer.node != attempt.node {
             *consumer = Consumer { node: attempt.node, ..Consumer::default() };
@@ -107,7 +109,8 @@ pub(super) fn logs_of(attempts: &[Attempt<Op, Ret>]) -> Logs<'_> {
                                 consumer.polled(&mut logs, Some(key), op, records);
                             });
                         }
-                        // The poll advanced the consumer to unknown positions.
+                        // The history lacks this poll's records, so the consumer's positions are no longer
+                        // known.
                         (Step::Poll, Some(Ret::Missing)) => consumer.passes.clear(),
                         (Step::Poll, _) => {}
                     }

@@ -32,7 +32,7 @@ pub(crate) fn definition() -> Definition<Topic> {
         .for_programs()
 }
 
-/// The workload, and its checker.
+/// The `topic` workload, which also acts as its own checker.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Topic;
 

@@ -26,7 +26,7 @@ pub(crate) enum Op {
     Select {
         keys: Box<[Key]>,
         joins_group: bool,
-        /// Whether it forgets its positions in these keys, too.
+        /// True if the client seeks to the beginning, so that it also forgets its positions in `keys`.
         starts_again: bool,
     },
     /// A Jepsen op that neither reads nor writes.

@@ -219,7 +219,7 @@ fn acknowledged_message_that_a_node_lacks_comes_before_an_earlier_skip() {
     ];
     assert_eq!(findings(&ops), ["message missing at a node [2, 5]", "skipped message [4, 5]"]);
 
-    // n2 has the message after all, so its consumer has merely skipped it.
+    // Let n2 return message 3 later. The message is then not missing at n2, and only the skip is reported.
     ops.extend([r#"2 assign {"from":3} -> ok null"#, "2 poll null -> ok [[3,3]]"]);
     assert_eq!(findings(&ops), ["skipped message [2, 5]"]);
 }

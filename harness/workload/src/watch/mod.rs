@@ -24,7 +24,8 @@ use crate::registry::{Definition, Flag};
 use crate::store::{Asked, Asking, InvalidResponse, Reply, Request};
 use store::{GROUPS, Shape};
 
-/// The first group has two watchers, which check each other.
+/// The number of watchers: one per group of keys, plus a second on the first group so that two event streams
+/// can be compared.
 const WATCHERS: usize = GROUPS.len() + 1;
 const KEYS: [&str; 4] = ["a", "b", "c", "d"];
 /// The average number of ops between moving a watcher to another client (`MOVES`), restarting a watcher

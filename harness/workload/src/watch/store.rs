@@ -63,7 +63,8 @@ impl Asking for Watches {
     type Open = ();
 
     fn begin(&self, op: &Op, key: Option<&Key>) -> (Request, ()) {
-        let (group, revision) = (object(key), |number: u64| Revision(number.cast_signed()));
+        let group = object(key);
+        let revision = |number: u64| Revision(number.cast_signed());
         let request = match op {
             Op::Change(Change { put, value, delete }) => {
                 let put = Step::Put(Put { key: part(group, put), value: text(value) });

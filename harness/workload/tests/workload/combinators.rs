@@ -17,7 +17,8 @@ use crate::support::{Run, drive, mostly};
 
 const SECOND: u64 = 1_000_000_000;
 
-/// The part that returned the op, and the op's number; numbers from [`FINAL`] on are final reads.
+/// A test op: the index of the generator that produced it, and an op number. Final reads are numbered from
+/// [`FINAL`].
 type Op = (usize, u32);
 type Lines = Vec<Observation<Op, ()>>;
 

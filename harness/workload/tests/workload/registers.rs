@@ -1,4 +1,4 @@
-//! The register workloads in virtual time, against a map as the system under test.
+//! Tests the register workloads in virtual time, with an in-memory map as the system under test.
 #![expect(clippy::unwrap_used, reason = "the helpers are tests too")]
 
 use std::collections::{BTreeMap, BTreeSet};

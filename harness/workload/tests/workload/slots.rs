@@ -217,7 +217,7 @@ proptest! {
             backoffs.insert(slot, (driver.now + backoff * MILLISECOND, refusals));
             driver.end(process, outcome);
         }
-        // The numbers of a slot's processes differ by the number of slots.
+        // Process numbers that differ by the number of slots must map to the same slot.
         for process in retired {
             let before = process.0.checked_sub(concurrency as u64);
             prop_assert!(before.is_none_or(|before| driver.slots.place(Process(before)) == driver.slots.place(process)));
@@ -231,7 +231,7 @@ fn persistent_clients_keep_reading_at_a_node_that_times_out() {
     let mut clients = ClientSlots::new(4, nodes(3), generator).persistent();
     let mut asked: Vec<Vec<(NodeId, bool)>> = vec![Vec::new(); 4];
     for round in 0..20 {
-        // Every op takes a second, and only the shortest backoff follows.
+        // Each round lasts 1050 ms: a one-second timeout followed by the minimum backoff of 50 ms.
         let time = round * 1050 * MILLISECOND;
         let mut open = Vec::new();
         while let Turn::Ask { process, node, key, op } = clients.next(time) {

@@ -45,7 +45,7 @@ fn verdict<W: Workload<Op: Clone, Ret: Clone>>(
     checker.check(&history, &Budget::default()).word()
 }
 
-/// Sets that lose one add in `lost`.
+/// Returns a model set store that drops every value that is a multiple of `lost`.
 fn sets(lost: u64) -> impl FnMut(Option<&Key>, &set::Op) -> set::Ret {
     let mut sets: BTreeMap<Key, BTreeSet<u64>> = BTreeMap::new();
     move |key, op| {
@@ -76,7 +76,7 @@ enum LossBug {
     None,
     /// Losses are not counted.
     NotCounted,
-    /// Long sets lose their first element, too.
+    /// At one point, every set with more than five elements also loses its oldest element.
     LosesOld,
 }
 
@@ -121,7 +121,7 @@ fn async_set_must_count_losses_and_lose_only_the_latest() {
     }
 }
 
-/// Counters that execute one add in `repeated` twice.
+/// Returns a model counter store that applies one in every `repeated` adds twice.
 fn counters(repeated: u64) -> impl FnMut(Option<&Key>, &counter::Op) -> counter::Ret {
     let mut sums: BTreeMap<Key, i64> = BTreeMap::new();
     let mut adds = 0;
@@ -218,7 +218,7 @@ fn repeated_ids_are_invalid() {
     }
 }
 
-/// Correct lists.
+/// Returns a model list store without bugs.
 fn lists() -> impl FnMut(Option<&Key>, &Txn) -> TxnRead {
     let mut lists: BTreeMap<Key, Vec<i64>> = BTreeMap::new();
     move |_, txn| {

@@ -1,5 +1,5 @@
-//! Finds the messages that the queue still owes at the end: those that it has never delivered, and those that
-//! no consumer has acknowledged. They are lost only if the queue is proven to be
+//! Finds the messages that are missing at the end of a history, because they were either never delivered or
+//! never acknowledged by a consumer. A missing message counts as lost only if the queue is proven to be
 //! [empty](crate::queue::drain).
 
 use std::time::Duration;
@@ -12,28 +12,30 @@ use crate::queue::drain::Drain;
 use crate::queue::op::{Op, Ret};
 use crate::queue::timeouts::{ALL_NEEDED, Allowance, Excuse, UNKNOWN_BATCH};
 
-/// Ends the sentence about a message that has not come again after a close.
+/// A hint appended to the description of a message that wasn't redelivered after its consumer disconnected.
 const AUTOMATIC_ACKS: &str =
     "; if the client acknowledges each message as it arrives, run with --always-ack, or record an `ack`";
 
-/// How the history of a queue ends.
+/// The evidence that a queue was empty at the end of the history.
 struct Ending {
     empty_for: Duration,
-    /// The last empty answer, if the queue was empty for long enough.
+    /// The last dequeue that returned no message, if the queue stayed empty long enough to prove a loss.
     last_empty: Option<usize>,
     last_drain: Option<usize>,
 }
 
-/// Whether dequeues without an answer explain the missing messages.
+/// Describes whether dequeues with an unknown outcome could have taken the missing messages.
 #[derive(Clone, Copy)]
 struct Timeouts {
     excuse: Excuse,
-    /// Whether they would, if the order of other messages did not need them.
+    /// True if the dequeues could explain the missing messages, but are already needed to explain reordered
+    /// messages.
     are_used_up: bool,
 }
 
 impl<'a> Analysis<'a> {
-    /// `taken_unseen` is how many other messages the dequeues without an answer must have taken.
+    /// Reports missing messages. `taken_unseen` is the number of other messages that dequeues with an unknown
+    /// outcome must have taken to explain the delivery order.
     pub(in crate::queue) fn find_missing(&self, taken_unseen: usize, findings: &mut Findings) {
         let ending = self.ending();
         let is_kept =
@@ -80,7 +82,7 @@ impl<'a> Analysis<'a> {
         }
     }
 
-    /// The ops that may have given back a message that no consumer has acknowledged.
+    /// Returns the nacks and closes that may have requeued a message that no consumer acknowledged.
     fn returns_of_owed_messages(&self) -> FxHashSet<usize> {
         let mut returns = FxHashSet::default();
         if self.returns.is_empty() {
@@ -95,8 +97,10 @@ impl<'a> Analysis<'a> {
         returns
     }
 
-    /// Whether a message that was delivered must come again. A consumer may still be working on it when a
-    /// history ends without a drain.
+    /// True if the delivered message at `position` was never acknowledged, and should have been redelivered.
+    ///
+    /// If the queue wasn't drained, a consumer may still be processing the message. The message then only
+    /// counts if every delivery was followed by a nack or a close.
     fn is_owed(&self, position: usize, ending: &Ending) -> bool {
         let seen = &self.seen[position];
         let Some(delivery) = seen.latest.filter(|_| self.has_acks && !seen.may_be_removed) else {
@@ -117,8 +121,11 @@ impl<'a> Analysis<'a> {
         Timeouts { excuse, are_used_up: by_itself != Excuse::None && excuse == Excuse::None }
     }
 
-    /// A dequeue without an answer removes its messages if there are no acks. Otherwise it hides them until
-    /// they are delivered again, which may be too late for the last drain.
+    /// Computes how many missing messages the dequeues with an unknown outcome can explain.
+    ///
+    /// In a queue without acks, any such dequeue may have removed messages for good. With acks, the messages
+    /// are redelivered, so a dequeue only counts if it never completed, or completed too close to the last
+    /// drain.
     fn allowance(&self, ending: &Ending) -> Allowance {
         let last_drain = ending.last_drain.filter(|_| ending.last_empty.is_none());
         let mut allowance = Allowance::default();
@@ -133,7 +140,8 @@ impl<'a> Analysis<'a> {
         allowance
     }
 
-    /// Whether the queue had the time to deliver a message again between two ops.
+    /// True if there was enough time for a redelivery between the end of op `first` and the start of op
+    /// `second`.
     fn is_long_before(&self, first: usize, second: usize) -> bool {
         let between = self.attempts[first]
             .completed
@@ -141,13 +149,15 @@ impl<'a> Analysis<'a> {
         between.is_some_and(|between| Duration::from_nanos(between) >= self.queue.empty_for())
     }
 
-    /// The op that proves the loss of a message that was never delivered, and the end of the sentence.
+    /// Looks for proof that a message that was never delivered is lost. Returns the op that proves the loss,
+    /// if any, and an explanation to append to the finding.
     fn proof_after(&self, send: usize, ending: &Ending, timeouts: Timeouts) -> (Option<usize>, String) {
         let drain = ending.last_drain.filter(|drain| is_before(&self.attempts[send], &self.attempts[*drain]));
         self.proof(drain, "after the enqueue", ending, timeouts)
     }
 
-    /// The same for a message that was delivered, and not acknowledged.
+    /// Looks for proof that a delivered but unacknowledged message is lost. Returns the op that proves the
+    /// loss, if any, and an explanation to append to the finding.
     fn proof_after_delivery(
         &self,
         position: usize,
@@ -158,7 +168,8 @@ impl<'a> Analysis<'a> {
         let taken_by =
             |delivery: usize| format!(": {} took it without an ack", named(&self.attempts[delivery]));
 
-        // Some brokers wait for as long as any consumer that has taken it is connected.
+        // Require a successful nack or close after every delivery. Some brokers don't redeliver a message
+        // while a consumer that received it is still connected.
         let mut returns = Vec::new();
         for delivery in self.deliveries_of(position) {
             let given_back = self.return_after(delivery, message);
@@ -190,8 +201,11 @@ impl<'a> Analysis<'a> {
         (proof, sentence)
     }
 
-    /// `drain` is the last one, if it began late enough to prove this loss; `when` says in words how late
-    /// that is.
+    /// Returns the drain or empty dequeue that proves a loss, if any, and an explanation to append to the
+    /// finding.
+    ///
+    /// `drain` is the last drain, if it began late enough to be proof. `when` describes that requirement to
+    /// the user, as in "after the enqueue".
     fn proof(
         &self,
         drain: Option<usize>,

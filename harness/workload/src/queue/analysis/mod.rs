@@ -23,7 +23,8 @@ pub(super) struct Analysis<'a> {
     ledger: Ledger<'a, Op>,
     /// The delivery state of each ledger entry.
     seen: Vec<Seen>,
-    /// For each entry with several deliveries, all but the one that ended last.
+    /// Maps the ledger index of each redelivered message to all of its deliveries except the last to
+    /// complete.
     earlier_deliveries: FxHashMap<usize, Vec<usize>>,
     returns: Returns<'a>,
     /// The dequeues and drains with an unknown outcome, in invocation order.
@@ -40,10 +41,10 @@ struct Seen {
     /// The number of deliveries that completed before this message's first delivery. This also orders the
     /// messages within a batch.
     rank: usize,
-    /// The delivery that began first, and the one that ended last.
+    /// The delivery that was invoked first. `latest` is the delivery that completed last.
     earliest: Option<usize>,
     latest: Option<usize>,
-    /// A delivery that claimed to be the first one.
+    /// The first delivery that the broker didn't mark as a redelivery.
     unflagged: Option<usize>,
     /// The first confirmed ack.
     ack: Option<usize>,
@@ -99,10 +100,10 @@ impl<'a> Analysis<'a> {
         }
     }
 
-    /// Returns the history index by which an op must have completed.
+    /// Returns the history index to use as an op's completion when sorting ops.
     ///
-    /// In a history that was merged by timestamp, a dequeue can overlap the nack that follows it. That
-    /// dequeue must still come before the dequeue that gets the message next.
+    /// In a history that was merged by timestamp, a dequeue can appear to overlap the nack that follows it.
+    /// Such a dequeue is treated as completing when the nack begins, so that it sorts before the redelivery.
     fn end_of(&self, op: usize) -> u64 {
         let attempt = &self.attempts[op];
         let end = attempt.completed.map_or(u64::MAX, |at| at.index);

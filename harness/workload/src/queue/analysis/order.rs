@@ -10,8 +10,8 @@ use crate::messages::{Anomaly, Findings, Message, acknowledged, is_before, named
 use crate::queue::op::{Op, Ret};
 use crate::queue::timeouts::{ALL_NEEDED, Allowance, Excuse, UNKNOWN_BATCH};
 
-/// The hint for a redelivered message whose first delivery can't be in the history. Prefetching would explain
-/// it.
+/// A hint for a message that is marked as redelivered, although no op in the history can have been its first
+/// delivery.
 const UNEXPLAINED_MARK: &str = ", marked as redelivered, although no earlier dequeue could have taken \
                                 it; if clients prefetch messages, disable prefetching";
 
@@ -30,8 +30,8 @@ impl<'a> Analysis<'a> {
     /// have taken to explain the order.
     pub(in crate::queue) fn find_overtaken(&self, findings: &mut Findings) -> usize {
         let attempts = self.attempts;
-        // A dequeue can only explain a message if it began before the message was overtaken. The earliest
-        // cases have the fewest candidates, so match them first.
+        // Process the reorderings from earliest to latest. A dequeue can only explain a reordering if it
+        // began before the overtaking delivery completed, so early reorderings have the fewest candidates.
         let mut pairs = self.overtaken();
         if pairs.is_empty() {
             return 0;

@@ -1,26 +1,28 @@
-//! Checks that a consumer moves through a log one message at a time.
+//! Checks that a consumer reads a log without skipping messages or rewinding.
 //!
-//! The harm of a skip depends on the skipped messages. It is greatest if they were acknowledged and the node
-//! never returns them afterwards, although another node has them.
+//! The most severe kind of skip is reported as `MissingAtNode`: the skipped message was acknowledged and
+//! another node returns it, but this node never returns it afterwards.
 
 use super::{Analysis, LastPolls};
 use crate::messages::{Anomaly, Findings, Message, Offset, Relevance, acknowledged};
 use crate::topic::logs::{Pass, Start};
 
-/// Only this many offsets of one skip are examined, so that many long skips don't take quadratic time.
+/// The maximum number of skipped offsets to examine per skip. This keeps many long skips from taking
+/// quadratic time.
 const MAX_SKIPPED: usize = 256;
 
 /// The position of a consumer.
 #[derive(Clone, Copy)]
 struct Position {
-    /// The op that has set it.
+    /// The poll or `assign` that moved the consumer to this position.
     op: usize,
     offset: Option<Offset>,
-    /// True if the op returned the offset. Otherwise, the offset is the first one that may come.
+    /// True if a poll returned `offset`, so the next record must come after it. False if an `assign` chose
+    /// `offset`, so the next record may be at it.
     was_returned: bool,
 }
 
-/// A poll has returned an offset that isn't the next one.
+/// A skip or rewind: `poll` returned the offset `to`, which doesn't directly follow the position `from`.
 #[derive(Clone, Copy)]
 struct Jump {
     from: Position,
@@ -92,7 +94,8 @@ impl Analysis<'_, '_> {
         let Some(&(message, send, seen_by, poll)) = missing.first() else { return };
         findings.add(Anomaly::MissingAtNode, || {
             let (sentence, mut ops) = self.describe(jump, None);
-            // The other node's poll is correct, so the figure needs it only if nothing else shows the offset.
+            // Add the send, and the op that first reported the message's offset, to the witness. The other
+            // node's poll behaved correctly, so it isn't added separately.
             ops.extend([send, seen_by]);
             let at_least = if skipped.len() == MAX_SKIPPED { "at least " } else { "" };
             let plural = if missing.len() == 1 { "" } else { "s" };
@@ -107,8 +110,8 @@ impl Analysis<'_, '_> {
         });
     }
 
-    /// Returns a poll at another node that has the message, unless this poll or a later one at its node has
-    /// it too.
+    /// Returns a poll that got `message` from a different node than `poll` used. Returns `None` if `poll`, or
+    /// a later poll at the same node, also returned the message.
     fn returned_only_elsewhere(&self, poll: usize, message: &Message) -> Option<usize> {
         let end = |op: usize| acknowledged(&self.attempts[op]);
         let last_polls = self.last_polls.get_or_init(|| {
@@ -129,8 +132,8 @@ impl Analysis<'_, '_> {
         by_node.iter().find(|(other, _)| **other != node).map(|(_, op)| *op)
     }
 
-    /// Returns a sentence about a jump and one offset that it has `skipped`, with the ops that the sentence
-    /// names.
+    /// Describes a skip or rewind, using the offset `skipped` as an example if given. Returns the description
+    /// and the ops that it mentions.
     fn describe(&self, Jump { from, poll, to }: Jump, skipped: Option<Offset>) -> (String, Vec<usize>) {
         let start = from.offset.map_or_else(|| "the start".to_owned(), |offset| format!("offset {offset}"));
         let before = match (from.op == poll, from.was_returned) {
