@@ -83,7 +83,7 @@ pub enum Aim {
     Partition {
         /// The shape of the partition.
         shape: Shape,
-        /// Whether traffic is held or refused.
+        /// Whether blocked traffic is held or rejected.
         sever: Sever,
     },
     /// Degraded network links.
@@ -109,7 +109,7 @@ pub enum Aim {
     Exactly(Fault),
 }
 
-/// The aim cannot be resolved.
+/// The error for an aim whose targets can't be determined, for example because there is no leader.
 pub type Unresolved = Impossible;
 
 impl Aim {
@@ -129,17 +129,18 @@ impl Aim {
         }
     }
 
-    /// [`telling`](Aim::telling) for [`Kind::Packets`], on the connections of real processes.
+    /// Like [`Aim::telling`] for [`Kind::Packets`], but only uses conditions that a TCP proxy can apply.
     pub(crate) fn telling_on_connections() -> Aim {
         Aim::Packets { route: Route::Leader, weather: random::telling_conditions_of_connections() }
     }
 
-    /// [`random`](Aim::random) for [`Kind::Packets`], on the connections of real processes.
+    /// Like [`Aim::random`] for [`Kind::Packets`], but only uses conditions that a TCP proxy can apply.
     pub(crate) fn random_on_connections(rng: &mut impl Rng) -> Aim {
         let route = *Route::ALL.choose(rng).expect("there are four of them");
         let mut weather = random::conditions_of_connections(rng);
         if route == Route::OneLink {
-            weather.connections = LinkConditions::default().connections; // there may be only one
+            // Affect every connection, because a single link may have only one.
+            weather.connections = LinkConditions::default().connections;
         }
         Aim::Packets { route, weather }
     }
@@ -166,7 +167,8 @@ impl Aim {
             }
             _ => kind.spec().harm.expect("every other kind harms nodes"),
         };
-        // Lost data does not come back, so losing it on a majority of disks would end the cluster.
+        // Limit permanent data loss to a minority (the first three selectors), because no cluster can recover
+        // from losing a majority of its disks.
         let lasting = matches!(kind, Kind::BitFlip | Kind::Wipe);
         let roles = if lasting { &Who::ROLES[..3] } else { &Who::ROLES[..] };
         Aim::Harm { who: roles.choose(rng).expect("there are several of them").clone(), harm }
@@ -222,7 +224,7 @@ impl Aim {
 }
 
 impl fmt::Display for Aim {
-    /// `partition isolate-leader (hold)`, `kill leader`, `clock one (drift -20%)`.
+    /// Formats the aim, as in `partition isolate-leader (hold)`, `kill leader` or `clock one (drift -20%)`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let kind = self.kind();
         match self {

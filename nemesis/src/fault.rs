@@ -58,7 +58,7 @@ pub enum Fault {
         /// The links that are cut.
         #[serde(flatten)]
         grudge: Grudge,
-        /// Whether traffic is held or refused.
+        /// Whether blocked traffic is held or rejected.
         sever: Sever,
     },
     /// The processes of these nodes are killed, and restarted by the heal. Everything that they wrote is
@@ -83,7 +83,7 @@ pub enum Fault {
     Packets {
         /// The links.
         links: BTreeSet<Link>,
-        /// The conditions on them.
+        /// The conditions to apply to the links.
         weather: LinkConditions,
     },
     /// The clocks of these nodes are wrong. Reveals nodes that rely on clocks to decide whether a lease has
@@ -115,7 +115,7 @@ pub enum Fault {
         nodes: Nodes,
     },
     /// These nodes are killed, one bit on the disk of each is flipped, and the heal restarts them. A node
-    /// that detects the damage must refuse to start, and stays down for the rest of the run.
+    /// that detects the damage must exit during startup, and stays down for the rest of the run.
     BitFlip {
         /// The nodes.
         nodes: Nodes,
@@ -255,7 +255,7 @@ impl Fault {
                 found.connections = target.disturbed(links)?;
             }
             Fault::Pause { nodes } => {
-                found.found = target.states(nodes)?; // whether they were stopped until now
+                found.found = target.states(nodes)?; // Record whether the nodes stayed paused.
                 found.states = target.resume(nodes)?;
             }
             Fault::Clock { nodes, .. } => found.clocks = target.set_right(nodes)?,
@@ -285,7 +285,7 @@ impl Fault {
 }
 
 impl fmt::Display for Fault {
-    /// `partition n1 | n2 n3 (hold)`, `kill n2`, `clock n1 (jump +2.5s)`, `membership n2`.
+    /// Formats the fault, as in `partition n1 | n2 n3 (hold)`, `kill n2` or `clock n1 (jump +2.5s)`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let kind = self.kind();
         match self {

@@ -25,15 +25,18 @@ pub use list::{FaultEntry, FaultList};
 pub struct Faults {
     /// The built-in kinds to generate faults from.
     pub(crate) kinds: Kinds,
-    /// The list's entries. Entries for the same fault are used in rotation.
+    /// The entries of the `--nemesis` list. If a fault has several entries, its injections rotate through
+    /// their targets.
     pub(crate) entries: Vec<Entry>,
-    /// The entries that inject faults at every request. They run alongside the others.
+    /// The `--nemesis` entries that inject faults at every request. They run concurrently with the scheduled
+    /// faults.
     pub(crate) sweeps: Vec<Sweep>,
     /// The list as it was written, if it names a target or a user-defined fault.
     pub(crate) text: Option<String>,
     /// An explicit schedule, which replaces the generated faults.
     pub(crate) schedule: Option<AnySchedule>,
-    /// The chain's length, if the faults are generated as a chain.
+    /// The number of faults to generate as a chain, in which each fault is timed relative to the previous
+    /// fault. `None` if no chain was requested.
     pub(crate) chain: Option<u32>,
     pub(crate) style: ChainStyle,
 }
@@ -42,7 +45,7 @@ pub struct Faults {
 pub(crate) struct Entry {
     pub(crate) name: String,
     pub(crate) is_own: bool,
-    /// The spec, for a kind that exists only in the `KindSpec` table.
+    /// The fault's properties, if it is built in but has no [`Kind`] variant, such as `maintenance`.
     spec: Option<&'static KindSpec>,
     /// The fault's target. Always set for a user-defined fault.
     pub(crate) target: Option<Target>,
@@ -102,7 +105,8 @@ impl Faults {
             if let Some(fault) = roles.named_fault(name) {
                 let targets =
                     if roles.is_maintenance(name) && target.is_none_or(|target| target == Roles::ALL) {
-                        // This fails if no role has maintenance commands.
+                        // Call `aimed_at` only for its validation, which fails if no role has maintenance
+                        // commands.
                         fault.aimed_at(&fault.role, roles)?;
                         roles.maintained().map(|role| Some(role.name())).collect()
                     } else {
@@ -142,7 +146,7 @@ impl Faults {
             }
         }
 
-        // A list without any target needs no entries.
+        // Entries only serve to assign targets, so return none if no fault has a target.
         entries.dedup();
         if sweeps.is_empty() && entries.iter().all(|entry| entry.target.is_none()) {
             return Ok((built_in.into(), Faults::default()));
@@ -174,7 +178,8 @@ impl Faults {
         self.style
     }
 
-    /// The chain's length, if the faults are generated as a chain.
+    /// Returns the number of faults to generate as a [chain](Faults::draw_chain), or `None` if no chain was
+    /// requested.
     pub fn chain(&self) -> Option<u32> {
         self.chain
     }
@@ -196,7 +201,7 @@ impl Faults {
         Kinds::of(schedule.aims().map(Aim::kind).chain(drawn))
     }
 
-    /// Returns the table's row for each requested kind, except for the user-defined ones.
+    /// Returns the [`KindSpec`] of each requested kind. User-defined faults don't have one.
     pub fn specs(&self) -> impl Iterator<Item = &'static KindSpec> {
         let built_in = self.kinds().as_slice().iter().map(|kind| kind.spec()).collect_vec();
         let drawn = self.entries.iter().filter_map(|entry| entry.spec);
@@ -204,7 +209,8 @@ impl Faults {
         built_in.into_iter().chain(drawn).chain(listed).unique_by(|spec| spec.name)
     }
 
-    /// The names of the user-defined and table-only kinds.
+    /// Returns the names of the requested faults that have no [`Kind`] variant: user-defined faults, and
+    /// newer built-in faults such as `maintenance`.
     pub fn own(&self) -> Vec<&str> {
         let drawn = self.entries.iter().filter(|entry| entry.is_own).map(|entry| entry.name.as_str());
         let listed = self.steps().filter(|step| step.aim.kind().is_none()).map(|step| step.aim.name());
@@ -226,17 +232,18 @@ impl Faults {
         !self.sweeps.is_empty()
     }
 
-    /// True if any fault waits for a request, so that the traffic between roles must be followed.
+    /// True if any fault is triggered by a request, so that the traffic between roles must be parsed.
     pub fn needs_requests(&self) -> bool {
         self.sweeps_requests() || self.moments().any(Moment::is_at_request)
     }
 
-    /// True if faults are generated to alternate with calm phases in a fixed [rhythm](crate::Rhythm).
+    /// True if faults are generated to alternate with fault-free periods at [fixed intervals](crate::Rhythm),
+    /// rather than coming from a schedule or a chain.
     pub fn are_drawn(&self) -> bool {
         self.schedule.is_none() && self.chain.is_none() && self.has_steps()
     }
 
-    /// The moments that steps wait for.
+    /// Returns the events, such as a sync or a request, that trigger steps of the schedule.
     pub fn moments(&self) -> impl Iterator<Item = &Moment> {
         self.steps().filter_map(|step| step.moment.as_ref())
     }
@@ -279,7 +286,8 @@ impl Faults {
         Some(all)
     }
 
-    /// Returns the nodes that the schedule names explicitly, either in faults of this kind or in any moment.
+    /// Returns the nodes that the schedule names explicitly, either as targets of this kind of fault or in
+    /// any step's trigger.
     pub fn named_nodes(&self, kind: Kind) -> Nodes {
         let listed = self.exact_faults().filter(|fault| fault.kind() == kind).flat_map(Fault::nodes);
         listed.chain(self.moments().filter_map(|moment| moment.node)).collect()
@@ -322,7 +330,8 @@ impl Faults {
         ))
     }
 
-    /// True if a fault of this kind may hit any node of the default role, because no target rules that out.
+    /// True if this kind was requested without a target and the default role allows it, so that it may hit
+    /// any node of that role.
     pub(crate) fn may_hit_any_node(&self, kind: Kind, roles: &Roles) -> bool {
         let is_untargeted = self.entries_of(kind.name()).all(|entry| entry.target.is_none());
         let is_requested = self.kinds.as_slice().contains(&kind);

@@ -4,9 +4,9 @@
 //! An [`Aim`] selects nodes such as "the leader" or "a majority", and a *role* is the group that they are
 //! selected from. Faults that name no role target the default role.
 //!
-//! A partition's shape applies within one role. Nodes of other roles join the last and larger side, because a
-//! leader that could still reach the store would never be replaced. Nodes whose role doesn't allow partitions
-//! stay connected to both sides, as clients do.
+//! A partition's shape applies within one role, and the nodes of other roles join the larger side. Otherwise
+//! an isolated leader could still reach the election store, and would never be replaced. Nodes whose role
+//! doesn't allow partitions stay connected to both sides, as clients do.
 
 mod calls;
 mod labels;
@@ -34,7 +34,7 @@ pub(crate) use own::OwnFault;
 pub use targets::BadTarget;
 pub(crate) use targets::{Scope, Target, names_links};
 
-/// One kind of node.
+/// A named group of nodes with the same function, such as `db` or `proxy`.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Role {
     name: String,
@@ -104,7 +104,8 @@ impl Roles {
         &self.all
     }
 
-    /// The role whose leader is the leader of the cluster.
+    /// Returns the role that faults target unless they name another. Its leader counts as the cluster's
+    /// leader.
     pub fn default_role(&self) -> &Role {
         &self.all[self.default]
     }

@@ -22,13 +22,14 @@ use nix::unistd::{getegid, geteuid};
 use crate::server::with_short_path;
 use crate::{cannot, sys};
 
-/// The name under which this program [starts another one on a disk](crate::Disk::helper_arguments).
+/// The `argv[0]` that makes this executable [mount a disk and start a program on
+/// it](crate::Disk::helper_arguments).
 pub const HELPER: &str = "faulty-disk-mount";
 
 /// The program name of a helper that only tests whether mounting works.
 const TRIAL: &str = "faulty-disk-trial";
 
-/// The arguments of a helper that say whether it reports `sync_file_range`.
+/// The two values of the helper argument that selects whether `sync_file_range` is intercepted.
 pub(crate) const WITH_RANGES: &str = "with-ranges";
 pub(crate) const WITHOUT_RANGES: &str = "without-ranges";
 
@@ -50,7 +51,8 @@ static CAN_BE_HELPER: AtomicBool = AtomicBool::new(false);
 pub fn helper(arguments: &[OsString]) -> Option<ExitCode> {
     CAN_BE_HELPER.store(true, Ordering::Relaxed);
     let done = match arguments {
-        // Any directory will do: no other process sees the mount, and this one does not use it.
+        // Test mounting on `/dev`. Any directory would do, because the mount is private to this process and
+        // is never used.
         [name] if name == TRIAL => mount_over(Path::new("/dev"), false).map(|_| ExitCode::SUCCESS),
         [name, socket, folder, mode, program, program_name, arguments @ ..] if name == HELPER => {
             connect(socket.as_ref(), folder.as_ref(), mode == WITH_RANGES).map(|()| {
@@ -112,7 +114,8 @@ fn connect(socket: &Path, folder: &Path, with_ranges: bool) -> io::Result<()> {
     )
     .map_err(cannot("pass on the mount"))?;
 
-    // Close our copies. Otherwise programs would hang if the server exited.
+    // Close our copies of the descriptors. If they stayed open after the server exited, calls to the disk
+    // would hang instead of failing.
     drop((device, syncs));
 
     // A working directory inside the mount point still refers to the underlying files, so enter it again.
@@ -122,8 +125,8 @@ fn connect(socket: &Path, folder: &Path, with_ranges: bool) -> io::Result<()> {
     }
 }
 
-/// The minor number of the new mount's device. `stat` would wait for a server that does not know the mount
-/// yet.
+/// Reads the new mount's minor device number from the mount table. Calling `stat` would block, because the
+/// FUSE server isn't serving the mount yet.
 fn device_number() -> io::Result<u32> {
     let mounts = fs::read("/proc/self/mountinfo")?;
     let mounts = String::from_utf8_lossy(&mounts);
@@ -132,7 +135,8 @@ fn device_number() -> io::Result<u32> {
     number.ok_or_else(|| io::Error::other("the mount table does not list the disk"))
 }
 
-/// Returns the FUSE device of the new mount, and the descriptor at which calls of `sync` are reported.
+/// Mounts a FUSE file system over a directory, in new user and mount namespaces. Returns the FUSE device, and
+/// the seccomp listener that reports `sync` calls.
 fn mount_over(folder: &Path, with_ranges: bool) -> io::Result<(File, OwnedFd)> {
     let (user, group) = (geteuid(), getegid());
     unshare(CloneFlags::CLONE_NEWUSER).map_err(cannot("create a user namespace"))?;

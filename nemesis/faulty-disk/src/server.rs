@@ -25,7 +25,7 @@ use crate::{cannot, fuse, sys};
 /// The size of a helper's message: its user, its group, and the number of its mount's device.
 const MESSAGE: usize = 12;
 
-/// Listens until it is dropped.
+/// Accepts mounts from helper processes on a Unix socket, until it is dropped.
 pub(crate) struct Server {
     listener: UnixListener,
     socket: PathBuf,
@@ -53,7 +53,8 @@ impl Server {
 
 impl Drop for Server {
     fn drop(&mut self) {
-        // This wakes the thread that accepts. Neither call can fail in a way that matters now.
+        // Shut the socket down to wake the thread that is blocked in `accept`. Errors don't matter during
+        // cleanup.
         let _ = shutdown(self.listener.as_raw_fd(), Shutdown::Both);
         let _ = fs::remove_file(&self.socket);
     }
@@ -73,7 +74,7 @@ fn serve(shared: &Arc<Shared>, mut helper: UnixStream) -> io::Result<()> {
     let Ok([device, syncs, proc]) = <[OwnedFd; 3]>::try_from(descriptors) else {
         let mut why = message[..received].to_vec();
         helper.read_to_end(&mut why)?;
-        // A helper that says nothing was killed by a fault.
+        // An empty message is not an error: it means that a fault killed the helper while it was starting.
         return if why.is_empty() { Ok(()) } else { Err(io::Error::other(String::from_utf8_lossy(&why))) };
     };
     let ([user, group, number], _) = message.as_chunks() else {
@@ -110,7 +111,8 @@ fn serve_global_syncs(
     {
         let ReportedCall::Waiting { id, thread, descriptor, range } = call else {
             processes.collect_stores(shared, mount);
-            // The program assumes that the sync completed, so faults must not delay it.
+            // A signal interrupted the call, and the program assumes that it completed. Apply the sync
+            // immediately, bypassing any faults.
             let mut state = shared.lock();
             if state.is_connected(mount) {
                 state.apply(&Op::LateSyncAll);
@@ -142,7 +144,8 @@ fn serve_global_syncs(
     Ok(())
 }
 
-/// Shows a call of `sync_file_range` to the observer. A length of 0 stands for the rest of the file.
+/// Records a `sync_file_range` call as an op, so that the observer sees it. A length of 0 means the rest of
+/// the file.
 fn note_writeback(shared: &Shared, mount: MountId, thread: u32, descriptor: u64, (offset, len): (u64, u64)) {
     let Some(inode) = about_file(thread, descriptor, "ino:").and_then(|number| number.parse().ok()) else {
         return;

@@ -1,7 +1,7 @@
 //! Tracks the files that programs write during their startup, and never sync.
 //!
-//! The crash model can't tell: it forgets whether a file became durable through a sync, or because the
-//! harness or the kernel's timer wrote it.
+//! This needs separate tracking, because the crash model doesn't record whether a file became durable through
+//! a sync, or because the harness or the kernel's timer wrote it.
 
 use std::collections::BTreeSet;
 
@@ -33,7 +33,7 @@ impl Startup {
     /// intact.
     pub(crate) fn spared_files(&self, files: &FileSystem) -> Vec<String> {
         let never_synced = files.files().filter(|(inode, _)| self.unsynced.contains(inode));
-        // A file that is still being written, such as a log, is tested by the power failure.
+        // Skip files that have unsynced writes, such as logs, because a power failure can still damage them.
         let spared = never_synced.filter(|(inode, _)| files.unsynced_bytes(*inode) == 0);
         spared.map(|(inode, _)| files.path(inode)).collect()
     }
@@ -79,7 +79,7 @@ mod tests {
         program.apply(&Op::Sync(synced));
         assert!(program.startup.spared_files(&program.files).is_empty(), "a power failure would lose them");
 
-        // The harness makes everything durable.
+        // End the startup as the harness does, by making everything durable without a sync from the program.
         program.startup.is_over = true;
         program.files.apply(&Op::SyncAll, Duration::ZERO);
         program.apply(&Op::Sync(synced_later));

@@ -25,10 +25,11 @@ const HOUSEKEEPING_BYTES: u64 = 16 << 20;
 /// Sends the result of a call to the program.
 pub(crate) type Reply = Box<dyn FnOnce(Result<(), Errno>) + Send>;
 
-/// Sees each op, its caller and its time before it is applied.
+/// A callback that runs before each op is applied. It receives the file system, the op, the calling thread's
+/// ID and the time.
 pub(crate) type Observer = Box<dyn FnMut(&FileSystem, &Op, Option<u32>, Duration) + Send>;
 
-/// The state behind its lock.
+/// The disk's state, shared between threads.
 pub(crate) struct Shared {
     state: Mutex<State>,
     /// Wakes [`Shared::keep_time`].
@@ -44,7 +45,8 @@ pub(crate) type Handle = u64;
 
 struct OpenFile {
     inode: Inode,
-    /// Rule 7: whether a sync through another handle has failed, and this one has yet to report that.
+    /// True if a sync of this file failed through another handle, and the next sync through this handle must
+    /// report the error too.
     has_error: bool,
 }
 
@@ -56,7 +58,7 @@ pub(crate) struct State {
     pub(crate) traps: Traps,
     pub(crate) flips: Vec<Flip>,
     pub(crate) observer: Option<Observer>,
-    /// Whether the observer wants the calls as programs make them, and their stores as early as possible.
+    /// True if `Disk::trace` is active. Changes to memory-mapped files are then collected before each sync.
     pub(crate) is_traced: bool,
     /// The thread that requested the ops being applied. Valid until the lock is released.
     pub(crate) caller: Option<u32>,
@@ -92,7 +94,8 @@ pub(crate) struct Faults {
     pub(crate) is_stuck: bool,
     pub(crate) is_full: bool,
     pub(crate) fails_next_sync: bool,
-    /// The numbers of guards that hold calls, let them pass, and abandon them. Later ones take precedence.
+    /// The number of live guards from `Disk::hold_syncs`. The next two fields count the guards from
+    /// `pass_syncs` and `abandon_syncs`. Abandoning overrides passing, which overrides holding.
     pub(crate) holds: usize,
     pub(crate) passes: usize,
     pub(crate) abandons: usize,
@@ -178,12 +181,12 @@ impl Shared {
 }
 
 impl State {
-    /// The time of the model.
+    /// Returns the model's current time, measured from the Unix epoch.
     pub(crate) fn now(&self) -> Duration {
         self.epoch.1 + self.epoch.0.elapsed()
     }
 
-    /// Gives the disk to a new mount.
+    /// Connects a new mount to the disk, and disconnects the previous mount.
     pub(crate) fn connect(&mut self) -> MountId {
         self.disconnect();
         self.mapped.clear();
@@ -191,7 +194,7 @@ impl State {
         *self.mount.insert(MountId(self.counts.mounts))
     }
 
-    /// Takes the disk away from its mount, whose calls fail from now on.
+    /// Disconnects the current mount. Its pending and future calls fail with `EIO`.
     pub(crate) fn disconnect(&mut self) {
         self.mount = None;
         self.lookups.clear();
@@ -203,7 +206,8 @@ impl State {
         self.mount == Some(mount)
     }
 
-    /// The data of a file, if the kernel of this mount still knows it.
+    /// Returns a file's contents, if `mount` is still connected and the kernel still holds a reference to the
+    /// inode.
     pub(crate) fn content_in_use(&self, mount: MountId, inode: Inode) -> Option<&Content> {
         let is_in_use = self.is_connected(mount) && self.lookups.contains_key(&inode);
         is_in_use.then(|| self.files.node(inode).content())
@@ -243,7 +247,7 @@ impl State {
         self.apply_to_files(op);
     }
 
-    /// Makes everything durable, although no program has asked for that.
+    /// Makes everything durable, without counting it as a sync by the program.
     pub(crate) fn make_durable(&mut self) {
         self.apply_to_files(&Op::SyncAll);
     }
@@ -287,7 +291,8 @@ impl State {
         }
     }
 
-    /// Queues a sync. It is called within [`Shared::change`].
+    /// Queues a sync. Call this inside [`Shared::change`], which makes sure that the sync completes when it
+    /// is due.
     pub(crate) fn request_sync(&mut self, op: Op, handle: Option<Handle>, reply: Reply) {
         self.counts.syncs += 1;
         self.traps.spring(&self.files, &op);
@@ -301,8 +306,9 @@ impl State {
         });
     }
 
-    /// Rule 8: returns `ENOSPC` if a call needs more space than is free. `bytes` is the memory that it may
-    /// add.
+    /// Returns `ENOSPC` if a call needs more space than is free. `grows` is true if the call creates or
+    /// extends a file, which a disk-full fault rejects. `bytes` is the amount that it may add towards the
+    /// capacity.
     pub(crate) fn claim_space(&mut self, grows: bool, bytes: u64) -> Result<(), Errno> {
         if grows && self.faults.is_full {
             self.counts.refused += 1;
@@ -310,7 +316,7 @@ impl State {
         }
         let exceeds = |state: &State| state.files.used() + bytes > state.settings.capacity;
         if exceeds(self) {
-            // A deleted file keeps its space until its removal is durable.
+            // Try to reclaim space first. A deleted file is only freed once its removal is durable.
             self.files.commit_names();
             self.run_housekeeping();
         }
@@ -353,7 +359,8 @@ impl State {
     }
 
     fn execute_sync(&mut self, op: &Op, handle: Option<Handle>) -> Result<(), Errno> {
-        // `sync` cannot report an error.
+        // Only fail a sync of a single file or directory, because the global `sync` call can't report an
+        // error.
         if let Some(inode) = op.synced_inode()
             && std::mem::take(&mut self.faults.fails_next_sync)
         {

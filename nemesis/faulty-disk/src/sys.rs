@@ -1,5 +1,5 @@
 //! System calls that have no safe wrapper in `nix`.
-#![expect(unsafe_code, reason = "this file holds all of the crate's")]
+#![expect(unsafe_code, reason = "all of the crate's unsafe code is in this file")]
 
 use std::io::{self, IoSliceMut};
 use std::os::fd::{AsRawFd as _, BorrowedFd, FromRawFd as _, OwnedFd, RawFd};
@@ -72,7 +72,8 @@ pub(crate) fn report_syncs(with_ranges: bool) -> io::Result<OwnedFd> {
         step(libc::BPF_RET, libc::SECCOMP_RET_USER_NOTIF, 0, 0),
     ];
     let filter = libc::sock_fprog { len: steps.len() as u16, filter: steps.as_mut_ptr() };
-    // Without the second flag, some kernels slow the program down with mitigations.
+    // `SPEC_ALLOW` keeps some kernels from enabling speculative execution mitigations, which would slow the
+    // program down.
     let flags = libc::SECCOMP_FILTER_FLAG_NEW_LISTENER | libc::SECCOMP_FILTER_FLAG_SPEC_ALLOW;
     let install = |flags: libc::c_ulong| {
         // SAFETY: `filter` and the steps that it points to are valid during the call.
@@ -80,8 +81,8 @@ pub(crate) fn report_syncs(with_ranges: bool) -> io::Result<OwnedFd> {
             libc::syscall(libc::SYS_seccomp, libc::SECCOMP_SET_MODE_FILTER, flags, &raw const filter)
         })
     };
-    // Signals can't interrupt a real `sync`. Since Linux 5.19, this flag protects a call likewise once we
-    // have received it.
+    // Signals can't interrupt a real `sync`. `WAIT_KILLABLE_RECV` gives an intercepted call the same
+    // protection once we have received it. Kernels before 5.19 reject the flag, so retry without it.
     let listener = match install(flags | libc::SECCOMP_FILTER_FLAG_WAIT_KILLABLE_RECV) {
         Err(Errno::EINVAL) => install(flags),
         installed => installed,
@@ -90,12 +91,12 @@ pub(crate) fn report_syncs(with_ranges: bool) -> io::Result<OwnedFd> {
     Ok(unsafe { OwnedFd::from_raw_fd(listener) })
 }
 
-/// A call that the filter has reported.
+/// A system call that the seccomp filter has intercepted.
 pub(crate) enum ReportedCall {
     Waiting {
         id: u64,
         thread: u32,
-        /// The file that it names, unless it is `sync`.
+        /// The call's file descriptor argument, or `None` for `sync`.
         descriptor: Option<u64>,
         /// For `sync_file_range`, its offset and its length.
         range: Option<(u64, u64)>,
@@ -132,7 +133,8 @@ pub(crate) fn next_reported_call(listener: BorrowedFd<'_>) -> Result<Option<Repo
     }
 }
 
-/// Since Linux 6.11, the request to receive a call returns when the last process with the filter has ended.
+/// True on Linux 6.11 and later, where the seccomp receive ioctl returns once the last filtered process has
+/// exited. On older kernels it would block forever.
 static RECEIVE_NOTICES_END: LazyLock<bool> = LazyLock::new(|| {
     let release = fs::read_to_string("/proc/sys/kernel/osrelease").unwrap_or_default();
     let numbers = release.split(['.', '-']).map_while(|part| part.parse::<u32>().ok());
@@ -149,7 +151,7 @@ fn events(listener: BorrowedFd<'_>, timeout: PollTimeout) -> Result<PollFlags, E
     }
 }
 
-/// Lets a reported call return. Its process may have ended meanwhile.
+/// Makes an intercepted call return `result` without executing it. Does nothing if the process has exited.
 pub(crate) fn answer_reported_call(listener: BorrowedFd<'_>, id: u64, result: Result<(), Errno>) {
     let error = result.err().map_or(0, |error| -(error as i32));
     send(listener, libc::seccomp_notif_resp { id, val: 0, error, flags: 0 });

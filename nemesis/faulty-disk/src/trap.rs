@@ -68,7 +68,8 @@ struct Entry {
 }
 
 impl Traps {
-    /// Counts an op that is about to be applied. Returns whether a trap has caught it.
+    /// Counts an op towards each matching trap, before the op is applied. Returns true if the op triggers a
+    /// trap.
     pub(crate) fn spring(&mut self, files: &FileSystem, op: &Op) -> bool {
         let mut is_caught = false;
         for trap in self.set.values_mut().filter(|trap| trap.caught.is_none()) {

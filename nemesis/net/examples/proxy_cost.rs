@@ -1,10 +1,10 @@
-//! What a link's proxy costs, and how exact its delays are:
+//! Measures the overhead of a link's proxy, and the accuracy of its delays:
 //!
 //! ```console
 //! cargo run --release -p nemesis-net --features measure --example proxy_cost
 //! ```
 //!
-//! Direct and proxied connections are measured in turns, so that a machine that changes its speed changes both.
+//! Direct and proxied connections are measured alternately, so that changes in load affect both.
 #![expect(clippy::print_stdout, clippy::unwrap_used, reason = "an example prints its results")]
 
 use std::net::SocketAddr;
@@ -19,7 +19,7 @@ const LINK: Link = Link { from: NodeId(1), to: NodeId(2) };
 const ROUNDS: usize = 9;
 const ROUND: Duration = Duration::from_millis(400);
 
-/// Sends everything back.
+/// Starts a TCP echo server, and returns its address.
 async fn echo() -> SocketAddr {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
@@ -35,14 +35,16 @@ async fn echo() -> SocketAddr {
     address
 }
 
-/// Round trips per second of this many clients.
+/// Measures the total round trips per second of `clients` concurrent clients, with messages of `size` bytes.
 async fn round_trips(address: SocketAddr, clients: usize, size: usize) -> f64 {
     let begin = Instant::now();
     let clients = (0..clients).map(|_| {
         tokio::spawn(async move {
             let mut stream = TcpStream::connect(address).await.unwrap();
             stream.set_nodelay(true).unwrap();
-            let (sent, mut received, mut count) = (vec![7; size], vec![0; size], 0_u32);
+            let sent = vec![7; size];
+            let mut received = vec![0; size];
+            let mut count = 0_u32;
             while begin.elapsed() < ROUND {
                 stream.write_all(&sent).await.unwrap();
                 stream.read_exact(&mut received).await.unwrap();

@@ -11,7 +11,7 @@ use nix::unistd::Pid;
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Cores(CpuSet);
 
-/// The calling thread.
+/// PID 0, which the affinity system calls interpret as the calling thread.
 const THIS: Pid = Pid::from_raw(0);
 
 impl Cores {
@@ -23,7 +23,8 @@ impl Cores {
     /// Splits the set into its first core and the rest. Returns `None` if it has fewer than two.
     pub fn split(self) -> io::Result<Option<(Cores, Cores)>> {
         let Some(first) = self.numbers().next() else { return Ok(None) };
-        let (mut one, mut others) = (CpuSet::new(), self.0);
+        let mut one = CpuSet::new();
+        let mut others = self.0;
         one.set(first)?;
         others.unset(first)?;
         let both = (Cores(one), Cores(others));

@@ -49,10 +49,11 @@ pub(crate) fn children(proc: &Path, pid: u32) -> Vec<Running> {
 /// Reads a process's parent and group. Returns `None` if it has exited.
 fn running(proc: &Path, pid: u32) -> Option<Running> {
     let stat = fs::read_to_string(proc.join(pid.to_string()).join("stat")).ok()?;
-    // The name of the program comes first, in parentheses, and may contain any character.
+    // Skip past the last `) `, because the parenthesized program name before it may contain any character.
     let mut fields = stat.rsplit_once(") ")?.1.split(' ');
     let state = fields.next()?;
-    let (parent, group) = (fields.next()?.parse().ok()?, fields.next()?.parse().ok()?);
+    let parent = fields.next()?.parse().ok()?;
+    let group = fields.next()?.parse().ok()?;
     (!["Z", "X"].contains(&state)).then_some(Running { pid, parent, group })
 }
 

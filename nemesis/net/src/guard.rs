@@ -5,8 +5,8 @@
 //! harness has ended, and the helper kills the remaining groups. It also deletes the sockets that nodes leave
 //! behind.
 //!
-//! A program can start others before the harness learns its process id. So each new process announces itself,
-//! before it executes its program.
+//! A node could spawn children before the harness has registered its process ID. Each new process therefore
+//! writes its own ID to the pipe between `fork` and `exec`.
 
 use std::io::{self, Write as _};
 use std::os::fd::AsFd as _;
@@ -43,7 +43,7 @@ struct Watcher(Child);
 impl Guard {
     pub(crate) fn start(socket_folder: Option<&Path>) -> io::Result<Guard> {
         let mut command = Command::new("/bin/sh");
-        // In its own group, so Ctrl-C does not reach it.
+        // Run the helper in its own process group, so that Ctrl-C doesn't kill it.
         command
             .args(["-c", SCRIPT, "guard"])
             .args(socket_folder.map(std::path::absolute).transpose()?)
@@ -54,8 +54,8 @@ impl Guard {
         Ok(Guard(Arc::new(Mutex::new(Watcher(command.spawn()?)))))
     }
 
-    /// Makes the process of this command announce its group. One process starts at a time, and
-    /// [`Guard::started`] must follow.
+    /// Makes the command's process register its group with the helper before `exec`. Only one process may be
+    /// starting at a time. Call [`Guard::started`] after the spawn.
     #[expect(unsafe_code, reason = "only code that runs between fork and exec comes before the program")]
     pub(crate) fn announce(&self, command: &mut Command) -> io::Result<()> {
         let watcher = self.0.lock().unwrap_or_else(PoisonError::into_inner);
@@ -64,11 +64,11 @@ impl Guard {
             let mut line = io::Cursor::new([0; 16]);
             writeln!(line, "+{}", getpid())?;
             let length = usize::try_from(line.position()).unwrap_or_default();
-            // The program must also start if the helper has ended.
+            // Ignore SIGPIPE during the write, so that the program starts even if the helper has exited.
             // SAFETY: No handler is installed; the signal is ignored, and then treated as before.
             let usual = unsafe { signal(Signal::SIGPIPE, SigHandler::SigIgn) }?;
             let _ = write(&pipe, &line.get_ref()[..length]);
-            // SAFETY: As above.
+            // SAFETY: This only restores the signal's previous disposition.
             unsafe { signal(Signal::SIGPIPE, usual) }?;
             Ok(())
         };
@@ -93,13 +93,14 @@ impl Guard {
         self.send(&format!("{group}\n"));
     }
 
-    /// Removes a group that has ended: its number may be reused.
+    /// Unregisters a group that has exited, so that the helper doesn't kill an unrelated group that reuses
+    /// its ID.
     pub(crate) fn forget(&self, group: u32) {
         self.send(&format!("-{group}\n"));
     }
 
-    /// Without the helper, groups still end with their nodes unless the harness is killed, so a failure is
-    /// only logged.
+    /// Sends a line to the helper. A failure is only logged, because the helper is only needed if the harness
+    /// is killed.
     fn send(&self, line: &str) {
         let mut watcher = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let groups = watcher.0.stdin.as_mut().expect("it was piped");
@@ -111,7 +112,8 @@ impl Guard {
 
 impl Drop for Watcher {
     fn drop(&mut self) {
-        // Every process holds a clone, so none is left. This closes the pipe first.
+        // `wait` closes the helper's standard input, which makes it exit. No node is running by now, because
+        // every `Process` holds a clone of the guard.
         let _ = self.0.wait();
     }
 }
@@ -149,6 +151,6 @@ mod tests {
         let mut child = command.spawn().unwrap();
         drop(command);
         drop(guard);
-        assert!(!child.wait().unwrap().success(), "it has slept to the end");
+        assert!(!child.wait().unwrap().success(), "the guard did not kill the process");
     }
 }

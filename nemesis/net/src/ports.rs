@@ -1,19 +1,17 @@
 //! Reserves ports for nodes, even while they are down.
 //!
-//! A node is told its port before it starts, and must find it free after each restart. If the harness only
-//! asked the kernel for a free port and closed it, another run or any outgoing connection could get the same
-//! one.
+//! A node gets its port before it starts, and needs the same port after each restart. If the harness only
+//! asked the kernel for a free port and closed it, another run or an outgoing connection could take the port.
 //!
-//! So each port stays *bound* for the whole run, by a socket that never listens. The kernel does not assign a
-//! bound port to others, neither for port 0 nor for outgoing connections. But on Linux a second socket can
-//! bind it by number if both set `SO_REUSEADDR` and neither listens yet, and servers usually set that flag
-//! (the standard library, tokio, Go and Redis do). While no node listens, connections are refused, as they
-//! should be.
+//! Each port therefore stays *bound* for the whole run, by a socket that never listens. The kernel never
+//! picks a bound port automatically. On Linux, the node can still bind the port by number if both sockets set
+//! `SO_REUSEADDR`, as the standard library, tokio, Go and Redis do. While the node is down, connections fail
+//! with `ECONNREFUSED` as usual.
 //!
-//! A server without the flag cannot bind its port, which [`Port::explain`] tells its user.
+//! A server that doesn't set the flag can't bind its port. [`Port::explain`] adds a hint to that error.
 //!
-//! Not covered: a program that binds the same number with the same flag succeeds, too. That only happens if
-//! someone configures it.
+//! An unrelated program can also bind the port, but only if it is configured with the same number and sets
+//! the same flag.
 
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -24,7 +22,7 @@ use socket2::{Domain, Socket, Type};
 #[derive(Debug)]
 pub struct Port {
     address: SocketAddr,
-    /// Bound, but never listening.
+    /// The socket that holds the reservation. It is bound, but never listens.
     _bound: Socket,
 }
 
@@ -52,7 +50,7 @@ impl Port {
         )
     }
 
-    /// Its address.
+    /// Returns the loopback address with the reserved port.
     pub fn address(&self) -> SocketAddr {
         self.address
     }

@@ -72,7 +72,7 @@ pub struct Launch {
     pub stdout: PathBuf,
     /// The file to which standard error is appended.
     pub stderr: PathBuf,
-    /// Whether the program refuses to run as root. If the harness is root, the program then runs in a user
+    /// True if the program won't run as root. If the harness is root, the program then runs in a user
     /// namespace that maps root to another user ID.
     pub refuses_root: bool,
 }
@@ -88,7 +88,7 @@ pub enum LaunchError {
         /// The cause.
         source: io::Error,
     },
-    /// A file for its output cannot be written.
+    /// The log file for standard output or standard error cannot be opened.
     #[error("cannot write {}: {source}", path.display())]
     Output {
         /// The file.
@@ -111,8 +111,8 @@ struct SpawnRequest {
     launch: Launch,
     /// Whether standard input and output are pipes to the harness.
     piped: bool,
-    /// The thread keeps no guard of its own, so the guard has finished when the last supervisor or process is
-    /// dropped.
+    /// The handle to the cleanup helper. It is passed with each request instead of being owned by the thread,
+    /// so that dropping the last `Supervisor` or `Process` waits for the cleanup.
     guard: Guard,
     reply: mpsc::SyncSender<Started>,
 }
@@ -173,7 +173,8 @@ impl Supervisor {
             let restricted = cores.map_or(Ok(()), Cores::restrict_thread);
             for SpawnRequest { launch, piped, guard, reply } in received {
                 let spawned = match &restricted {
-                    // Some machines allow a namespace but reject a later step, so try it and fall back.
+                    // Fall back to spawning without isolated shared memory if the first attempt fails. Some
+                    // machines allow a user namespace but reject a later setup step.
                     Ok(()) if own_shared_memory => {
                         spawn(&launch, &guard, piped, true).or_else(|_| spawn(&launch, &guard, piped, false))
                     }
@@ -181,7 +182,8 @@ impl Supervisor {
                     Err(error) => Err(LaunchError::Cores(error.kind().into())),
                 };
                 guard.started(spawned.as_ref().ok().map(Child::id));
-                // If the caller has gone, the child is returned in the error, and must be killed.
+                // If the requester is gone, `send` hands the child back. Kill it by dropping it as a
+                // `Process`.
                 if let Err(mpsc::SendError(Ok(child))) = reply.send(spawned) {
                     drop(Process::new(child, None, guard));
                 }
@@ -317,7 +319,8 @@ fn die_with_parent(command: &mut Command) {
     let parent = getpid();
     let ask = move || {
         prctl::set_pdeathsig(Signal::SIGKILL)?;
-        // If the parent died before the request, no signal will come.
+        // Fail if the parent died before `set_pdeathsig`, because the kernel would then never send the
+        // signal.
         if getppid() == parent { Ok(()) } else { Err(Errno::ESRCH.into()) }
     };
     // SAFETY: after `fork` in a process with several threads, only async-signal-safe calls are allowed. `ask`
@@ -332,11 +335,11 @@ fn die_with_parent(command: &mut Command) {
 #[derive(Debug)]
 pub struct Process {
     child: Child,
-    /// Keeps the thread alive that started this process.
+    /// Keeps the spawning thread alive, because the kernel kills this process when that thread exits.
     requests: Option<mpsc::SyncSender<SpawnRequest>>,
     guard: Guard,
     ended: Option<ExitStatus>,
-    /// The processes outside its group that were stopped or killed with it.
+    /// The PIDs of descendants that have left the process group, and that must be signaled individually.
     outside: Vec<u32>,
     /// True if the process was sent SIGSTOP and no SIGCONT since.
     has_stop_signal: AtomicBool,
@@ -347,7 +350,7 @@ pub struct Process {
 pub struct Ending {
     /// The wait status.
     pub status: ExitStatus,
-    /// Whether it had ended before it was asked to.
+    /// True if the process had already exited before it was signaled.
     pub earlier: bool,
 }
 
@@ -389,12 +392,13 @@ impl Process {
         self.child.id()
     }
 
-    /// The id of the group that it leads, which is its own id.
+    /// Returns the process group ID, which equals the PID because the process leads its own group.
     fn group(&self) -> io::Result<Pid> {
         i32::try_from(self.pid()).map(Pid::from_raw).map_err(io::Error::other)
     }
 
-    /// The wait status, if the process has ended. No process of its group is running any more then.
+    /// Returns the wait status if the process has exited. In that case, first kills any processes that remain
+    /// in its group.
     pub fn ended(&mut self) -> io::Result<Option<ExitStatus>> {
         if self.ended.is_none() && self.has_ended(WaitPidFlag::WNOHANG)? {
             if self.outside.is_empty() {
@@ -426,7 +430,8 @@ impl Process {
         self.guard.forget(self.pid());
         self.ended = Some(status);
 
-        // The number of the group may be reused from now on, so it gets no more signals.
+        // Only poll for the remaining members, without signaling them again. The leader has been reaped, so
+        // the group ID may be reused.
         let has_members =
             || killpg(group, None).is_ok() && !followers(Path::new(PROC), self.pid()).is_empty();
         let deadline = Instant::now() + STOP_TIMEOUT;
@@ -436,7 +441,7 @@ impl Process {
         Ok(())
     }
 
-    /// Whether it has ended. It stays a zombie, so its id is not reused.
+    /// True if the process has exited. This doesn't reap the process, so its PID can't be reused yet.
     fn has_ended(&self, how: WaitPidFlag) -> io::Result<bool> {
         let leader = self.group()?;
         loop {
@@ -456,13 +461,14 @@ impl Process {
         self.wait(earlier)
     }
 
-    /// Stops the node immediately, as the first step of a kill or a pause.
+    /// Sends SIGSTOP to the node immediately, as the first step of a kill or a pause.
     ///
-    /// Finding all its processes takes a scan of `/proc`, during which a running node could finish many
-    /// requests. SIGKILL can't come before that scan, because orphans outside the group could no longer be
-    /// traced to the node.
+    /// Finding all of a node's processes takes a scan of `/proc`, during which a running node could finish
+    /// many requests. SIGKILL can't be sent before the scan, because orphans outside the group could no
+    /// longer be traced to the node.
     pub fn halt(&mut self) -> io::Result<()> {
-        // A scan takes hardly any virtual time, and more system calls would change the runs of saved seeds.
+        // Skip this step in virtual time. The `/proc` scan takes almost no time there, and extra system calls
+        // would change how saved seeds replay.
         if is_in_virtual_time() || self.ended()?.is_some() {
             return Ok(());
         }
@@ -523,9 +529,10 @@ impl Process {
         Ok(Ending { status, earlier })
     }
 
-    /// Called when the leader of the group has ended. Waits for the other processes of the group, since they
-    /// may hold the port that the next process needs, and kills them after `deadline`. Only then is the
-    /// leader reaped: until then, no other group can get its number.
+    /// Cleans up after the group leader has exited, and returns the leader's status.
+    ///
+    /// Waits for the remaining processes, which may still hold a port, and kills them after `deadline`. The
+    /// leader is reaped last, so that the group ID can't be reused in the meantime.
     fn finish(&mut self, deadline: Instant) -> io::Result<ExitStatus> {
         let last = deadline + STOP_TIMEOUT;
         while Instant::now() < last {
@@ -641,19 +648,20 @@ impl Process {
         signal_one(pid, Signal::SIGSTOP);
     }
 
-    /// Forgets the processes outside the group: they may end from now on.
+    /// Stops tracking the descendants outside the group, because they may now exit and have their PIDs
+    /// reused.
     fn release(&mut self) {
         self.outside.drain(..).for_each(|pid| self.guard.forget(pid));
     }
 
-    /// Waits until all threads are stopped, and returns the kernel's letter for their state. None if the
-    /// process has ended.
+    /// Waits until all threads are stopped. Returns their state letter from `/proc` (`T`), or `None` if the
+    /// process has exited.
     pub fn await_standstill(&mut self) -> io::Result<Option<char>> {
         self.await_states("stopped", |state| state == STOPPED)
     }
 
-    /// The kernel's letter for the current state: [`STOPPED`] only if all threads are stopped. None if the
-    /// process has ended.
+    /// Returns the state letter from `/proc`, or `None` if the process has exited. The letter is [`STOPPED`]
+    /// only if all threads are stopped.
     pub fn state(&mut self) -> io::Result<Option<char>> {
         if self.ended()?.is_some() {
             return Ok(None);
@@ -663,7 +671,8 @@ impl Process {
         Ok(awake.or(states.first()).copied())
     }
 
-    /// Sends SIGCONT, and returns the letter of the state afterwards. None if the process has ended.
+    /// Sends SIGCONT, and waits until all threads are running again. Returns the state letter from `/proc`,
+    /// or `None` if the process has exited.
     pub fn resume(&mut self) -> io::Result<Option<char>> {
         if self.ended()?.is_some() {
             return Ok(None);
@@ -705,16 +714,16 @@ impl Process {
                 .flatten(),
         );
 
-        // In virtual time, the tracer keeps all but one thread stopped, which isn't a pause. It applies
-        // signals immediately, so the last signal gives the real state.
+        // In virtual time, the tracer keeps all but one thread stopped even if the node isn't paused. Report
+        // those threads as sleeping, unless we have sent SIGSTOP.
         if is_in_virtual_time() && !self.has_stop_signal.load(Ordering::Relaxed) {
             all.iter_mut().filter(|state| **state == STOPPED).for_each(|state| *state = SLEEPING);
         }
         Ok(all)
     }
 
-    /// Signals the whole group, and the known processes outside. Its number is valid until the leader is
-    /// reaped.
+    /// Signals the process group, and the tracked descendants outside it. Don't call this after the leader is
+    /// reaped, because the group ID may be reused.
     fn signal(&self, signal: Signal) -> io::Result<()> {
         killpg(self.group()?, signal)?;
         if matches!(signal, Signal::SIGSTOP | Signal::SIGCONT) {
@@ -759,7 +768,8 @@ fn states(pid: u32) -> io::Result<Vec<char>> {
     let mut states = Vec::new();
     for thread in fs::read_dir(format!("/proc/{pid}/task"))? {
         let stat = fs::read_to_string(thread?.path().join("stat")).unwrap_or_default();
-        // The name of the program comes first, in parentheses, and may contain any character.
+        // The state follows the last `) `. The parenthesized program name before it may contain any
+        // character.
         let state = stat.rsplit(") ").next().and_then(|rest| rest.chars().next());
         states.extend(state.map(|state| if state == STOPPED_WHILE_TRACED { STOPPED } else { state }));
     }

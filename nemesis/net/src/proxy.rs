@@ -21,8 +21,8 @@
 //! holds the read lock of the link's state, and severing takes the write lock. [`Network::mend`] releases
 //! held bytes immediately and in order. No retransmission timer delays the heal.
 //!
-//! **Limits.** A proxy can't drop individual packets or make the kernel refuse a connection. A cut link
-//! accepts connections and immediately resets them.
+//! **Limits.** A proxy can't drop individual packets or make a connection attempt fail with `ECONNREFUSED`. A
+//! cut link accepts connections and immediately resets them.
 
 mod chain;
 pub mod conditions;
@@ -50,7 +50,7 @@ use crate::proxy::ways::Ways;
 #[derive(Debug, thiserror::Error)]
 #[error("cannot open a proxy for {what}: {source}")]
 pub struct NetworkError {
-    /// A link, or a node with a shared proxy address.
+    /// The name of the link or node that the proxy was for.
     what: String,
     source: io::Error,
 }
@@ -62,7 +62,7 @@ pub struct LinkUse {
     pub connections: u64,
     /// The number of open connections.
     pub open: u64,
-    /// The bytes that were sent on them so far, in both directions.
+    /// The number of bytes sent over the link so far, in both directions.
     pub bytes: u64,
 }
 
@@ -72,13 +72,15 @@ pub struct Network {
     gates: BTreeMap<Link, LinkGate>,
     entrances: BTreeMap<Link, SocketAddr>,
     owners: Owners,
-    /// For connections to a node from unknown processes. Never severed.
+    /// For each node, a gate for incoming connections from unknown processes. These gates are never severed.
     strangers: BTreeMap<NodeId, LinkGate>,
-    /// For connections of a node to itself. Never severed, and not counted.
+    /// For each node, a gate for its connections to itself. These gates are never severed, and their traffic
+    /// isn't reported.
     selves: BTreeMap<NodeId, LinkGate>,
-    /// Assigns the connections to a shared proxy address to links, for each node.
+    /// For each node, the dispatcher that assigns connections at its shared proxy address to links.
     dispatchers: BTreeMap<NodeId, Dispatcher>,
-    /// For each severed link: how many unknown connections to its target had already ended at that time.
+    /// For each severed link, the number of connections from unknown processes to its target that had closed
+    /// before it was severed. All other such connections may have bypassed the partition.
     ended_strangers: Mutex<BTreeMap<Link, u64>>,
     /// The counters of each disturbed link when its conditions were applied.
     before: Mutex<BTreeMap<Link, ConnectionCounts>>,
@@ -127,8 +129,9 @@ impl Network {
         Ok(network)
     }
 
-    /// Opens another proxy address per node, for a second address where it listens. It belongs to the same
-    /// links, so both are cut together. Only for networks with shared addresses. Returns the new addresses.
+    /// Opens an extra proxy for each node that listens on a second address, and returns the proxy addresses.
+    /// They use the existing links, so a partition affects both addresses. Requires a network from
+    /// [`Network::open_shared`].
     pub async fn open_more(
         &mut self,
         nodes: &BTreeMap<NodeId, SocketAddr>,
@@ -166,7 +169,7 @@ impl Network {
         self.entrances.get(&link).copied()
     }
 
-    /// Announces the process of a node. From now on, its connections belong to the links of that node.
+    /// Registers a node's process, so that the connections that it opens are assigned to the node's links.
     pub fn owns(&self, node: NodeId, pid: u32) {
         self.owners.insert(node, pid);
     }
@@ -210,7 +213,8 @@ impl Network {
         Ok(())
     }
 
-    /// Ends the conditions on these links, and returns what happened to their connections.
+    /// Removes the conditions that [`Network::disturb`] applied to these links. Returns counts of the traffic
+    /// that they affected.
     pub fn calm(&self, links: &BTreeSet<Link>) -> io::Result<BTreeMap<Link, ConnectionCounts>> {
         let calm = |link: &Link| {
             let gate = self.gate(*link)?;
@@ -266,7 +270,7 @@ impl Network {
         self.strangers.get(&link.to).map_or((0, 0), LinkGate::connections)
     }
 
-    /// The data behind a poisoned lock is intact: a panic elsewhere leaves no incomplete entry.
+    /// Locks the map. Poisoning is ignored, because a panic can't leave an entry half-updated.
     fn ended_strangers(&self) -> MutexGuard<'_, BTreeMap<Link, u64>> {
         self.ended_strangers.lock().unwrap_or_else(PoisonError::into_inner)
     }

@@ -1,4 +1,5 @@
-//! How long a network takes to open, and what a round trip costs through the switch and through a proxy, in turns:
+//! Measures how long a network takes to open, and compares the round-trip times through the switch and
+//! through a proxy:
 //!
 //! ```console
 //! cargo run --release -p private-net --features measure --example cost
@@ -16,12 +17,13 @@ use private_net::{Network, Settings, address};
 
 const LINK: Link = Link { from: NodeId(1), to: NodeId(2) };
 
-/// Sends everything back to its first client.
+/// Starts an echo server for a single client, and returns its address.
 fn echo(host: Ipv4Addr) -> SocketAddr {
     let listener = TcpListener::bind((host, 0)).unwrap();
     let address = listener.local_addr().unwrap();
     thread::spawn(move || {
-        let ((mut stream, _), mut buffer) = (listener.accept().unwrap(), vec![0; 1 << 16]);
+        let (mut stream, _) = listener.accept().unwrap();
+        let mut buffer = vec![0; 1 << 16];
         stream.set_nodelay(true).unwrap();
         while let Ok(length @ 1..) = stream.read(&mut buffer) {
             stream.write_all(&buffer[..length]).unwrap();
@@ -32,7 +34,8 @@ fn echo(host: Ipv4Addr) -> SocketAddr {
 
 fn round_trip(mut stream: &TcpStream, size: usize) -> Duration {
     stream.set_nodelay(true).unwrap();
-    let (began, mut data) = (Instant::now(), vec![7; size]);
+    let began = Instant::now();
+    let mut data = vec![7; size];
     for _ in 0..1000 {
         stream.write_all(&data).and_then(|()| stream.read_exact(&mut data)).unwrap();
     }
@@ -43,14 +46,15 @@ fn main() -> ExitCode {
     if let Some(code) = private_net::helper(&env::args_os().collect::<Vec<_>>()) {
         return code;
     }
-    let (folder, began) = (tempfile::tempdir().unwrap(), Instant::now());
+    let folder = tempfile::tempdir().unwrap();
+    let began = Instant::now();
     private_net::enter().unwrap();
     let network = Network::open(&nemesis::cluster(7), folder.path(), Settings::default()).unwrap();
     let server = network.within(LINK.to, || echo(address(LINK.to))).unwrap();
     let switched = network.within(LINK.from, || TcpStream::connect(server)).unwrap().unwrap();
     println!("seven nodes, until the first connection: {:.1?}", began.elapsed());
 
-    // With two threads, as in a run.
+    // Give the proxy two worker threads, as in a real run.
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build().unwrap();
     let proxies = runtime.block_on(nemesis_net::Network::open([(LINK, echo(Ipv4Addr::LOCALHOST))])).unwrap();
     let proxied = TcpStream::connect(proxies.entrance(LINK).unwrap()).unwrap();

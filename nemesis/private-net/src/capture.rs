@@ -30,7 +30,7 @@ impl Capture {
         let mut capture = Capture { file: Ok(BufWriter::with_capacity(256 << 10, file)), bytes: 0 };
         // The byte-order magic, version 1.0, and an unknown section length.
         capture.block(SECTION, &[0x1A2B_3C4D, 1, u32::MAX, u32::MAX], &[], []);
-        // Ethernet, and whole frames.
+        // Declare one interface, with link type Ethernet (1) and no limit on the captured length (0).
         capture.block(INTERFACE, &[1, 0], &[], []);
         let names: Vec<Vec<u8>> =
             names.iter().map(|(address, name)| [&address.octets(), name.as_bytes(), &[0]].concat()).collect();
@@ -64,7 +64,8 @@ impl Capture {
     )]
     fn packet(&mut self, frame: &[u8], comment: Option<&str>) {
         let time = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_micros();
-        let (interface, length) = (0, frame.len() as u32);
+        let interface = 0;
+        let length = frame.len() as u32;
         self.block(
             PACKET,
             &[interface, (time >> 32) as u32, time as u32, length, length],

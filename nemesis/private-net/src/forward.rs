@@ -21,7 +21,7 @@ use crate::sys;
 
 /// The maximum number of frames to read from one host in a row, so that it can't starve the others.
 const BATCH: usize = 32;
-/// More than any frame: hosts send 1,500 bytes at most after the Ethernet header.
+/// The size of the read buffer. It fits any frame, because the MTU is 1,500 bytes.
 const MAX_FRAME_LEN: usize = 2048;
 
 /// The running switch. Its thread ends when this is dropped.
@@ -40,7 +40,7 @@ struct Shared {
 pub(crate) struct State {
     pub(crate) switch: Switch,
     pub(crate) ports: Ports,
-    /// Why the thread has ended.
+    /// The error that stopped the forwarding thread, if any.
     pub(crate) failure: Option<String>,
 }
 
@@ -74,7 +74,7 @@ impl Forwarder {
         self.shared.lock()
     }
 
-    /// Changes the switch, at the current time.
+    /// Calls `change` with the switch and the current time, and then wakes the forwarding thread.
     pub(crate) fn change<T>(&self, change: impl FnOnce(&mut Switch, Duration) -> T) -> io::Result<T> {
         self.change_state(|state, now| change(&mut state.switch, now))
     }
@@ -82,7 +82,7 @@ impl Forwarder {
     /// Like [`Forwarder::change`], for a change that sends frames.
     pub(crate) fn change_state<T>(&self, change: impl FnOnce(&mut State, Duration) -> T) -> io::Result<T> {
         let changed = change(&mut self.lock(), self.shared.started.elapsed());
-        // Frames may be due now.
+        // Wake the forwarding thread, because the change may have made queued frames due.
         (&self.wake).write_all(&[0]).map_err(crate::cannot("reach the switch"))?;
         Ok(changed)
     }
@@ -99,7 +99,8 @@ impl Shared {
         let sources = sockets.values().map(OwnedFd::as_fd).chain([woken.as_fd()]);
         let mut sources: Vec<PollFd<'_>> = sources.map(|fd| PollFd::new(fd, PollFlags::POLLIN)).collect();
         let is_ready = |source: &PollFd<'_>| source.any() != Some(false);
-        let (mut buffer, mut due) = ([0; MAX_FRAME_LEN], None::<Duration>);
+        let mut buffer = [0; MAX_FRAME_LEN];
+        let mut due = None::<Duration>;
         loop {
             match ppoll(&mut sources, due.map(|due| due.saturating_sub(self.started.elapsed()).into()), None)
             {

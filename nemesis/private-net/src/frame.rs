@@ -45,7 +45,7 @@ impl<'a> Segment<'a> {
         (short(self.tcp, 0), short(self.tcp, 2))
     }
 
-    /// Whether it has one of these flags.
+    /// True if the segment has any of these TCP flags.
     pub(crate) fn has(self, flags: u8) -> bool {
         self.tcp[13] & flags != 0
     }
@@ -98,7 +98,8 @@ impl<'a> Segment<'a> {
 
     /// Joins the parts, and fills in the length and the checksums.
     fn frame(self) -> Vec<u8> {
-        let (mut ip, mut segment) = (self.ip.to_vec(), [self.tcp, self.data].concat());
+        let mut ip = self.ip.to_vec();
+        let mut segment = [self.tcp, self.data].concat();
         let length = |bytes: usize| u16::try_from(bytes).expect("packets are short").to_be_bytes();
         ip[2..4].copy_from_slice(&length(self.ip.len() + segment.len()));
         let pseudo_header = [&ip[12..20], &[0, TCP], &length(segment.len())].concat();
@@ -117,7 +118,7 @@ fn short(bytes: &[u8], at: usize) -> u16 {
     u16::from_be_bytes([bytes[at], bytes[at + 1]])
 }
 
-/// Writes the checksum of `before` and `bytes` at this place (RFC 1071).
+/// Computes the Internet checksum (RFC 1071) over `before` and `bytes`, and stores it at `bytes[at..at + 2]`.
 fn set_checksum(bytes: &mut [u8], at: usize, before: &[u8]) {
     bytes[at..at + 2].fill(0);
     let sum = before.chunks(2).chain(bytes.chunks(2)).fold(0_u16, |sum, pair| {

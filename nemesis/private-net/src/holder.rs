@@ -18,13 +18,13 @@ use nix::sys::socket::{ControlMessage, MsgFlags, sendmsg};
 use crate::addresses::mac;
 use crate::{cannot, netlink, sys};
 
-/// The path of this program in a holder.
+/// The path of this executable inside a holder, the helper container that owns a host's network namespace.
 pub const HOLDER: &str = "/private-net-holder";
 
 /// The tables of a namespace's TCP sockets. The second one is missing if the kernel has no IPv6.
 const SOCKET_TABLES: [&str; 2] = ["/proc/self/net/tcp", "/proc/self/net/tcp6"];
 
-/// A host whose network namespace belongs to a holder.
+/// A containerized host. Its network namespace is owned by a helper container, the *holder*.
 #[derive(Debug)]
 pub struct HeldHost {
     pub(crate) id: NodeId,
@@ -65,7 +65,8 @@ impl HeldHost {
     }
 }
 
-/// The holder's side.
+/// Runs the holder process. It creates the TAP device, sends it to the harness, and keeps the network
+/// namespace alive until the harness disconnects.
 pub(crate) fn run(arguments: &[OsString]) -> io::Result<()> {
     let usage = || io::Error::other("expected a socket, a host number and its addresses");
     let [socket, id, addresses @ ..] = arguments else { return Err(usage()) };
@@ -87,6 +88,6 @@ pub(crate) fn run(arguments: &[OsString]) -> io::Result<()> {
     let rights = [ControlMessage::ScmRights(&files)];
     sendmsg::<()>(harness.as_raw_fd(), &[IoSlice::new(&[0])], &rights, MsgFlags::empty(), None)?;
 
-    // The harness never sends anything, so this returns when it is done.
+    // Block until the harness closes the socket. The harness never sends any data.
     harness.read(&mut [0]).map(drop)
 }

@@ -30,11 +30,11 @@ use crate::namespaces::become_user;
 use crate::own_files::{SHARED_MEMORY, TMP, needed, replace_directory};
 use crate::{cannot, sys};
 
-/// The name under which this program [starts another one on a host](on_host).
+/// The `argv[0]` that makes this executable [start a program on an isolated host](on_host).
 pub const HELPER: &str = "private-net-host";
 
-/// The name under which this program starts another one with only its own `/tmp` and shared memory. It takes
-/// the same arguments and variables as [`HELPER`].
+/// The `argv[0]` that makes this executable start a program with a private `/tmp` and shared memory, but no
+/// other isolation. It takes the same arguments and variables as [`HELPER`].
 pub const FILES_HELPER: &str = "private-files";
 
 pub(crate) const HOSTS: &str = "/etc/hosts";
@@ -147,10 +147,12 @@ fn create_namespaces() -> io::Result<()> {
     .map_err(cannot("create the namespaces of a host"))
 }
 
-/// Process 1. Reports one byte when it has started, and then the wait status of the program.
+/// Runs as the host's init process (PID 1), and starts the program. Writes one byte to `report` at startup,
+/// and the program's wait status when it exits.
 fn init(program: &mut Command, mut report: PipeWriter) -> io::Result<ExitCode> {
     prctl::set_pdeathsig(Signal::SIGKILL)?;
-    // This write fails if the helper has already exited, in which case the signal would never arrive.
+    // Check that the parent is still alive by writing to its pipe. If it died before `set_pdeathsig`, the
+    // kernel would never send the signal.
     report.write_all(&[0])?;
     mount_proc()?;
     let ForkResult::Parent { child } = sys::fork()? else {
@@ -158,7 +160,7 @@ fn init(program: &mut Command, mut report: PipeWriter) -> io::Result<ExitCode> {
         return Ok(exec(program));
     };
     let status = loop {
-        // Orphans become children of init.
+        // Keep reaping until the program itself exits, because init also inherits orphaned processes.
         if let (pid, status) = sys::wait()?
             && pid == child.as_raw()
         {

@@ -22,7 +22,7 @@ use crate::addresses::{address, mac, number};
 use crate::netlink::{self, LOOPBACK, Peer};
 use crate::{cannot, host, sys};
 
-/// The name of the helper that tries all steps.
+/// The `argv[0]` of the helper that tests whether this machine allows a private network.
 pub(crate) const TRIAL: &str = "private-net-trial";
 
 /// The interface index of each host's `eth0`. Switch ports use higher indexes. Some kernels use low ones for
@@ -60,7 +60,8 @@ pub fn enter() -> io::Result<()> {
         return Err(io::Error::new(io::ErrorKind::Unsupported, why));
     }
     leave_machine_network()?;
-    // Programs would send their requests for other nodes to a proxy that they cannot reach.
+    // Unset the proxy variables. Otherwise programs would send their requests to a proxy that is unreachable
+    // from the private network.
     for name in ["http_proxy", "https_proxy", "all_proxy"] {
         sys::remove_variable(name)?;
         sys::remove_variable(&name.to_uppercase())?;
@@ -99,7 +100,8 @@ pub fn namespace_hint(kernel_features: &str) -> String {
 
 fn leave_machine_network() -> io::Result<()> {
     let kinds = CloneFlags::CLONE_NEWNET | CloneFlags::CLONE_NEWNS;
-    // In a user namespace, root would lose its access to the files of other users.
+    // Only enter a user namespace if we lack the capabilities, because root would lose access to other users'
+    // files there.
     if !is_administrator() {
         become_user(geteuid().as_raw(), getegid().as_raw())?;
     }
@@ -167,7 +169,8 @@ impl Namespace {
     /// Connects this namespace to the switch with a veth pair, and assigns the host's address. Returns the
     /// switch's packet socket. Leaves the calling thread in this namespace.
     pub(crate) fn connect(&self, host: NodeId, address: Ipv4Addr, switch: &Namespace) -> io::Result<OwnedFd> {
-        let (index, name) = (ETH0 + u16::from(number(host)), c"eth0");
+        let index = ETH0 + u16::from(number(host));
+        let name = c"eth0";
         setns(&switch.0, CloneFlags::CLONE_NEWNET)?;
         netlink::add_pair(index, &Peer { namespace: self.0.as_fd(), index: ETH0, name, mac: mac(host) })
             .map_err(cannot("create a virtual Ethernet interface"))?;

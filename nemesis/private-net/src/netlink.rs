@@ -52,7 +52,7 @@ pub(crate) fn set_up(index: u16) -> io::Result<()> {
 
 /// Sets the Ethernet address of a TAP device, and brings it up.
 pub(crate) fn configure_tap(index: u16, mac: [u8; 6]) -> io::Result<()> {
-    // The kernel drops frames silently if this queue is full.
+    // Use a long transmit queue, because the kernel silently drops frames when it is full.
     const QUEUE_LENGTH: u32 = 10_000;
     let parts = [
         interface(index, libc::IFF_UP),
@@ -86,7 +86,8 @@ pub(crate) fn route_everything(index: u16) -> io::Result<()> {
 }
 
 fn add_route(index: u16, network: Ipv4Addr, prefix_length: u8) -> io::Result<()> {
-    // `rtmsg`: family and length of the prefix; what kind of route it is; flags.
+    // Build an `rtmsg`. Its three words hold the family and prefix length, the `kind` fields below, and the
+    // flags.
     let kind = [libc::RT_TABLE_MAIN, libc::RTPROT_BOOT, libc::RT_SCOPE_LINK, libc::RTN_UNICAST];
     let parts = [
         [[IPV4, prefix_length, 0, 0], kind, [0; 4]].concat(),
@@ -96,7 +97,8 @@ fn add_route(index: u16, network: Ipv4Addr, prefix_length: u8) -> io::Result<()>
     request(libc::RTM_NEWROUTE, CREATE, &parts)
 }
 
-/// `ifinfomsg`: family and type, index, flags, and which flags are changed.
+/// Encodes an `ifinfomsg` that sets `flags` on an interface. Its four words are the family and type, the
+/// index, the flags, and the mask of changed flags.
 fn interface(index: u16, flags: i32) -> Vec<u8> {
     [0, index.into(), flags, flags].map(i32::to_ne_bytes).concat()
 }

@@ -44,7 +44,8 @@ pub struct Network {
     _own_host: OwnHost,
 }
 
-/// The holder of a host exits when this is dropped.
+/// A handle to the helper container that owns a host's network namespace. Dropping it makes that container
+/// exit.
 struct Holder {
     socket_tables: Vec<File>,
     _connection: UnixStream,
@@ -97,7 +98,7 @@ impl Network {
         let ports = Namespace::new()?;
         sockets
             .insert(NodeId::CLIENTS, ports.within(|| clients.connect(NodeId::CLIENTS, own_address, &ports))?);
-        // Static addresses can be in any subnet.
+        // Route all addresses to the switch, because containers can have static addresses in any subnet.
         netlink::route_everything(ETH0).map_err(cannot("add a route"))?;
         let forwarder = start_switch(sockets, &names, settings)?;
         Ok(Network { forwarder, hosts: [(NodeId::CLIENTS, clients)].into(), holders, _own_host: own_host })
@@ -154,29 +155,33 @@ impl Network {
         self.forwarder.change(|switch, now| switch.traffic(now))
     }
 
-    /// Reports the requests on all new connections between roles to `traps`, and holds the connection of each
-    /// hit. `redact` removes secrets from the name of a request.
+    /// Starts parsing the requests on new connections between roles, and reports them to `traps`. When a
+    /// request triggers a trap (a *hit*), its connection is held until [`Network::release`]. `redact` removes
+    /// secrets from request names.
     pub fn follow_requests(&self, traps: RequestTraps, redact: impl Fn(&str) -> String + Send + 'static) {
         self.forwarder.lock().switch.follower = Some(Follower::new(traps, Box::new(redact)));
     }
 
-    /// Gives access to the traps, while no frame moves. Returns `None` if requests aren't followed.
+    /// Calls `work` with the request traps, while the switch is locked. Returns `None` unless
+    /// [`Network::follow_requests`] was called.
     pub fn with_traps<T>(&self, work: impl FnOnce(&mut RequestTraps) -> T) -> Option<T> {
         self.forwarder.lock().switch.follower.as_mut().map(|follower| work(&mut follower.traps))
     }
 
-    /// Releases the connection that is held for a hit. Does nothing if it was already released.
+    /// Resumes or resets a connection that a request trap is holding. `hit` identifies the triggering of the
+    /// trap. Does nothing if the connection was already released.
     pub fn release(&self, hit: u64, how: Release) -> io::Result<()> {
         self.forwarder.change_state(|state, now| state.switch.release(now, hit, how, &mut state.ports))
     }
 
-    /// Removes and returns the excerpts of the released hits, by the ID of the hit.
+    /// Takes the bytes that were captured from each request that triggered a trap, keyed by hit ID. An
+    /// excerpt is available once its connection is released.
     pub fn take_excerpts(&self) -> BTreeMap<u64, Excerpt> {
         let mut state = self.forwarder.lock();
         state.switch.follower.as_mut().map(|follower| mem::take(&mut follower.excerpts)).unwrap_or_default()
     }
 
-    /// Returns the hits whose connections are still held.
+    /// Returns the IDs of the trap hits whose connections are still held.
     pub fn held(&self) -> Vec<u64> {
         self.forwarder
             .lock()
@@ -242,7 +247,8 @@ static IS_CLAIMED: AtomicBool = AtomicBool::new(false);
 
 impl OwnHost {
     fn claim(names: &Names, file: &Path) -> io::Result<OwnHost> {
-        // Root could otherwise change the network of the machine.
+        // Require a private namespace. Without it, running as root would reconfigure the machine's real
+        // network.
         if !has_entered() {
             return Err(io::Error::other("the process has not entered its namespaces"));
         }

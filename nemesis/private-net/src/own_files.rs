@@ -28,7 +28,7 @@ pub(crate) fn needed(folder: &Path, program: &OsString, arguments: &[OsString]) 
     paths.iter().flat_map(|path| [path::absolute(path), path.canonicalize()]).flatten().collect()
 }
 
-/// Shows the directory `own` in place of `shared`. The entries of `shared` that contain a needed path stay
+/// Bind-mounts the directory `own` over `shared`. Entries of `shared` that contain a `needed` path stay
 /// visible.
 pub(crate) fn replace_directory(shared: &str, own: &Path, needed: &[PathBuf]) -> io::Result<()> {
     if !Path::new(shared).exists() {

@@ -21,11 +21,12 @@ use self::excerpt::Exchanges;
 use crate::frame::{ACK, FIN, Ports, RST, SYN, Segment};
 use crate::naming::Conversation;
 
-/// Beyond this, the connection that has been idle for longest is no longer followed.
+/// The maximum number of connections to track. At the limit, an idle connection is evicted.
 const MAX_CONNECTIONS: usize = 8192;
-/// The limit for each held connection. TCP retransmits any further frames.
+/// The maximum number of frames to buffer per held connection. Further frames are dropped, and TCP
+/// retransmits them.
 const MAX_HELD_FRAMES: usize = 256;
-/// Later hits get no excerpt.
+/// The maximum number of request excerpts to store. Further faults are recorded without an excerpt.
 const MAX_EXCERPTS: usize = 4096;
 /// A connection that isn't fully open is forgotten after being idle for this long.
 const LINGER: Duration = Duration::from_secs(30);
@@ -48,7 +49,7 @@ pub(crate) enum Decision {
     Reject,
 }
 
-/// The link and the ports, from the side that connected to the side that accepted.
+/// Identifies a connection by its link and ports, in the direction from client to server.
 type ConnectionId = (Link, Ports);
 type Frame = (Link, Vec<u8>);
 type Redact = Box<dyn Fn(&str) -> String + Send>;
@@ -57,9 +58,9 @@ pub(crate) struct Follower {
     pub(crate) traps: RequestTraps,
     redact: Redact,
     connections: BTreeMap<ConnectionId, Connection>,
-    /// The held connections, by the ID of their hit.
+    /// The connections that request traps are holding, by hit ID. A hit is one triggering of a trap.
     pub(crate) held: BTreeMap<u64, ConnectionId>,
-    /// The excerpts of the released hits, by ID.
+    /// The bytes captured from each trapped request whose connection has been released, by hit ID.
     pub(crate) excerpts: BTreeMap<u64, Excerpt>,
     next_cleanup: Duration,
 }
@@ -140,13 +141,14 @@ impl Follower {
             State::Held { .. } => return Decision::Drop("dropped: its connection is held"),
         }
 
-        // A gap means that the kernel has dropped a frame. The sender will retransmit both.
+        // Drop a segment that follows a gap, because bytes must be parsed in order. The sender will
+        // retransmit it along with the missing segment.
         let stream = if is_from_client { &mut connection.client } else { &mut connection.server };
         let Some(data) = stream.accept(segment) else { return Decision::Drop("dropped: out of order") };
         let names = match data {
             [] => Vec::new(),
             _ if is_from_client => connection.conversation.client_sent(data),
-            // A sender that has closed its connection won't miss the response.
+            // Ignore responses once the client has closed its side, because it is no longer waiting for them.
             _ if connection.client.is_closed => Vec::new(),
             _ => connection.conversation.server_sent(data),
         };
@@ -172,7 +174,8 @@ impl Follower {
         Decision::Forward
     }
 
-    /// Ends the hold of a hit. Returns the held frames, and a reset for the receiver of the first frame.
+    /// Releases the connection that a trap is holding. Returns the buffered frames, and a TCP reset addressed
+    /// to the receiver of the first frame.
     pub(crate) fn release(&mut self, now: Duration, hit: u64, how: Release) -> Option<(Vec<Frame>, Frame)> {
         let id = self.held.remove(&hit)?;
         let connection = self.connections.get_mut(&id)?;
@@ -181,8 +184,8 @@ impl Follower {
         let next = if how == Release::Resume { State::Open } else { State::Reset };
         let State::Held { frames, reset } = mem::replace(&mut connection.state, next) else { return None };
         if self.excerpts.len() < MAX_EXCERPTS {
-            // A body can follow its headers in a later frame. Use a copy, because resumed frames are
-            // inspected again.
+            // Add the other held frames to the excerpt, because a body can follow its headers in a later
+            // frame. Work on a copy, because these frames are recorded again if the connection resumes.
             let mut exchanges = connection.exchanges.clone();
             let direction = reset.0;
             let later = frames.iter().skip(1).filter(|(link, _)| *link == direction);
@@ -195,7 +198,8 @@ impl Follower {
     }
 
     fn open(&mut self, now: Duration, id: ConnectionId, initial_sequence: u32) {
-        // A SYN with a different sequence number reuses the ports for a new connection.
+        // Ignore a retransmitted SYN, and never replace a held connection. A SYN with a different sequence
+        // number starts a new connection on the same ports.
         let known = self.connections.get(&id);
         if known.is_some_and(|known| known.initial_sequence == initial_sequence || known.is_held()) {
             return;

@@ -35,11 +35,12 @@ pub(crate) struct Switch {
     waiting: BTreeMap<(Duration, u64), Waiting>,
     /// The number of the latest frame.
     number: u64,
-    /// The highest number that has arrived on each link, without duplicates.
+    /// The highest frame number delivered on each link, ignoring duplicates. It is used to detect reordering.
     arrived: BTreeMap<Link, u64>,
     /// The number of frames dropped because the queue was full.
     pub(crate) overflows: u64,
-    /// Present only if the run has faults at requests.
+    /// The tracker that parses requests on TCP connections. It is only present if the run injects faults at
+    /// individual requests.
     pub(crate) follower: Option<Follower>,
 }
 
@@ -89,10 +90,10 @@ impl Switch {
         self.wires.iter().filter_map(|(link, wire)| Some((*link, wire.traffic(now)?))).collect()
     }
 
-    /// Takes a frame from a host.
+    /// Forwards a frame that the host `from` has sent.
     pub(crate) fn receive(&mut self, now: Duration, from: NodeId, frame: &[u8], out: &mut impl Output) {
         let Some(header) = frame.get(..ETHERNET) else { return };
-        // Otherwise the frame could overtake those that are due.
+        // Deliver the queued frames that are due first, so that the new frame can't overtake them.
         self.advance(now, out);
         let is_for_all = header[0] & 1 == 1;
         for place in 0..self.hosts.len() {
@@ -104,7 +105,8 @@ impl Switch {
                 out.deliver(to, frame, None);
             } else if header.ends_with(&IPV4) {
                 let link = Link::new(from, to);
-                // A broadcast also reaches hosts that have nothing to do with its sender.
+                // Don't count a broadcast as traffic on this link, because it also reaches hosts that the
+                // sender doesn't use.
                 if !is_for_all {
                     self.wire(link).observe(now, frame);
                 }
@@ -150,27 +152,28 @@ impl Switch {
         }
     }
 
-    /// Releases the connection that is held for a hit. Does nothing if it was already released.
+    /// Resumes or resets a connection that a request trap is holding. `hit` identifies the triggering of the
+    /// trap. Does nothing if the connection was already released.
     pub(crate) fn release(&mut self, now: Duration, hit: u64, how: Release, out: &mut impl Output) {
         let released = self.follower.as_mut().and_then(|follower| follower.release(now, hit, how));
         let Some((frames, (hit_link, reset))) = released else { return };
         self.advance(now, out);
-        // Resets bypass the wire's faults. They aren't retransmitted, so a lost one would leave its end
-        // waiting forever.
+        // Deliver the reset directly, bypassing link faults. Resets aren't retransmitted, so losing this one
+        // could leave the receiver waiting forever.
         if how == Release::Reset {
             out.deliver(hit_link.to, &reset, Some("reset by the switch"));
         }
         for (link, frame) in frames {
             match how {
                 Release::Resume => self.admit(now, link, &frame, out),
-                // A kernel ignores a reset with an old sequence number, and any frame may have a newer
-                // number.
+                // Send a reset for every held frame. The sender ignores a reset with an outdated sequence
+                // number, and any of the frames may carry the latest number.
                 Release::Reset => refuse(link, &frame, out),
             }
         }
     }
 
-    /// Sends a frame, unless a fault at a request stops it.
+    /// Sends a frame over its link, unless a request-level fault holds, drops or rejects it.
     fn admit(&mut self, now: Duration, link: Link, frame: &[u8], out: &mut impl Output) {
         match self.follower.as_mut().map_or(Decision::Forward, |follower| follower.inspect(now, link, frame))
         {
@@ -242,7 +245,8 @@ impl Switch {
     }
 }
 
-/// Resets the connection at the sender, as a firewall does. The receiver learns of it when it sends.
+/// Drops a frame and sends a TCP reset to its sender, as a firewall does. The receiver only finds out when it
+/// next sends.
 fn refuse(link: Link, frame: &[u8], out: &mut impl Output) {
     out.discard(link.to, frame, "dropped: refused");
     if let Some(reset) = Segment::of(frame).and_then(Segment::reset) {

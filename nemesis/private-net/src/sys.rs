@@ -1,5 +1,5 @@
 //! Wrappers for system calls that have no safe API in `nix` or `socket2`.
-#![expect(unsafe_code, reason = "this file holds all of the crate's")]
+#![expect(unsafe_code, reason = "all of the crate's unsafe code is in this file")]
 
 use std::ffi::CStr;
 use std::io::IoSliceMut;
@@ -49,7 +49,8 @@ pub(crate) fn end_by(signal: i32) {
     }
 }
 
-/// Waits until a child ends, and returns its id and wait status. `nix` fails on real-time signals.
+/// Waits for any child to exit, and returns its PID and raw wait status. This avoids `nix`'s wrapper, which
+/// fails if a real-time signal killed the child.
 pub(crate) fn wait() -> io::Result<(i32, i32)> {
     let mut status = 0;
     // SAFETY: `status` is valid during the call.
@@ -65,8 +66,8 @@ pub(crate) fn packet_socket(interface: u16) -> io::Result<Socket> {
     let socket = Socket::new(Domain::PACKET, Type::RAW.nonblocking(), None)?;
     socket.set_recv_buffer_size(BUFFER)?;
     let fd = socket.as_raw_fd();
-    // The queue of a new interface drops frames until the kernel has noticed, in the background, that it is
-    // up.
+    // Don't receive the frames that we send. Also bypass the qdisc, which drops frames on a new interface
+    // until the kernel has noticed that the link is up.
     for option in [libc::PACKET_IGNORE_OUTGOING, libc::PACKET_QDISC_BYPASS] {
         let on: libc::c_int = 1;
         // SAFETY: the pointer and the length are those of `on`.

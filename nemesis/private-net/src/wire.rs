@@ -19,7 +19,8 @@ use crate::frame::{ACK, FIN, Ports, SYN, Segment, is_udp};
 const MAX_CONNECTIONS: usize = 4096;
 /// The maximum queueing delay on a rate-limited link. Excess frames are dropped, as in a router.
 const MAX_BACKLOG: Duration = Duration::from_millis(500);
-/// How much later a reordered frame and a duplicate arrive, as in the simulator.
+/// The minimum and maximum extra delay of a reordered frame, and below, of a duplicate. The values match the
+/// simulator's.
 const REORDERED: [Duration; 2] = [Duration::from_millis(5), Duration::from_millis(25)];
 const DUPLICATE: [Duration; 2] = [Duration::ZERO, Duration::from_millis(100)];
 
@@ -48,7 +49,8 @@ pub(crate) struct Wire {
     pub(crate) length: Duration,
     cut: Option<Cut>,
     disturbance: Option<Disturbance>,
-    /// The latest lost segments of each connection: one that TCP would retransmit, and one that it wouldn't.
+    /// The latest lost segments of each connection, to deliver on heal. The key's flag is true for a segment
+    /// that TCP would retransmit, and false for others, such as a bare ACK.
     lost: BTreeMap<(Ports, bool), Vec<u8>>,
     rng: ChaCha8Rng,
     /// When the sender last sent data or tried to connect.
@@ -97,7 +99,8 @@ impl Wire {
     /// keepalives even for a program that is paused or dead.
     pub(crate) fn observe(&mut self, now: Duration, frame: &[u8]) {
         let segment = Segment::of(frame);
-        // UDP doesn't distinguish requests from responses, so every datagram counts as a call.
+        // A SYN shows that the sender is a client of the receiver. UDP doesn't distinguish requests from
+        // responses, so every datagram counts too.
         let is_call = is_udp(frame) || segment.is_some_and(|segment| segment.has(SYN) && !segment.has(ACK));
         self.is_call |= is_call;
         if is_call || segment.is_some_and(|segment| !segment.data.is_empty()) {
@@ -142,7 +145,8 @@ impl Wire {
 
     /// Drops the frame if the wire is cut, and returns the kind of cut.
     pub(crate) fn stop(&mut self, frame: &[u8]) -> Option<Sever> {
-        let (cut, segment) = (self.cut.as_mut()?, Segment::of(frame));
+        let cut = self.cut.as_mut()?;
+        let segment = Segment::of(frame);
         if cut.connections.len() < MAX_CONNECTIONS {
             cut.connections.extend(segment.map(Segment::ports));
         }
@@ -190,7 +194,7 @@ impl Disturbance {
             return Some(Fate::Lost);
         };
         let Disturbed { packets, connections } = &mut self.counts;
-        // Jitter keeps the order, so that `reorder` alone says how many frames are overtaken.
+        // Never let jitter reorder frames, so that only the `reorder` setting controls reordering.
         self.latest =
             self.latest.max(turn + delay.duration() + between([Duration::ZERO, jitter.duration()], rng));
         let mut at = self.latest;

@@ -2,7 +2,7 @@
 #![expect(
     clippy::unwrap_used,
     clippy::print_stdout,
-    reason = "a test may stop where it stands, and prints its name"
+    reason = "tests may panic, and this runner prints their names"
 )]
 
 use std::collections::BTreeSet;
@@ -30,7 +30,7 @@ fn main() -> ExitCode {
     if let Some(code) = private_net::helper(&env::args_os().collect::<Vec<_>>()) {
         return code;
     }
-    // None of these tests is ignored.
+    // This binary has no ignored tests, so run nothing if only those are requested.
     if env::args().any(|word| word == "--ignored") {
         return ExitCode::SUCCESS;
     }
@@ -73,7 +73,8 @@ fn connect(network: &Network) -> io::Result<TcpStream> {
 fn connection(network: &Network) -> (TcpStream, TcpStream, TcpListener) {
     let listener = network.within(N2, || TcpListener::bind((address(N2), 80))).unwrap().unwrap();
     assert_eq!(network.listening(N2).unwrap(), [listener.local_addr().unwrap()].into());
-    let (near, (far, from)) = (connect(network).unwrap(), listener.accept().unwrap());
+    let near = connect(network).unwrap();
+    let (far, from) = listener.accept().unwrap();
     assert_eq!(from.ip(), address(N1));
     near.set_read_timeout(DEADLINE).and(far.set_read_timeout(DEADLINE)).unwrap();
     (near, far, listener)
@@ -92,7 +93,8 @@ fn stream_is_intact_under_all_conditions(network: &Network, _: &Path) {
         ..LinkConditions::default()
     };
     network.disturb(&both_ways(), &conditions).unwrap();
-    let (sent, mut received) = ((0..100_000).flat_map(u32::to_be_bytes).collect::<Vec<u8>>(), Vec::new());
+    let sent = (0..100_000).flat_map(u32::to_be_bytes).collect::<Vec<u8>>();
+    let mut received = Vec::new();
     thread::scope(|scope| {
         scope.spawn(|| near.write_all(&sent).and_then(|()| near.shutdown(Shutdown::Write)).unwrap());
         far.read_to_end(&mut received).unwrap();
@@ -165,7 +167,7 @@ fn program_has_a_machine_of_its_own(network: &Network, folder: &Path) {
     assert!(run(N1, "echo one >/tmp/own && echo all >$0/shared").status.success());
     assert_eq!([N1, N2].map(|host| printed(host, "cat /tmp/own $0/shared")), ["one\nall\n", "all\n"]);
     assert_eq!(run(N1, "kill -PIPE $$").status.signal(), Some(13));
-    // If the daemon stayed, it would add to the output.
+    // Check that a daemon is killed when the program exits. A surviving daemon would print `daemon`.
     let ended = run(N1, "setsid sh -c 'sleep 60; echo daemon' & exit 3");
     assert_eq!((ended.status.code(), ended.stdout), (Some(3), Vec::new()));
 }

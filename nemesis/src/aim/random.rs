@@ -103,7 +103,7 @@ pub(crate) fn pace(rng: &mut impl Rng) -> Pace {
     if stuck { Pace::Stuck } else { Pace::Sync(Span::millis(magnitude(2, 1_000, rng))) }
 }
 
-/// A number from `least` to `most`. All orders of magnitude are equally likely.
+/// Samples a number from an inclusive range on a logarithmic scale, so that each doubling is equally likely.
 pub(crate) fn magnitude(least: u64, most: u64, rng: &mut impl Rng) -> u64 {
     let mut ceiling = least;
     let mut steps = vec![];

@@ -1,4 +1,4 @@
-//! The links that a fault is aimed at, by role.
+//! Selectors for the links that a `packets` fault affects.
 
 use std::collections::BTreeSet;
 use std::str::FromStr;
@@ -12,7 +12,7 @@ use rand::seq::IteratorRandom as _;
 use crate::aim::shape::Impossible;
 use crate::ids::{Link, NodeId, Nodes};
 
-/// A group of links, by role.
+/// A rule that selects links, such as all links of the current leader.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Display, IntoStaticStr, VariantArray)]
 #[strum(serialize_all = "kebab-case")]
 pub enum Route {

@@ -29,7 +29,8 @@ pub enum Shape {
     One,
     /// Two random sides of equal size, or with a difference of one.
     Halves,
-    /// The leader is in the largest possible minority; the others are a majority and can elect a new leader.
+    /// The leader is in the largest possible minority. The other nodes form a majority, and can elect a new
+    /// leader.
     Majority,
     /// Every node receives messages from a different majority.
     Ring,
@@ -81,8 +82,8 @@ impl Shape {
         }
     }
 
-    /// Assigns nodes to the shape. If no leader is known, a random node takes its place, except that
-    /// [`Shape::IsolateLeader`] returns an error.
+    /// Assigns nodes to the shape, and returns the links to cut. If no leader is known, a random node takes
+    /// its place, except that [`Shape::IsolateLeader`] returns an error.
     pub fn grudge(
         self,
         nodes: &Nodes,

@@ -61,9 +61,9 @@ impl RequestFault {
 /// An entry of `--nemesis` that injects faults at every request, such as `requests` or `lose-response:app`.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Sweep {
-    /// `None` for all faults.
+    /// The fault to inject, or `None` for every kind of request fault.
     fault: Option<RequestFault>,
-    /// `None` for all roles.
+    /// The role whose outgoing requests are targeted, or `None` for all roles.
     sender: Option<String>,
 }
 
@@ -73,7 +73,8 @@ impl Sweep {
         faults.map(|fault| Sweep { fault, sender: None }).find(|sweep| sweep.name() == name)
     }
 
-    /// Returns `None` for any other fault. A user-defined fault may have the same name, and takes precedence.
+    /// Parses a `--nemesis` entry. Returns `None` if it doesn't name a request fault, or if a user-defined
+    /// fault has the same name.
     pub(crate) fn parse(entry: &FaultEntry, roles: &Roles) -> Result<Option<Sweep>, BadTarget> {
         if roles.is_user_defined(&entry.name) {
             return Ok(None);
@@ -102,7 +103,8 @@ impl Sweep {
 }
 
 impl Roles {
-    /// Checks that there can be requests between roles.
+    /// Fails unless the system has at least two roles, because request faults only apply to traffic between
+    /// roles.
     pub(crate) fn check_several(&self) -> Result<(), BadTarget> {
         if self.as_slice().len() > 1 {
             return Ok(());

@@ -49,17 +49,17 @@ pub struct LinkConditions {
     pub connections: u8,
 }
 
-#[expect(clippy::trivially_copy_pass_by_ref, reason = "serde wants it so")]
+#[expect(clippy::trivially_copy_pass_by_ref, reason = "serde passes a reference")]
 fn is_none(share: &u8) -> bool {
     *share == 0
 }
 
-#[expect(clippy::trivially_copy_pass_by_ref, reason = "serde wants it so")]
+#[expect(clippy::trivially_copy_pass_by_ref, reason = "serde passes a reference")]
 fn is_whole(slice: &u32) -> bool {
     *slice == 0
 }
 
-#[expect(clippy::trivially_copy_pass_by_ref, reason = "serde wants it so")]
+#[expect(clippy::trivially_copy_pass_by_ref, reason = "serde passes a reference")]
 fn is_all(share: &u8) -> bool {
     *share == ALL
 }
@@ -84,7 +84,7 @@ impl Default for LinkConditions {
 }
 
 impl LinkConditions {
-    /// Whether no message is affected.
+    /// True if these conditions have no effect on any message.
     pub fn is_fine(&self) -> bool {
         LinkConditions { connections: ALL, ..*self } == LinkConditions::default()
     }
@@ -108,7 +108,7 @@ impl LinkConditions {
 }
 
 impl fmt::Display for LinkConditions {
-    /// `delay 40ms, jitter 10ms, loss 5%`, `rate 64 KB/s, on 50% of the connections`.
+    /// Formats the active conditions, as in `delay 40ms, jitter 10ms, loss 5%`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let spans = [("delay", self.delay), ("jitter", self.jitter)];
         let spans = spans.into_iter().filter(|(_, span)| !span.is_zero());

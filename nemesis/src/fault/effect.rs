@@ -56,7 +56,8 @@ pub fn effect_of(fault: &Fault, injected: &Evidence, healed: &Evidence, met: Met
 }
 
 impl AnyFault {
-    /// Like [`effect_of`], for any kind in the table. Returns `None` for a user-defined fault.
+    /// Like [`effect_of`], but also supports built-in faults that have no [`Fault`] variant. Returns `None`
+    /// for a user-defined fault.
     pub fn effect(&self, injected: &Evidence, healed: &Evidence, met: Met) -> Option<Effect> {
         let spec = self.spec()?;
         if met.ops == 0 && spec.outage != Outage::Restarted {
@@ -153,7 +154,8 @@ fn connections_effect(healed: &Evidence) -> Effect {
     Effect::Observed(facts)
 }
 
-/// A process that was killed by the fault, and whose node was restarted as a new process or refused to start.
+/// Finds a process that the fault killed, and whose node then either restarted or reported a startup failure.
+/// If there is none, returns `Effect::NotObserved` as the error.
 fn killed_process<'a>(injected: &'a Evidence, healed: &Evidence) -> Result<&'a ProcessExit, Effect> {
     let restarted = |death: &ProcessExit| {
         healed.births.iter().any(|birth| birth.node == death.node && birth.pid != death.pid)
@@ -171,7 +173,8 @@ fn refusal(healed: &Evidence, node: NodeId) -> Option<&str> {
     healed.refusals.iter().find(|refusal| refusal.node == node).map(|refusal| refusal.words.as_str())
 }
 
-/// Returns a suffix such as `, and refused to start again: …`, or an empty string if the node didn't refuse.
+/// Returns a clause that describes why the node failed to restart, or an empty string if it reported no
+/// failure.
 fn refused_start(healed: &Evidence, node: NodeId) -> String {
     refusal(healed, node).map(|words| format!(", and refused to start again: {words}")).unwrap_or_default()
 }
@@ -190,7 +193,8 @@ pub(super) fn kill(&Observation { injected, healed, .. }: &Observation<'_>) -> E
     ))
 }
 
-/// A node that had to be killed because it did not stop in time does not count: its shutdown was not tested.
+/// Decides whether a graceful restart had an effect. A node that had to be killed after the timeout doesn't
+/// count, because its shutdown wasn't tested.
 pub(super) fn restart(&Observation { injected, healed, .. }: &Observation<'_>) -> Effect {
     if !injected.deaths.iter().any(|death| death.killed) {
         return Effect::NotObserved("no process stopped when it was asked to".to_owned());
@@ -205,7 +209,8 @@ pub(super) fn restart(&Observation { injected, healed, .. }: &Observation<'_>) -
     ))
 }
 
-/// A replacement counts only if the old member was removed and the new member became a voter.
+/// Decides whether a member replacement had an effect. The old member must have been removed, and the new
+/// member must have become a voter.
 pub(super) fn membership(&Observation { fault, injected, healed, .. }: &Observation<'_>) -> Effect {
     let node = fault.nodes().pop_first().expect("a replacement has one node");
     let Some(Removal { member, led, refused, .. }) = injected.removals.get(&node) else {
@@ -245,7 +250,8 @@ pub(super) fn wipe(&Observation { injected, healed, .. }: &Observation<'_>) -> E
     loss_effect(injected, healed, "when its disk was wiped", "the disks were empty: no data was lost")
 }
 
-/// Requires actual data loss. Without it, a power failure or a wipe tests no more than a kill does.
+/// Decides whether a power failure or wipe had an effect. Some data must have been lost, because otherwise
+/// the fault tests no more than a kill does.
 fn loss_effect(injected: &Evidence, healed: &Evidence, how: &str, nothing: &str) -> Effect {
     if let Err(missed) = killed_process(injected, healed) {
         return missed;

@@ -16,19 +16,19 @@ use crate::span::Span;
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct LinkCounts {
-    /// Connections that were closed, or refused.
+    /// The number of connections that were reset or rejected.
     pub refused: u64,
-    /// Connections that were open, or opened, while the link held their traffic.
+    /// The number of connections that were open at some point while the link was holding traffic.
     pub held: u64,
-    /// Bytes that were held on those connections.
+    /// The number of bytes that the link held back.
     pub bytes: u64,
-    /// Connections to the same node from an unknown process. They were not cut, and may have belonged to this
-    /// link.
+    /// The number of connections to the link's target from unidentified processes. They weren't blocked, so
+    /// traffic may have bypassed the partition.
     #[serde(default, skip_serializing_if = "is_none")]
     pub strangers: u64,
 }
 
-#[expect(clippy::trivially_copy_pass_by_ref, reason = "serde wants it so")]
+#[expect(clippy::trivially_copy_pass_by_ref, reason = "serde passes a reference")]
 fn is_none(count: &u64) -> bool {
     *count == 0
 }
@@ -81,19 +81,19 @@ impl ProcessState {
     /// The state of a process that was stopped by a signal.
     pub const STOPPED: char = 'T';
 
-    /// Whether it is stopped.
+    /// True if the process is stopped by a signal.
     pub fn still(&self) -> bool {
         self.state == ProcessState::STOPPED
     }
 }
 
-/// A node that refused to start because of the state of its disk.
+/// A node that exited during startup because of the state of its disk.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Refusal {
     /// The node.
     pub node: NodeId,
-    /// The reason that it gave.
+    /// The error message that the node reported.
     pub words: String,
 }
 
@@ -103,7 +103,7 @@ pub struct Refusal {
 pub struct Removal {
     /// The id of the member in the system's notation; empty if unknown.
     pub member: String,
-    /// Whether it was the leader at the time of the request.
+    /// True if the member was the leader when its removal was requested.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub led: bool,
     /// How long it took until the member was removed, or the removal failed.
@@ -168,10 +168,10 @@ pub struct PacketCounts {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct ConnectionCounts {
-    /// Pieces of data that arrived late, or were cut from a larger one.
+    /// The number of data chunks that were delayed or sliced.
     #[serde(skip_serializing_if = "is_none")]
     pub pieces: u64,
-    /// The total size of those pieces, in bytes.
+    /// The total size of the delayed or sliced chunks, in bytes.
     #[serde(skip_serializing_if = "is_none")]
     pub bytes: u64,
     /// Bytes that had not arrived when the fault was healed.
@@ -180,7 +180,7 @@ pub struct ConnectionCounts {
     /// Connections that were reset.
     #[serde(skip_serializing_if = "is_none")]
     pub reset: u64,
-    /// How often the end of a stream arrived late. A connection has two, one for each direction.
+    /// The number of delayed stream closes. Each direction of a connection counts separately.
     #[serde(skip_serializing_if = "is_none")]
     pub ended_late: u64,
 }
@@ -248,7 +248,7 @@ pub struct Evidence {
     /// The states of processes after they were paused or resumed.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub states: Vec<ProcessState>,
-    /// Nodes that refused to start again.
+    /// The nodes that failed to restart.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub refusals: Vec<Refusal>,
     /// The removal of members, by node.
@@ -263,7 +263,8 @@ pub struct Evidence {
     /// The data lost in a power failure or a wipe, by node.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub lost: BTreeMap<NodeId, Loss>,
-    /// Flipped bits by node; in the heal's evidence, those that have been read since.
+    /// The flipped bit on each node. In the evidence of a heal, this only includes the bits that were read
+    /// after the flip.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub rotten: BTreeMap<NodeId, Rot>,
     /// The affected messages, by link.

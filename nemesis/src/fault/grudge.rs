@@ -15,7 +15,7 @@ pub enum Sever {
     /// Bytes are held and arrive after the heal, as with packet loss under TCP. The receiver then gets
     /// messages from an earlier term or epoch, which is the best test of how it handles them.
     Hold,
-    /// Open connections are reset, and new ones refused.
+    /// Open connections are reset, and new connections are rejected.
     Cut,
 }
 
@@ -40,12 +40,12 @@ pub enum Grudge {
 }
 
 impl Grudge {
-    /// One node on one side, all others on the other.
+    /// Returns the partition that isolates `node` from all other `nodes`.
     pub fn apart(node: NodeId, nodes: &Nodes) -> Grudge {
         Grudge::Blocks(vec![[node].into(), nodes.iter().copied().filter(|other| *other != node).collect()])
     }
 
-    /// All directions that are cut.
+    /// Returns all one-way links that the partition cuts.
     pub fn links(&self) -> BTreeSet<Link> {
         match self {
             Grudge::Links(links) => links.clone(),
@@ -66,7 +66,7 @@ impl Grudge {
 }
 
 impl fmt::Display for Grudge {
-    /// `n1 | n2 n3`, or `n1→n2 n1→n3`.
+    /// Formats blocks as in `n1 | n2 n3`, and links as in `n1→n2 n1→n3`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Grudge::Blocks(blocks) => f.write_str(&itertools::join(blocks.iter().map(list), " | ")),

@@ -44,7 +44,7 @@ impl Skew {
 }
 
 impl fmt::Display for Skew {
-    /// `jump +2.5s`, `drift -20%`, `strobe +200ms every 20ms`.
+    /// Formats the skew, as in `jump +2.5s`, `drift -20%` or `strobe +200ms every 20ms`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Skew::Jump { by } => write!(f, "jump {by}"),
@@ -144,7 +144,7 @@ impl Harm {
         spec.outage != Outage::None && !spec.may_need_repair
     }
 
-    /// Returns the fault that applies this harm to `nodes`.
+    /// Returns the concrete fault that targets `nodes`.
     pub fn on(self, nodes: Nodes) -> Fault {
         match self {
             Harm::Kill => Fault::Kill { nodes },

@@ -84,8 +84,8 @@ impl Kind {
         Kind::ALL.into_iter().filter(move |kind| kind.needs(capability))
     }
 
-    /// Whether a correct system must keep its guarantees under this kind. `all` does not include the others;
-    /// they must be chosen by name.
+    /// True if a correct system must keep its guarantees under this kind of fault. `--nemesis all` only
+    /// includes such kinds, so `wipe` must be requested by name.
     pub fn is_fair(self) -> bool {
         self != Kind::Wipe
     }
@@ -102,7 +102,7 @@ impl Kind {
         self.spec().name
     }
 
-    /// The `f` of its heal in histories.
+    /// Returns the op name (`f`) that histories use for healing this kind, such as `heal-kill`.
     pub fn heal_name(self) -> &'static str {
         static NAMES: LazyLock<[String; 14]> = LazyLock::new(|| Kind::ALL.map(|kind| format!("heal-{kind}")));
         &NAMES[self as usize]
@@ -157,7 +157,8 @@ fn there_are(nodes: usize) -> String {
     if nodes == 1 { "is 1".to_owned() } else { format!("are {nodes}") }
 }
 
-/// Returns the error for an unknown fault. It suggests a similar name, or else lists the table and `others`.
+/// Returns the error message for an unknown fault name. It suggests a similar name if there is one, and
+/// otherwise lists the built-in faults and `others`.
 pub(crate) fn unknown_fault<'a>(name: &str, others: impl IntoIterator<Item = &'a str>) -> String {
     if Sweep::find(name).is_some() {
         return format!("fault `{name}` is not supported here; use `harness run --nemesis {name}`");
@@ -172,7 +173,8 @@ pub(crate) fn unknown_fault<'a>(name: &str, others: impl IntoIterator<Item = &'a
     }
 }
 
-/// Among the kinds that start like this name, returns the one with the most letters in common at both ends.
+/// Finds the fault name that a typo most likely meant. A candidate must share the first two letters, and the
+/// longest common prefix plus suffix wins.
 fn nearest_kind(name: &str) -> Option<&'static str> {
     let common = |pairs: &mut dyn Iterator<Item = (char, char)>| {
         pairs.take_while(|(known, typed)| typed.eq_ignore_ascii_case(known)).count()

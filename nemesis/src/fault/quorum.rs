@@ -56,7 +56,7 @@ impl Disruption {
         }
     }
 
-    /// True if both nodes are running and can hear each other.
+    /// True if both nodes are running, and neither direction between them is cut.
     pub(crate) fn connects(&self, one: NodeId, other: NodeId) -> bool {
         let link = Link::new(one, other);
         [link, link.reverse()]

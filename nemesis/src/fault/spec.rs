@@ -12,7 +12,7 @@ pub(crate) const MAINTENANCE: &str = "maintenance";
 pub enum Capability {
     /// Intercepting the traffic between nodes.
     Links,
-    /// Delaying, dropping or reordering a part of that traffic.
+    /// Delaying, dropping or reordering some of the traffic between nodes.
     TrafficShaping,
     /// Signaling and starting processes.
     Processes,
@@ -31,15 +31,15 @@ pub enum Capability {
 /// The effect of a fault on the processes of its nodes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Outage {
-    /// They keep running.
+    /// The processes keep running.
     None,
-    /// They are suspended until the heal.
+    /// The processes are suspended until the heal.
     Suspended,
-    /// They may exit, in which case the heal restarts them.
+    /// The processes may exit, in which case the heal restarts them.
     MayExit,
-    /// They exit, and the heal restarts them.
+    /// The processes exit, and the heal restarts them.
     Restarted,
-    /// They leave the cluster, and the heal adds new members.
+    /// The nodes leave the cluster, and the heal adds them back as new members.
     Replaced,
 }
 
@@ -67,11 +67,14 @@ pub struct KindSpec {
     /// Looks for the evidence that the fault took effect.
     pub(crate) evidence: fn(&Observation<'_>) -> Effect,
 
-    /// The singular and plural, as in "2 power failures".
+    /// The fault's name in reports, in singular and plural form, such as "power failure" and "power
+    /// failures".
     pub noun: [&'static str; 2],
-    /// The instruction to inject the fault at `{target}`, and its past tense.
+    /// Templates that describe the injection in the imperative and the past tense, such as `kill {target}`
+    /// and `killed {target}`.
     pub(crate) inject: [&'static str; 2],
-    /// The instruction to heal it. The words `{them}` and `{nodes}` are put in the singular if necessary.
+    /// A template that describes the heal, such as `Restart {them}`. For a single node, `{them}` becomes "it"
+    /// and `{nodes}` becomes "node".
     pub(crate) heal: Option<&'static str>,
     /// The template for a diagnosis. The checker fills in `{target}`, `{were}`, the times `{began}` and
     /// `{confirmed}`, `{when}` ("at 2 s", or "between 2 s and 3 s" for a slow injection),

@@ -1,7 +1,8 @@
 //! The table of the kinds of fault.
 //!
-//! The first rows are in the order of [`Kind`](crate::Kind). That enum can't grow, so a new kind is just a
-//! row at the end. It targets nodes, and reaches the engine as an [`AnyFault`](crate::AnyFault).
+//! The first rows are in the order of [`Kind`](crate::Kind). Adding a variant to that enum would break the
+//! API, so a new kind is just a row at the end. It targets nodes, and reaches the engine as an
+//! [`AnyFault`](crate::AnyFault).
 //!
 //! The search weights favor faults that change the leader, because those find the most bugs. Replacements and
 //! flipped bits come next, because they reach code that no other fault does.

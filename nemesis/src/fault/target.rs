@@ -28,7 +28,7 @@ pub enum Trouble {
 /// keeps the default methods, which return an error. [`Kinds::parse`](crate::Kinds::parse) rejects such
 /// faults before the run.
 pub trait Target {
-    /// Cuts these links. No other fault has cut any of them.
+    /// Cuts these links. The caller guarantees that none of them is already cut.
     fn sever(&mut self, links: &BTreeSet<Link>, how: Sever) -> io::Result<()>;
     /// Restores these links, and returns the amount of traffic that was blocked on each.
     fn mend(&mut self, links: &BTreeSet<Link>) -> io::Result<BTreeMap<Link, LinkCounts>>;
@@ -90,7 +90,8 @@ pub trait Target {
     fn wipe(&mut self, _nodes: &Nodes) -> io::Result<BTreeMap<NodeId, Loss>> {
         unsupported("wipe")
     }
-    /// Applies these conditions to these links. No other fault has changed their conditions.
+    /// Applies the conditions to these links. The caller guarantees that no other conditions are active on
+    /// them.
     fn weather(&mut self, _links: &BTreeSet<Link>, _weather: LinkConditions) -> io::Result<()> {
         unsupported("packets")
     }

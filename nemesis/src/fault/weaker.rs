@@ -29,7 +29,8 @@ impl Fault {
                 let milder = weather.milder().into_iter();
                 fewer.chain(milder.map(|weather| Fault::Packets { links: links(), weather })).collect()
             }
-            // A kill also stops the process, but the node comes back as the same member.
+            // Weaken a member replacement to a kill, which also stops the process but keeps the membership
+            // unchanged.
             Fault::Membership { node } => vec![Fault::Kill { nodes: [*node].into() }],
             _ => self.harm().map(|(harm, nodes)| weaker_harm(harm, nodes)).unwrap_or_default(),
         }

@@ -1,4 +1,5 @@
-//! The player's API in terms of the old exhaustive types, which are sufficient for a cluster with one role.
+//! The methods of [`Nemesis`] that use the exhaustive types from earlier releases. They are sufficient for a
+//! cluster with one role.
 
 use std::fmt;
 
@@ -33,7 +34,8 @@ pub enum Action {
 /// Why a fault was skipped.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum GivenUp {
-    /// No node had the role, or there are too few nodes.
+    /// The fault's targets couldn't be chosen, for example because no leader was known or the cluster is too
+    /// small.
     Impossible(Impossible),
     /// This other fault was still active on the same node or link.
     Clash(Fault),
@@ -55,7 +57,8 @@ impl fmt::Display for GivenUp {
     }
 }
 
-/// A copy of the player's state in the old types, for the methods that return references to them.
+/// A copy of the nemesis's steps and applied faults, converted to the old API's types. It exists because the
+/// old methods return references.
 #[derive(Clone, Debug)]
 pub(crate) struct View {
     steps: Vec<Step>,

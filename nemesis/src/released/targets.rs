@@ -17,8 +17,8 @@ use crate::schedule::moment::Moment;
 use crate::schedule::turn::AnyAim;
 use crate::schedule::{Schedule, Step};
 
-/// The information that a [`Schedule`] or [`Kinds`] can't hold: roles, moments and the names of user-defined
-/// faults.
+/// The information that a [`Schedule`] or [`Kinds`] can't hold: target roles, trigger events ([`Moment`]) and
+/// the names of user-defined faults.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Targets {
     /// Maps a step's index to its scope and, for a user-defined fault, to the fault's name.
@@ -91,7 +91,8 @@ impl Targets {
         faults
     }
 
-    /// Adds roles and moments to the steps, and replaces each placeholder with its user-defined fault.
+    /// Converts old-style steps to [`AnyStep`]s. Adds their roles and trigger events, and replaces each
+    /// placeholder with its user-defined fault.
     pub(super) fn open_steps(&self, steps: Vec<Step>) -> Vec<AnyStep> {
         let own_turns = self.own_turns().collect_vec();
         let mut own_turns = own_turns.into_iter().cycle();
@@ -155,7 +156,8 @@ impl Schedule {
 
 impl Faults {
     /// Returns a string that distinguishes different requests for the same fault kinds. The format must not
-    /// change, because earlier releases stored its checksum in each part of a series.
+    /// change, because its checksum is compared with checksums that earlier releases saved for a series of
+    /// runs.
     pub fn fingerprint(&self) -> String {
         let Some(schedule) = &self.schedule else { return self.text.clone().unwrap_or_default() };
         let has_cues = schedule.steps.iter().any(|step| step.start_cue.is_some() || step.heal_cue.is_some());

@@ -1,10 +1,11 @@
-//! The dependencies between the roles of an application, as its traffic shows them.
+//! Infers the dependencies between an application's roles from its network traffic.
 //!
 //! A role *calls* another role if one of its nodes has opened a connection to it. The nodes of a role are
-//! interchangeable, so a call from one API server to one database node stands for all of them.
+//! interchangeable, so one connection from an API server to a database node means that all API servers depend
+//! on the database.
 //!
-//! Roles can also cooperate through files, and some networks can't be observed. So if no role is seen to call
-//! another, the graph assumes that every role matters.
+//! Roles can also cooperate through files, and some networks can't be observed. If no calls between roles are
+//! seen, the graph therefore assumes that every role is required.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -17,7 +18,8 @@ use crate::ids::{Link, NodeId, Nodes};
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub struct LinkTraffic {
-    /// True if the sender has started a conversation, and hasn't only responded.
+    /// True if the sender has opened a TCP connection or sent a UDP datagram, rather than only responding on
+    /// the receiver's connections.
     pub is_call: bool,
     /// The time since the sender last sent data or tried to connect.
     pub idle: Duration,
@@ -46,7 +48,7 @@ impl CallGraph {
     pub fn new(roles: Vec<Nodes>, client_nodes: &Nodes, calls: &[Link]) -> CallGraph {
         let role_of = |node: &NodeId| roles.iter().position(|role| role.contains(node));
         let mut entries: BTreeSet<usize> = client_nodes.iter().filter_map(role_of).collect();
-        // A history doesn't have to say where its operations went.
+        // If the history doesn't record which nodes the clients used, assume that they use every role.
         if entries.is_empty() {
             entries.extend(0..roles.len());
         }
@@ -68,7 +70,8 @@ impl CallGraph {
 
     /// True if the system can be expected to serve its clients during these concurrent faults.
     pub fn can_serve(&self, faults: &[&Fault]) -> bool {
-        // A request may wait for a role that nobody calls, such as a worker that takes it from a queue.
+        // Require a quorum in every role that talks to another role, even if nothing calls it. For example, a
+        // request may wait for a worker that pulls jobs from a queue.
         let bystanders = self.bystanders();
         let mut involved = self.roles.clone();
         involved.retain(|role| role.is_disjoint(&bystanders));
@@ -85,7 +88,8 @@ impl CallGraph {
     /// Returns the nodes that reach all their dependencies, including indirect ones.
     fn working_nodes(&self, disruption: &Disruption) -> Nodes {
         let mut working: Nodes = self.roles.iter().flatten().copied().collect();
-        // Each round spreads the outage to the next level of callers.
+        // Remove the nodes that can't use one of their dependencies. Repeat until nothing changes, so that
+        // outages propagate to indirect callers.
         loop {
             let previous = working.clone();
             let can_use = |node: NodeId, role: &Nodes| {

@@ -1,4 +1,4 @@
-//! Names nodes by their roles in text for users.
+//! Formats nodes and faults with their role names, for messages and reports.
 
 use std::collections::BTreeSet;
 

@@ -1,7 +1,7 @@
 //! The maintenance commands of each role, such as a compaction or a checkpoint.
 //!
-//! The fault `maintenance` runs one of them. This crate only knows their names. A step that names no command
-//! gets the least used one of its role, and the saved schedule records which one that was.
+//! The fault `maintenance` runs one of them. This crate only knows their names. If a step names no command,
+//! the role's least-used command is chosen, and recorded in the saved schedule.
 
 use itertools::Itertools as _;
 use rand::Rng;
@@ -18,7 +18,7 @@ impl Roles {
         self.maintenance.push((role.to_owned(), command.to_owned()));
     }
 
-    /// True if this name means the built-in fault. A user-defined fault may have the same name, and takes
+    /// True if `name` refers to the built-in `maintenance` fault. A user-defined fault with that name takes
     /// precedence.
     pub(crate) fn is_maintenance(&self, name: &str) -> bool {
         name == MAINTENANCE && !self.is_user_defined(name)
@@ -34,7 +34,8 @@ impl Roles {
         self.maintenance.iter().filter(|(role, _)| has_nodes(role)).map(|(_, name)| name.as_str()).collect()
     }
 
-    /// Checks that these nodes have this maintenance command or, for `None`, any.
+    /// Checks that `nodes` support the given maintenance command. If `command` is `None`, checks that they
+    /// support at least one command.
     pub(crate) fn check_maintenance(&self, nodes: &Nodes, command: Option<&str>) -> Result<(), BadTarget> {
         let known = self.commands_of(nodes);
         let problem = match command {
@@ -54,7 +55,8 @@ impl Roles {
         Err(BadTarget(problem))
     }
 
-    /// Gives a `maintenance` fault without a command the one that the `earlier` faults have used least.
+    /// Chooses the command for a `maintenance` fault that doesn't name one. Picks the command that the
+    /// `earlier` faults used least often.
     pub(crate) fn choose_command<'a>(
         &self,
         fault: &mut AnyFault,

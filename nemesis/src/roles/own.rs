@@ -1,7 +1,7 @@
 //! Faults that a user defines, such as a switchover or a firewall rule.
 //!
 //! The runner receives such a fault as an [`AnyFault`](crate::AnyFault), identified by name. Like a built-in
-//! fault, it can rotate through targets and wait for moments, and it is recorded for replay.
+//! fault, it can rotate through targets and wait for a trigger event, and it is recorded for replay.
 
 use super::targets::{Target, nodes_of_role};
 use super::{BadTarget, Roles};
@@ -31,7 +31,8 @@ impl OwnFault {
         if roles.is_maintenance(&self.name) {
             roles.check_maintenance(&role.nodes, None)?;
         }
-        // A single-node role doesn't have to wait for a leader to be detected.
+        // For a single-node role, select all nodes, so that the fault doesn't have to wait for a leader to be
+        // detected.
         let who = if role.nodes.len() == 1 { Who::All } else { who.unwrap_or(self.who.clone()) };
         Ok(OwnFault { name: self.name.clone(), role: role.name.clone(), who })
     }
@@ -56,7 +57,8 @@ impl Roles {
         self.own.iter().any(|fault| fault.name == name)
     }
 
-    /// Finds a user-defined or table-only kind. Both take the same targets.
+    /// Looks up a fault that has no `Kind` variant, and returns it with its default target. This covers
+    /// user-defined faults, and built-in faults such as `maintenance`.
     pub(crate) fn named_fault(&self, name: &str) -> Option<OwnFault> {
         if self.is_maintenance(name) {
             let default = self.default_role();
@@ -70,7 +72,8 @@ impl Roles {
         self.at_leader(name).aimed_at(self.default_role().name(), self).ok()
     }
 
-    /// Returns the aim of a user-defined or table-only kind.
+    /// Builds the aim for a fault that has no `Kind` variant. A user-defined fault takes precedence over a
+    /// built-in fault with the same name.
     pub(crate) fn named_aim(&self, name: &str, who: Who) -> AnyAim {
         if self.is_user_defined(name) {
             AnyAim(Aimed::Named { name: Name::User(name.to_owned()), who })

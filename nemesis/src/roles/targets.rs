@@ -1,5 +1,5 @@
-//! Names of roles in flags and schedules: `db`, `db.leader`, `etcd.majority`, `all-roles`, and the links
-//! `app->db`.
+//! Parses the fault targets in flags and schedules, such as `db`, `db.leader`, `etcd.majority`, `all-roles`
+//! and `app->db`.
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
@@ -22,7 +22,7 @@ use crate::schedule::turn::Aimed;
 #[error("{0}")]
 pub struct BadTarget(pub(crate) String);
 
-/// The role in which an aim is resolved.
+/// The role from whose nodes a fault's targets are chosen.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Scope {
     pub(crate) role: String,

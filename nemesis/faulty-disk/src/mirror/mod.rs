@@ -1,15 +1,15 @@
-//! A crash model that follows the changes to a real directory, for callers that can see a program's system
+//! A crash model that tracks the changes to a real directory, for callers that can trace a program's system
 //! calls.
 //!
-//! The program works on the real files, so no file system has to be mounted. After each call, the caller says
-//! which name or range it touched, and the mirror reads the result from the directory. A power failure then
-//! replaces the directory with what the model has left.
+//! The program works on the real files, so no file system has to be mounted. After each system call, the
+//! caller reports which name or byte range it touched, and the mirror reads the result from the directory. A
+//! power failure then replaces the directory with the files that survive in the model.
 //!
-//! A change that the mirror missed could make it invent data loss. So it compares the whole directory with
-//! the model before a power failure, and fails if they differ.
+//! A missed change would look like data loss. To prevent false alarms, the mirror compares the whole
+//! directory with the model before a power failure, and returns an error if they differ.
 //!
-//! Permissions and times are always durable, and so are the contents that a file has when it first gets a
-//! name in the directory. Extended attributes are always lost.
+//! Permissions and timestamps are always durable, as are the contents of a file that is moved in from
+//! outside. Extended attributes are always lost.
 
 use std::collections::BTreeMap;
 use std::ffi::OsStr;
@@ -33,12 +33,13 @@ use crate::startup::Startup;
 
 /// How often old data is written back, and deleted files are freed.
 const HOUSEKEEPING: Duration = Duration::from_millis(250);
-/// How often mapped files are searched for stores, which no system call announces.
+/// How often memory-mapped files are scanned for changes. Writes through a mapping make no system call, so
+/// the caller can't report them.
 const STORE_INTERVAL: Duration = Duration::from_secs(5);
 /// The number of bytes that are compared at a time.
 const CHUNK: u64 = 1 << 18;
 
-/// A name in a real directory, which is identified by its inode number.
+/// A directory entry: the real inode number of the directory, and the entry's name.
 type RealName<'a> = (u64, &'a OsStr);
 
 /// Tracks which changes to a directory are durable. Its methods identify files by their real inode numbers,
@@ -58,14 +59,15 @@ pub struct Mirror {
 
 struct RealFile {
     inode: Inode,
-    /// Stays valid when the file is renamed or deleted.
+    /// An open descriptor for the file, which stays valid after a rename or deletion.
     handle: File,
     is_mapped: bool,
 }
 
 impl RealFile {
     fn open(path: &Path, inode: Inode, metadata: &Metadata) -> io::Result<RealFile> {
-        // Opening a named pipe for reading would be visible to its writers.
+        // Use `O_PATH` for anything but a regular file, because opening a named pipe for reading would affect
+        // its writers.
         let access = if metadata.is_file() { 0 } else { libc::O_PATH };
         let handle = File::options().read(true).custom_flags(access | libc::O_NOFOLLOW).open(path)?;
         Ok(RealFile { inode, handle, is_mapped: false })
@@ -83,7 +85,8 @@ impl RealFile {
 }
 
 impl Mirror {
-    /// Starts to follow a directory. Its current files are durable. `now` is measured from the Unix epoch.
+    /// Starts tracking the directory `top`. Its existing files count as durable. `now` is the time since the
+    /// Unix epoch.
     pub fn open(top: &Path, settings: Settings, now: Duration) -> io::Result<Mirror> {
         let image = Image::load(top, settings.capacity)?;
         let mut files = BTreeMap::new();
@@ -105,7 +108,7 @@ impl Mirror {
         })
     }
 
-    /// True if this file or directory is being followed.
+    /// True if the file or directory with this real inode number is being tracked.
     pub fn contains(&self, file: u64) -> bool {
         self.files.contains_key(&file)
     }
@@ -129,7 +132,7 @@ impl Mirror {
         if self.settings.writes_back {
             self.model.write_back(now);
         }
-        // A deleted file can't get a name again, so later writes to it don't matter.
+        // Stop tracking deleted files. They can't be linked again, so later writes to them don't matter.
         self.files.retain(|_, file| file.handle.metadata().is_ok_and(|metadata| metadata.nlink() > 0));
         self.model.free_unreachable(self.files.values().map(|file| file.inode));
         Ok(())
@@ -170,7 +173,8 @@ impl Mirror {
         let mode = permissions(metadata.mode());
         self.files.insert(metadata.ino(), RealFile::open(path, inode, metadata)?);
 
-        // The program may have synced the contents while the file was elsewhere, so they must not be lost.
+        // Treat the contents of a moved-in file as durable, because the program may have synced them before
+        // the move.
         if kind == Kind::File && metadata.len() > 0 {
             self.apply(&Op::Create { name: None, kind, mode, target: Vec::new() });
             self.on_write(metadata.ino(), 0..metadata.len())?;
@@ -197,7 +201,8 @@ impl Mirror {
         {
             self.apply(&if is_exchange { Op::Exchange(from, to) } else { Op::Rename(from, to) });
         }
-        // One of the names may be outside the directory.
+        // Check both names again. If one is outside the tracked directory, the rename amounts to a creation
+        // or a removal.
         self.on_name_change(to)?;
         self.on_name_change(from)
     }
@@ -263,7 +268,7 @@ impl Mirror {
         self.startup.is_over = true;
     }
 
-    /// Makes everything durable, although no program has asked for that.
+    /// Makes everything durable, without counting it as a sync by the program.
     pub fn settle(&mut self) -> io::Result<()> {
         self.collect_all_stores()?;
         self.model.apply(&Op::SyncAll, self.now);
@@ -276,21 +281,24 @@ impl Mirror {
         self.startup.spared_files(&self.model)
     }
 
-    /// Loses unsynced data, and rewrites the directory. Its programs must have exited.
+    /// Simulates a power failure by rewriting the directory without the data that `pattern` loses. The
+    /// programs that use the directory must have exited.
     pub fn cut_power(&mut self, pattern: Pattern, rng: &mut impl Rng) -> io::Result<Outcome> {
         self.collect_all_stores()?;
         self.verify(&self.top, Inode::ROOT)?;
         let crash = self.model.crash();
         let mut outcome = crash.outcome(&crash.draw(pattern, rng));
 
-        // The model doesn't know about `chmod` and `utime`, which are always durable.
+        // Copy permissions and timestamps from the real files. The mirror doesn't track `chmod` and `utime`,
+        // and treats them as always durable.
         let by_inode: BTreeMap<Inode, &RealFile> =
             self.files.values().map(|real| (real.inode, real)).collect();
         for entry in &mut outcome.image.entries {
             if let Some(real) = by_inode.get(&entry.inode) {
                 let metadata = real.handle.metadata()?;
                 entry.mode = permissions(metadata.mode());
-                // A time that the kernel has set lies between the creation of the file and its last change.
+                // Only copy a modification time that the program set explicitly. A time set by the kernel
+                // always lies between the file's creation time and its `ctime`.
                 let was_set = metadata.mtime() > metadata.ctime()
                     || metadata.modified()? < metadata.created().unwrap_or(UNIX_EPOCH);
                 if was_set {
@@ -319,7 +327,8 @@ impl Mirror {
         for page in self.changed_pages(file, bytes)? {
             let real = &self.files[&file];
             let op = Op::Store(real.inode, page.start, real.read(&page)?.into());
-            // Assume the earliest possible time, so that the page isn't written back later than Linux would.
+            // Date the change to the previous scan, the earliest time it can have happened. The model then
+            // never writes the page back later than Linux would.
             self.startup.observe(&op);
             self.model.apply(&op, self.last_store_search);
         }
@@ -371,7 +380,7 @@ impl Mirror {
     }
 }
 
-/// Returns `None` for sockets and devices, which hold no data and don't survive a power failure.
+/// Returns a file's type, or `None` for sockets and devices, which hold no data and aren't tracked.
 fn kind_of(metadata: &Metadata) -> Option<Kind> {
     match metadata.file_type() {
         kind if kind.is_file() => Some(Kind::File),

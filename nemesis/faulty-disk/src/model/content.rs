@@ -15,7 +15,8 @@ static ZEROS: Page = [0; 4096];
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(crate) struct Content {
     len: u64,
-    /// No page is all zeros, and the bytes beyond `len` are zeros. So equal files have equal pages.
+    /// The nonzero pages, by page number. Bytes beyond `len` are always zero, so files with equal contents
+    /// compare equal.
     pages: BTreeMap<u64, Arc<Page>>,
 }
 
@@ -30,7 +31,7 @@ impl Content {
         self.len
     }
 
-    /// The memory that its pages take, in bytes.
+    /// Returns the memory used by the file's pages, in bytes.
     pub(crate) fn stored(&self) -> u64 {
         self.pages.len() as u64 * PAGE
     }
@@ -48,7 +49,8 @@ impl Content {
         })
     }
 
-    /// Counts the bytes of this range that are in the file, on pages where the range has only zeros.
+    /// Counts the bytes in this range that read as zeros. The range is clipped to the file and split at page
+    /// boundaries, and only all-zero pieces count.
     pub(crate) fn zeroed_in(&self, bytes: &Range<u64>) -> u64 {
         if bytes.start >= self.len {
             return 0;

@@ -1,8 +1,8 @@
 //! The states that a power failure can leave.
 //!
 //! A power failure makes one independent choice for each unsynced sector, for each file's length, and for the
-//! names. A choice lists the versions since the last sync, and a *pick* of `n` keeps the first `n` of them.
-//! Picking 0 everywhere loses all unsynced changes, and a higher pick never loses more.
+//! directory entries. A choice lists the versions since the last sync, and a *pick* of `n` keeps the first
+//! `n` of them. Picking 0 everywhere loses all unsynced changes, and a higher pick never loses more.
 //!
 //! A journal puts changes to names, permissions and truncations in a single order. The journal's pick
 //! therefore constrains the picks for file lengths, and for sectors that need a new block.
@@ -28,25 +28,26 @@ pub struct Crash<'a> {
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 enum Subject {
-    /// In the model `journal`: how many changes of names, permissions and truncations survive.
+    /// The number of directory changes, `chmod` calls and truncations that survive. Used with
+    /// `NameModel::Journal`.
     Journal,
-    /// In the model `posix`: whether the change of names with this number survives.
+    /// Whether the directory change with this op number survives. Used with `NameModel::Posix`.
     Change(u64),
     Length(Inode),
     Sector(Inode, u64),
 }
 
-/// Rule 6: how much a power failure loses.
+/// How much unsynced data a power failure loses (rule 6 in `docs/testing/disks.md`).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub enum Pattern {
-    /// Everything that is not synced.
+    /// Loses everything that is not synced.
     Everything,
-    /// Nothing.
+    /// Loses nothing.
     Nothing,
-    /// The changes of each file after a random point.
+    /// Loses each file's unsynced changes after a random point.
     Suffixes,
-    /// Random sectors, lengths and names.
+    /// Loses a random selection of unsynced sectors, length changes and directory changes.
     Mix,
 }
 
@@ -54,7 +55,7 @@ pub enum Pattern {
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Outcome {
-    /// The files.
+    /// The files that survived.
     pub image: Image,
     /// The numbers of the ops that were lost, wholly or in part.
     pub lost_ops: BTreeSet<u64>,
@@ -70,13 +71,13 @@ pub struct Outcome {
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub struct LostData {
-    /// Its path before the power failed.
+    /// The file's path before the power failure.
     pub path: String,
     /// The bytes that are missing, or have an earlier value.
     pub ranges: Vec<Range<u64>>,
-    /// Its length before the power failed.
+    /// The file's length before the power failure.
     pub former_len: u64,
-    /// Its length now.
+    /// The file's length after the power failure.
     pub len: u64,
     /// How many bytes of the `ranges` are still part of the file, but now read as zeros.
     pub zeroed: u64,
@@ -105,19 +106,22 @@ impl<'a> Crash<'a> {
         Crash { before, choices }
     }
 
-    /// Returns the highest pick for each choice. These picks lose nothing. Empty if everything is durable.
+    /// Returns the maximum pick for each choice, which is its number of unsynced versions. Passing these
+    /// picks to [`Crash::outcome`] loses nothing. The list is empty if everything is durable.
     pub fn greatest_picks(&self) -> Vec<usize> {
         self.choices.iter().map(|(_, versions)| versions.len()).collect()
     }
 
-    /// Generates picks that follow `pattern`.
+    /// Chooses how many unsynced versions survive for each choice, according to `pattern`. Pass the result to
+    /// [`Crash::outcome`].
     pub fn draw(&self, pattern: Pattern, rng: &mut impl Rng) -> Vec<usize> {
         let greatest = self.greatest_picks();
         match pattern {
             Pattern::Everything => vec![0; greatest.len()],
             Pattern::Nothing => greatest,
             Pattern::Suffixes => self.draw_suffixes(rng),
-            // Keep most sectors. Otherwise a program wouldn't read far enough to reach the hole.
+            // Keep most sectors. If many were lost, a recovering program would stop at the first damage and
+            // never reach later holes.
             Pattern::Mix => {
                 let pick = |greatest| match rng.random_range(0..4) {
                     0 => 0,
@@ -130,7 +134,7 @@ impl<'a> Crash<'a> {
     }
 
     fn draw_suffixes(&self, rng: &mut impl Rng) -> Vec<usize> {
-        // The names count as one more file.
+        // Group the choices by file. All directory changes form one extra group, with the key `None`.
         let file_of = |subject: &Subject| match subject {
             Subject::Length(inode) | Subject::Sector(inode, _) => Some(*inode),
             Subject::Journal | Subject::Change(_) => None,
@@ -149,7 +153,8 @@ impl<'a> Crash<'a> {
         self.choices.iter().map(pick).collect()
     }
 
-    /// The state that these picks leave. There is one pick for each choice.
+    /// Returns the state after the power failure. `picks[i]` is the number of unsynced versions that survive
+    /// for choice `i`.
     pub fn outcome(&self, picks: &[usize]) -> Outcome {
         assert_eq!(picks.len(), self.choices.len(), "each choice has a pick");
         let before = self.before;
@@ -189,7 +194,8 @@ impl<'a> Crash<'a> {
                 &mut arrived,
             );
             if left != file.current {
-                let (path, ranges) = (before.path(inode), file.current.missing_in(&left));
+                let path = before.path(inode);
+                let ranges = file.current.missing_in(&left);
                 let zeroed = ranges.iter().map(|range| left.zeroed_in(range)).sum();
                 lost_data.insert(
                     inode,
@@ -219,7 +225,8 @@ fn length_in_journal(file: &File, picked: Option<Version>, first_lost: u64) -> O
 }
 
 impl LostData {
-    /// How many bytes are missing, have an earlier value, or have returned after a truncation.
+    /// Returns the number of bytes that are missing, have an older value, or reappeared because a truncation
+    /// was lost.
     pub fn bytes(&self) -> u64 {
         let returned = self.len.saturating_sub(self.former_len);
         returned + self.ranges.iter().map(|range| range.end - range.start).sum::<u64>()

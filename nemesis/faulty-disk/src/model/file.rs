@@ -14,7 +14,7 @@ pub(super) struct File {
     durable: Content,
     /// The changes since the last sync, each with the number of its op.
     edits: Vec<(u64, Edit)>,
-    /// The time of the first edit.
+    /// The time of the oldest unsynced edit, or `None` if there is no such edit.
     pub(super) dirty_since: Option<Duration>,
     /// The memory used by `edits`, in bytes.
     pub(super) unsynced: u64,
@@ -22,7 +22,8 @@ pub(super) struct File {
     dropped: BTreeSet<u64>,
     /// The pages that were written with only zeros. Unlike other blank pages, they have a block on the disk.
     pub(super) zeroed: BTreeSet<u64>,
-    /// Where calls of `fallocate` have ended within unsynced appends. ext4 records such an end as the length.
+    /// The end offsets of `fallocate` calls made while the file had unsynced edits. On ext4, such an offset
+    /// can become the file's length after a crash.
     allocated_ends: BTreeSet<u64>,
 }
 
@@ -73,12 +74,14 @@ impl Write {
 /// The memory overhead of an edit, in bytes.
 const EDIT_OVERHEAD: u64 = 64;
 
-/// One of the states that a length or a sector had since the last sync. Later ones are greater.
+/// A state that a file's length or one of its sectors has had since the last sync. Versions sort
+/// chronologically.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
 pub(super) struct Version {
-    /// The number of the op that caused it.
+    /// The number of the op that produced this version.
     pub(super) op: u64,
-    /// The offset that the op had reached; for a length, the length.
+    /// For a sector, the file offset at which the op's change to that sector ends. For a length, the new
+    /// length.
     pub(super) end: u64,
 }
 
@@ -94,7 +97,8 @@ impl File {
         self.current.write(offset, &data);
         self.zeroed.extend(pages.clone().filter(|page| self.current.is_blank(*page)));
 
-        // The kernel writes whole pages, so writing to a dropped page makes all of it dirty again.
+        // If a failed sync dropped one of these pages, widen the write to whole pages. The kernel writes back
+        // whole pages, so the dropped data becomes dirty again.
         let revived = self.dropped.extract_if(pages.clone(), |_| true).count();
         let write = if revived == 0 {
             Write { offset, data, new_pages, is_store }
@@ -129,7 +133,8 @@ impl File {
         self.push(op, now, Edit::Resize { len, cleared });
     }
 
-    /// After `fallocate`, the next write to a blank page needs the journal again.
+    /// Records an `fallocate` call. All-zero pages in the range are treated as unwritten again, so the next
+    /// write to them depends on a journal commit.
     pub(super) fn allocate(&mut self, bytes: Range<u64>) {
         if !self.edits.is_empty() && bytes.end < self.current.len() {
             self.allocated_ends.insert(bytes.end);
@@ -153,8 +158,9 @@ impl File {
         })
     }
 
-    /// Rule 2: makes the pages of these bytes durable, with the length that they need. Returns the last op
-    /// that the journal must commit for that, or 0.
+    /// Makes the pages that overlap `bytes` durable, and extends the durable length to cover them (rule 2 in
+    /// `docs/testing/disks.md`). Returns the number of the last op that the journal must commit as a result,
+    /// or 0 if there is none.
     pub(super) fn sync(&mut self, bytes: Range<u64>) -> u64 {
         let mut last_journaled = self.resizes().last().map_or(0, |resize| resize.op);
         self.commit_resizes(last_journaled);
@@ -193,13 +199,15 @@ impl File {
         self.writes().map(|(_, write)| write.data.len() as u64).sum()
     }
 
-    /// Rule 7: a failed sync marks the dirty pages as clean without writing them.
+    /// Records a failed sync, which marks the dirty pages as clean without writing them (rule 7 in
+    /// `docs/testing/disks.md`).
     pub(super) fn fail_sync(&mut self, op: u64, now: Duration) {
         let pages: BTreeSet<u64> = self.writes().flat_map(|(_, write)| pages_of(write.bytes())).collect();
         self.edits.retain(|(_, edit)| matches!(edit, Edit::Resize { .. }));
         self.dropped.extend(pages.range(..self.current.len().div_ceil(PAGE)));
 
-        // The length is metadata, and reaches the disk nevertheless.
+        // Keep the new length as a pending change. It is metadata, so it can reach the disk even though the
+        // data was dropped.
         if !pages.is_empty() {
             self.push(op, now, Edit::Resize { len: self.current.len(), cleared: 0..0 });
         }
@@ -240,7 +248,7 @@ impl File {
         self.edits.is_empty() && self.dropped.is_empty()
     }
 
-    /// Rule 4: the lengths since the last sync.
+    /// Returns the unsynced lengths that a crash can leave, oldest first (rule 4 in `docs/testing/disks.md`).
     pub(super) fn lengths(&self) -> Vec<Version> {
         let mut lengths = Vec::new();
         let mut len = self.durable.len();
@@ -286,7 +294,8 @@ impl File {
         })
     }
 
-    /// Rule 3: the versions of each sector since the last sync, by the number of the sector.
+    /// Returns the unsynced versions of each sector, by sector number (rule 3 in `docs/testing/disks.md`).
+    /// `sector` is the sector size in bytes.
     pub(super) fn sectors(&self, sector: u64) -> BTreeMap<u64, Vec<Version>> {
         let mut sectors: BTreeMap<u64, Vec<Version>> = BTreeMap::new();
         let mut stores = BTreeSet::new();
@@ -298,8 +307,9 @@ impl File {
             stores.extend(is_store.then_some(*op));
             for piece in pieces(changed, sector) {
                 let versions = sectors.entry(piece.start / sector).or_default();
-                // The store may predate the preceding writes, so the sector may never have held those writes
-                // without it.
+                // A write through a memory mapping is noticed late, so it may predate the ordinary writes
+                // recorded just before it. Drop the versions of those writes, because they may never have
+                // existed.
                 while is_store && versions.last().is_some_and(|version| !stores.contains(&version.op)) {
                     versions.pop();
                 }
@@ -326,7 +336,8 @@ impl File {
         let Version { op: last_resize, end: len } =
             length.unwrap_or(Version { op: 0, end: self.durable.len() });
         let mut content = self.durable.clone();
-        // The pages whose data went to blocks that the file does not have after the power failure.
+        // The pages whose block allocation was lost with the journal. Their data is unreachable even if it
+        // reached the disk.
         let mut misplaced = BTreeSet::new();
         for (op, edit) in &self.edits {
             let has_arrived = |piece: &Range<u64>, misplaced: &BTreeSet<u64>| {

@@ -11,14 +11,14 @@ use super::op::{Inode, Kind};
 /// The files of a disk at one moment. It shares their pages with the file system that it was taken from.
 #[derive(Clone, Debug, Default)]
 pub struct Image {
-    /// Each directory comes before its entries.
+    /// All files and directories. Each directory comes before its contents.
     pub(crate) entries: Vec<Entry>,
     /// The pages of each file that are all zeros but aren't holes. Only set for an image loaded from a
     /// directory.
     pub(crate) zeroed: BTreeMap<Inode, BTreeSet<u64>>,
 }
 
-/// A name in an image.
+/// A file or directory in an image.
 #[derive(Clone, Debug)]
 pub(crate) struct Entry {
     pub(crate) path: PathBuf,

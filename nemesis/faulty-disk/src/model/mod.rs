@@ -1,11 +1,12 @@
-//! The crash model: ops go in, and the states that a power failure can leave come out. It does no I/O.
+//! The crash model, which computes the states that a power failure can leave after a sequence of file system
+//! ops. It does no I/O.
 //!
-//! A finding is only as good as this model, so it prefers missing a bug to producing a state that no disk
-//! leaves. The numbers of the rules are those in `docs/testing/disks.md`.
+//! To avoid false alarms, the model prefers missing a bug to producing a state that no real disk could have.
+//! Rule numbers in comments refer to `docs/testing/disks.md`.
 //!
-//! Each file and each directory has a current state, a durable one, and the list of changes in between. A
-//! sync moves changes into the durable state. A [`Crash`] lists what a power failure has to decide about the
-//! remaining ones.
+//! Each file and directory has a current state, a durable state, and a list of the changes between them. A
+//! sync moves changes into the durable state. A [`Crash`] lists the ways in which the remaining changes can
+//! survive or be lost.
 //!
 //! The simulator has a separate disk model. Its harsher rules suit our own log, but would cause false alarms
 //! for third-party software.
@@ -49,7 +50,7 @@ const INODE_SIZE: u64 = 1024;
 pub struct Rules {
     /// The unit of atomic writes.
     pub sector: Sector,
-    /// When names become durable.
+    /// The rule for when directory changes, such as renames, become durable.
     pub names: NameModel,
 }
 
@@ -65,7 +66,7 @@ pub enum Sector {
 }
 
 impl Sector {
-    /// Its size.
+    /// Returns the sector size in bytes.
     pub fn bytes(self) -> u64 {
         match self {
             Sector::Small => 512,
@@ -78,16 +79,17 @@ impl Sector {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 #[non_exhaustive]
 pub enum NameModel {
-    /// As with ext4 and XFS: they survive in order, and a sync commits them up to the last one that concerns
-    /// its file.
+    /// Directory changes survive in order, as on ext4 and XFS. Syncing a file commits all changes up to the
+    /// last change that involves the file.
     #[default]
     Journal,
-    /// Only what POSIX promises: they survive independently, and only a sync of their directory commits them.
+    /// Directory changes survive independently, and only a sync of their directory commits them. This is all
+    /// that POSIX guarantees.
     Posix,
 }
 
 impl NameModel {
-    /// Its name in flags and reports.
+    /// Returns the model's name as used in flags and reports.
     pub fn name(self) -> &'static str {
         match self {
             NameModel::Journal => "journal",
@@ -96,7 +98,7 @@ impl NameModel {
     }
 }
 
-/// A file system that knows what is durable. Times are measured from the Unix epoch.
+/// An in-memory file system that tracks which changes are durable. Times are measured from the Unix epoch.
 #[derive(Clone, Debug)]
 pub struct FileSystem {
     rules: Rules,
@@ -105,7 +107,7 @@ pub struct FileSystem {
     next_inode: Inode,
     /// The number of the last op. The first one has number 1.
     ops: u64,
-    /// The files with unsynced changes, and those among them whose length was set.
+    /// The files with unsynced changes. `resized` is the subset with an unsynced resize.
     dirty: BTreeSet<Inode>,
     resized: BTreeSet<Inode>,
     /// The sum of [`Content::stored`] over all files.
@@ -119,14 +121,17 @@ pub(crate) struct Node {
     pub(crate) mode: u16,
     pub(crate) links: u32,
     pub(crate) modified: Duration,
-    /// The name that it was given last.
+    /// The most recent name given to this inode, used to build its path.
     pub(crate) name: Option<Name>,
     file: File,
-    /// The op that created it, or the last `fallocate`. Any sync of it commits the journal up to there.
+    /// The number of the op that created this inode, or of its last `fallocate`. Any sync of the inode
+    /// commits the journal up to that op.
     last_allocation: u64,
-    /// The last op that changed its names, entries, permissions or time. `fdatasync` does not wait for that.
+    /// The number of the last op that changed this inode's names, entries, permissions or time. `fsync`
+    /// commits the journal up to that op, but `fdatasync` doesn't.
     last_change: u64,
-    /// Whether an op has set `modified`. Otherwise the last modification is assumed to be old.
+    /// True if an op has set `modified`. If the time still comes from the initial image, it is assumed to be
+    /// more than a clock tick old.
     is_modified_here: bool,
 }
 
@@ -284,7 +289,8 @@ impl FileSystem {
                 let former = std::mem::replace(&mut self.node_mut(*inode).mode, *mode);
                 self.node_mut(*inode).last_change = number;
                 if self.rules.names == NameModel::Journal && former != *mode {
-                    let (description, former_mode) = (self.describe(op), Some((*inode, former)));
+                    let description = self.describe(op);
+                    let former_mode = Some((*inode, former));
                     let change =
                         Change { op: number, time: now, description, former_mode, ..Change::default() };
                     self.names.pending.push(change);
@@ -403,7 +409,8 @@ impl FileSystem {
                 let Node { kind, mode, modified, .. } = *self.node(inode);
                 let path = parent.join(name);
                 if kind == Kind::Folder {
-                    // Renames that survive independently could give a directory two names.
+                    // List each directory only once. If only some of its renames survive a crash, a directory
+                    // can end up with two names.
                     if !seen.insert(inode) {
                         continue;
                     }

@@ -1,4 +1,5 @@
-//! Directory entries: the current ones, the durable ones, and the pending changes between them (rule 5).
+//! Tracks the current and the durable directory entries, and the pending changes between them (rule 5 in
+//! `docs/testing/disks.md`).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsString;
@@ -43,12 +44,13 @@ pub(super) struct Change {
     pub(super) time: Duration,
     pub(super) description: String,
     pub(super) slots: Vec<(Name, Option<Inode>)>,
-    /// The directory that it removes or replaces, which earlier changes have emptied.
+    /// The directory that this change removes or replaces, if any. The change depends on the earlier changes
+    /// that emptied that directory.
     pub(super) removed_folder: Option<Inode>,
-    /// For a move between directories, the path components of the destination. Losing one would make the file
-    /// vanish.
+    /// For a move between directories, the entries on the path to the destination directory. The move only
+    /// survives a crash if they do, so that the file can't vanish.
     pub(super) destination: Vec<Name>,
-    /// For a `chmod`, the permissions before it.
+    /// For a `chmod`, the inode and its previous permissions.
     pub(super) former_mode: Option<(Inode, u16)>,
 }
 
@@ -63,7 +65,7 @@ impl Change {
     }
 }
 
-/// All names of a file system.
+/// The directory entries of a whole file system.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Names {
     pub(super) current: Tree,
@@ -81,7 +83,7 @@ impl Names {
         }
     }
 
-    /// Makes the changes in one directory durable, and the earlier ones that they build on.
+    /// Makes the changes in one directory durable, along with the earlier changes that they depend on.
     pub(super) fn commit_folder(&mut self, folder: Inode) {
         let mut needed = BTreeSet::new();
         let mut folders = BTreeSet::from([folder]);
@@ -98,8 +100,8 @@ impl Names {
         }
     }
 
-    /// The names after a power failure, and the changes that are lost. A change is also lost if it builds on
-    /// a lost one.
+    /// Returns the directory tree after a power failure, and the lost changes. A change is lost if `survives`
+    /// rejects its op number, or if it depends on a lost change.
     pub(super) fn after_crash(&self, survives: impl Fn(u64) -> bool) -> (Tree, Vec<&Change>) {
         let mut tree = self.durable.clone();
         let mut lost = Vec::new();

@@ -33,7 +33,7 @@ pub enum Kind {
 /// A byte range that covers any file.
 pub const WHOLE_FILE: Range<u64> = 0..i64::MAX as u64;
 
-/// A name in a directory.
+/// A directory entry: the inode of the directory, and the entry's name.
 pub type Name = (Inode, OsString);
 
 /// An operation that has succeeded. The same ops in the same order lead to the same state.
@@ -42,11 +42,11 @@ pub type Name = (Inode, OsString);
 pub enum Op {
     /// Creates [the next inode](super::FileSystem::next_inode).
     Create {
-        /// Its name; none for `O_TMPFILE`.
+        /// The new inode's name, or `None` for `O_TMPFILE`.
         name: Option<Name>,
         /// The file type.
         kind: Kind,
-        /// Its permissions.
+        /// The permission bits.
         mode: u16,
         /// The target of a symbolic link; otherwise empty.
         target: Vec<u8>,
@@ -61,8 +61,8 @@ pub enum Op {
     Exchange(Name, Name),
     /// Writes at least one byte at an offset.
     Write(Inode, u64, Arc<[u8]>),
-    /// Writes pages of a mapped file. The stores may predate writes to these pages that were recorded
-    /// earlier.
+    /// Writes pages that were modified through a memory mapping. Such changes are noticed late, so they may
+    /// predate a `Write` to the same pages that was recorded earlier.
     Store(Inode, u64, Arc<[u8]>),
     /// Sets the length of a file.
     Resize(Inode, u64),
@@ -70,7 +70,8 @@ pub enum Op {
     SetMode(Inode, u16),
     /// Sets the modification time, measured from the Unix epoch. It is durable immediately.
     SetTime(Inode, Duration),
-    /// `fallocate`: reserves or frees the blocks of these bytes. Other ops change the data and the length.
+    /// An `fallocate` call, which reserves or frees the blocks in a byte range. Any resulting change to the
+    /// data or length is recorded as a separate op.
     Allocate(Inode, Range<u64>),
     /// `fsync` of a file or directory.
     Sync(Inode),
@@ -78,9 +79,9 @@ pub enum Op {
     PartialSync {
         /// The file.
         inode: Inode,
-        /// The bytes whose pages it writes.
+        /// The byte range to sync, which is rounded out to whole pages.
         bytes: Range<u64>,
-        /// Whether it leaves out the metadata that is not needed to read them.
+        /// True if the sync skips metadata that isn't needed to read the data, as `fdatasync` does.
         is_data_only: bool,
     },
     /// `sync_file_range`, which makes nothing durable.
@@ -95,7 +96,7 @@ pub enum Op {
 }
 
 impl Op {
-    /// Whether it makes earlier ops durable.
+    /// True if this op is a successful sync of any kind.
     pub fn is_sync(&self) -> bool {
         self.synced_inode().is_some() || matches!(self, Op::SyncAll | Op::LateSyncAll)
     }

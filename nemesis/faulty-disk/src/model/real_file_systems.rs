@@ -4,8 +4,9 @@
 //! what a power failure would leave. A copy of it is mounted, which replays the journal, and must equal an
 //! outcome of the model.
 //!
-//! Left out: the loop device has no cache that could reorder or tear writes. The programs also avoid one
-//! known state of XFS that the model lacks: see [`Program::write_back_truncated_page`].
+//! Writes that a disk's cache reorders or tears aren't tested, because a loop device has no such cache. The
+//! programs also avoid one known state of XFS that the model lacks: see
+//! [`Program::write_back_truncated_page`].
 
 use std::collections::BTreeMap;
 use std::fs::{self, File, Permissions};
@@ -27,10 +28,10 @@ use super::{FileSystem, Image, Inode, Kind, Name, Op, Rules, WHOLE_FILE};
 use crate::sys::write_range;
 
 const PROGRAMS: u64 = 300;
-/// A smaller ext4 would have blocks of 1 KiB.
+/// The size of the file system image. On a smaller image, ext4 would use 1 KiB blocks instead of 4 KiB.
 const IMAGE_SIZE: u64 = 512 << 20;
 const MAX_CALLS: usize = 12;
-/// The files that exist at first, with their lengths. Programs also use the other names.
+/// The paths and lengths of the files that exist initially. Programs can create the other files in `PATHS`.
 const EXISTING: [(&str, usize); 2] = [("a", 12_288), ("d/b", 10_000)];
 const PATHS: [&str; 4] = ["a", "d/b", "c", "d/e"];
 const OFFSETS: [u64; 7] = [0, 0, 100, 4096, 5000, 8192, 14_000];
@@ -57,7 +58,8 @@ impl Mount {
         Mount { image, folder }
     }
 
-    /// Copies the image. None if the device has written meanwhile, since the copy may then mix two moments.
+    /// Copies the image file. Returns `None` if the device was active during the copy, because the copy may
+    /// then be inconsistent.
     fn copy(&self) -> Option<PathBuf> {
         let device = run(Command::new("findmnt").args(["-no", "MAJ:MIN"]).arg(&self.folder));
         let read = |name| fs::read_to_string(format!("/sys/dev/block/{device}/{name}")).unwrap();
@@ -72,17 +74,17 @@ impl Mount {
 
 impl Drop for Mount {
     fn drop(&mut self) {
-        // At the latest, the end of the namespace does it.
+        // Ignore errors, because the mount also disappears with the test's mount namespace.
         drop(Command::new("umount").arg(&self.folder).status());
     }
 }
 
-/// Makes each call both in a real folder and in the model.
+/// A random program that applies each file system call both to a real directory and to the model.
 struct Program {
     top: PathBuf,
     model: FileSystem,
     rng: ChaCha8Rng,
-    /// What it has done, for the message of a failure.
+    /// Descriptions of the calls so far, to print if the test fails.
     calls: Vec<String>,
     is_xfs: bool,
     /// The length to which each file was last shortened.
@@ -94,7 +96,8 @@ impl Program {
         fs::create_dir_all(top.join("d")).unwrap();
         for (path, len) in EXISTING {
             fs::write(top.join(path), vec![b'-'; len]).unwrap();
-            // The model takes the times of existing files to be older than a tick of the clock.
+            // Backdate the file, because the model assumes that existing files were last modified more than a
+            // clock tick ago.
             File::open(top.join(path)).unwrap().set_modified(std::time::UNIX_EPOCH).unwrap();
         }
         nix::unistd::syncfs(File::open(&top).unwrap()).unwrap();
@@ -223,7 +226,8 @@ impl Program {
                 File::open(self.top.join(path).parent().unwrap()).unwrap().sync_all().unwrap();
                 self.apply(&Op::Sync(self.name(path).0));
             }
-            // The kernel may do the last two at any time.
+            // The last two cases force what the kernel may do at any time: write back pages, and commit the
+            // journal.
             6 => {
                 let start = self.pick(&OFFSETS);
                 let bytes = self.pick(&[&WHOLE_FILE, &(start..start + PAGE)]).clone();
@@ -286,8 +290,10 @@ fn distance(left: &Image, right: &Image) -> (usize, usize) {
     (other_files, other_pages)
 }
 
-/// Whether a power failure can leave this image. Only the first choice, the journal, limits others. So each
-/// of the rest can take its best pick in turn.
+/// True if the model allows `real` as the result of a power failure.
+///
+/// Only the first choice, how much of the journal survives, constrains the other choices. The search
+/// therefore tries every value for it, and picks the closest match for each other choice greedily.
 fn allows(model: &FileSystem, real: &Image) -> bool {
     let crash = model.crash();
     let greatest = crash.greatest_picks();
@@ -308,7 +314,7 @@ fn allows(model: &FileSystem, real: &Image) -> bool {
     })
 }
 
-/// Each file with its permissions and its runs of equal bytes, such as `a 644: 100 A, 3996 -`.
+/// Formats each file with its permissions and run-length-encoded contents, as in `a 644: 100 A, 3996 -`.
 fn show(image: &Image) -> String {
     let show_file = |(path, (mode, content)): (&Path, (u16, &Content))| {
         let bytes = content.read(0, u64::MAX);
@@ -324,7 +330,7 @@ fn model_allows_all_states(file_system: &str, options: &str) {
         println!("skipped: only root can mount {file_system}");
         return;
     }
-    // The mounts end with this thread, however it ends.
+    // Use a new mount namespace, so that the mounts disappear when this thread exits, even after a panic.
     unshare(CloneFlags::CLONE_NEWNS).unwrap();
     run(Command::new("mount").args(["--make-rprivate", "/"]));
     let scratch = tempfile::tempdir().unwrap();
@@ -353,7 +359,7 @@ fn model_allows_all_states(file_system: &str, options: &str) {
     }
     println!("{file_system}: {compared} states, {with_loss} with a loss, {} ruled out", ruled_out.len());
     assert!(ruled_out.is_empty(), "the model rules out:\n{}", ruled_out.join("\n"));
-    assert!(compared == PROGRAMS && with_loss > PROGRAMS / 4, "too few states were of use");
+    assert!(compared == PROGRAMS && with_loss > PROGRAMS / 4, "too few usable crash states");
 }
 
 #[test]
@@ -365,6 +371,6 @@ fn model_allows_all_states_of_ext4() {
 #[test]
 #[ignore = "night: needs root"]
 fn model_allows_all_states_of_xfs() {
-    // The copy has the identity of a file system that is mounted already.
+    // Pass `nouuid`, because the copied image has the same UUID as the original, which is still mounted.
     model_allows_all_states("xfs", "loop,nouuid");
 }

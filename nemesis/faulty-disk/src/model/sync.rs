@@ -1,4 +1,4 @@
-//! What becomes durable, and when (rules 2, 5 and 9).
+//! Decides what a sync or background writeback makes durable (rules 2, 5 and 9 in `docs/testing/disks.md`).
 //!
 //! ext4 and XFS remember the last journal transaction that changed an inode, and a sync waits only for that
 //! transaction. Usually it is still open, so it also commits all later changes. But the kernel may have
@@ -10,11 +10,11 @@ use std::time::Duration;
 
 use super::{FileSystem, Inode, Kind, NameModel, WHOLE_FILE};
 
-/// Rule 9: the ages at which Linux writes back data and names by default.
+/// The default ages at which Linux writes back file data and directory changes without a sync.
 const MAX_AGE_OF_DATA: Duration = Duration::from_secs(35);
 const MAX_AGE_OF_NAMES: Duration = Duration::from_secs(5);
-/// Rule 9: the memory for unsynced changes, in bytes. Linux also starts to write when too many pages are
-/// dirty.
+/// The amount of unsynced data, in bytes, above which writeback starts early. Linux has a similar limit on
+/// dirty pages.
 pub(super) const MAX_UNSYNCED: u64 = 64 << 20;
 
 impl FileSystem {
@@ -45,8 +45,8 @@ impl FileSystem {
         self.commit_names();
     }
 
-    /// Makes all names durable, as the kernel does after some time, or when it needs the space of deleted
-    /// files.
+    /// Makes all directory changes durable. The kernel does this periodically, and when it needs the space of
+    /// deleted files.
     pub(crate) fn commit_names(&mut self) {
         match self.rules.names {
             NameModel::Journal => self.commit_journal(self.ops),
@@ -66,7 +66,8 @@ impl FileSystem {
         }
     }
 
-    /// Rule 9: makes durable what the kernel would have written by now without being asked.
+    /// Simulates the kernel's background writeback, which makes old changes durable without a sync (rule 9 in
+    /// `docs/testing/disks.md`).
     pub fn write_back(&mut self, now: Duration) {
         if self.names.pending.first().is_some_and(|oldest| oldest.time + MAX_AGE_OF_NAMES <= now) {
             self.commit_names();

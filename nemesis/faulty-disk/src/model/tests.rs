@@ -66,8 +66,8 @@ impl Scenario {
         all.iter().map(|picks| crash.outcome(picks)).collect()
     }
 
-    /// All states, each as `name=content` for its files. A run of equal bytes is written once, and zeros as
-    /// `0`.
+    /// Returns every state that a crash can leave, with each file formatted as `name=content`. Runs of equal
+    /// bytes are collapsed to one character, and zero bytes are shown as `0`.
     fn states(&self) -> Vec<String> {
         let show = |image: &Image, path: &Path| {
             let mut bytes = image.read(path).unwrap();
@@ -450,7 +450,7 @@ fn zeros_are_told_from_a_shorter_file_and_from_old_data() {
     assert_eq!(losses(0), [(3, 0)].into());
 }
 
-/// The oracle keeps a plain copy of the file after each op, and knows nothing of how the model stores it.
+/// Compares random crashes with an independent oracle, which keeps a plain copy of the file after each op.
 #[test]
 fn random_crashes_leave_only_versions_since_the_last_sync() {
     const SECTOR: usize = 512;
@@ -503,7 +503,8 @@ fn random_crashes_leave_only_versions_since_the_last_sync() {
                     "seed {seed}"
                 );
                 for start in (0..len).step_by(SECTOR) {
-                    // A truncation that survives cuts an older version of its sector short.
+                    // Accept an older version of the sector whose tail is zeroed, because a surviving
+                    // truncation can cause that.
                     let found = sector(&left, start, len);
                     let is_version = versions.iter().any(|version| {
                         let earlier = sector(version, start, len);

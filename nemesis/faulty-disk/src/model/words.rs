@@ -24,7 +24,7 @@ impl FileSystem {
         parts.join("/")
     }
 
-    /// A name, and the names of the directories above it.
+    /// Iterates over `name` and the entries of its ancestor directories, towards the root.
     pub(super) fn upwards<'a>(&'a self, name: &'a Name) -> impl Iterator<Item = &'a Name> {
         std::iter::successors(Some(name), |(folder, _)| self.nodes.get(folder)?.name.as_ref()).take(MAX_DEPTH)
     }

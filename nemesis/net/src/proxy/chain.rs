@@ -1,10 +1,10 @@
-//! The toxics on one direction of a connection, and the bytes that are on their way through them.
+//! Passes one direction of a connection through its toxics, which are Toxiproxy-style faults such as latency.
 //!
-//! Each toxic is a [stage](super::stage) with a queue in front of it. Bytes carry the time at which they left
-//! the previous stage, not the time at which this was noticed: so delays are exact however late the caller
-//! is, and they do not add up for bytes that arrive together.
+//! Each toxic is a [stage](super::stage) with an input queue. Bytes are stamped with the time at which they
+//! were due to leave the previous stage, rather than the time of the poll. Late polls therefore don't
+//! accumulate into extra delay.
 //!
-//! A chain does no I/O and reads no clock. Times count from the start of the connection.
+//! A chain does no I/O and reads no clock. Times are relative to the start of the connection.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -23,12 +23,12 @@ const MAX_IN_FLIGHT: usize = 1 << 20;
 /// Toxics with this ID or higher last as long as the link, and are applied first.
 pub(super) const PERMANENT: u64 = u64::MAX - 1;
 
-/// How it is decided which connections a toxic affects.
+/// How the connections that a toxic affects are chosen at random.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Sampling {
-    /// For each toxic and direction, as in Toxiproxy.
+    /// Decide independently for each toxic and direction, as Toxiproxy does.
     ByToxic,
-    /// Once for each connection.
+    /// Use one random value per connection, for all toxics and both directions.
     ByConnection,
 }
 
@@ -49,14 +49,14 @@ pub(super) enum Item {
 pub(super) struct Passing {
     pub(super) at: Duration,
     pub(super) item: Item,
-    /// Whether a toxic has delayed it, or cut it into pieces.
+    /// True if a toxic has delayed or sliced the item.
     pub(super) disturbed: bool,
 }
 
 /// The result of polling a chain.
 #[derive(Debug)]
 pub(super) enum Next {
-    /// This leaves the chain now.
+    /// This item is ready to be forwarded.
     Out(Passing),
     /// Nothing is due before this time. `None` means to wait for new input or a change of toxics.
     Wait(Option<Duration>),
@@ -74,8 +74,7 @@ pub(super) struct Chain {
 }
 
 impl Chain {
-    /// An empty chain. The same seed gives the same samples. Whether a connection is affected is sampled for
-    /// each toxic and direction, or once for all.
+    /// Creates a chain without toxics. `seed` determines all of its random choices.
     pub(super) fn new(direction: Direction, seed: u64, sampling: Sampling) -> Chain {
         let mut rng = ChaCha8Rng::seed_from_u64(seed);
         let sample = (sampling == Sampling::ByConnection).then(|| rng.random());
@@ -90,7 +89,7 @@ impl Chain {
     /// Replaces the toxics. Remaining toxics keep their queues, and removed ones release theirs.
     pub(super) fn update(&mut self, now: Duration, toxics: &[(u64, Toxic)]) {
         let mut before = std::mem::take(&mut self.stages);
-        // From the last stage to the first, so that everything stays in order.
+        // Remove obsolete stages from last to first, so that the bytes that they release stay in order.
         for at in (0..before.len()).rev() {
             if toxics.iter().any(|(id, toxic)| *id == before[at].0 && toxic.direction == self.direction) {
                 continue;
@@ -150,7 +149,8 @@ impl Chain {
             return Next::Out(first);
         }
         loop {
-            let (mut wake, mut has_moved): (Option<Duration>, bool) = (None, false);
+            let mut wake: Option<Duration> = None;
+            let mut has_moved = false;
             for at in 0..self.stages.len() {
                 if self.stages.get(at + 1).is_some_and(|(_, next)| !next.is_idle()) {
                     continue;

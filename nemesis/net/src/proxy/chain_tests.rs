@@ -1,4 +1,4 @@
-//! Toxics in virtual time.
+//! Tests the effect of each toxic on a chain, in virtual time.
 
 use super::*;
 use crate::proxy::toxic::Effect;

@@ -1,4 +1,4 @@
-//! The conditions of a link as toxics on its connections.
+//! Converts a link's fault conditions into toxics for its connections.
 
 use std::time::Duration;
 
@@ -6,13 +6,14 @@ use nemesis::LinkConditions;
 
 use super::toxic::{Direction, Effect, Toxic};
 
-/// How much the size of pieces varies: by up to half of the average.
+/// The divisor for the variation in slice sizes. With 2, sizes vary by up to half of the average.
 const VARIATION: usize = 2;
 
 /// Converts conditions to toxics with unique IDs. Ignores duplication and reordering, which TCP hides.
 pub fn toxics(conditions: &LinkConditions) -> Vec<(u64, Toxic)> {
     let LinkConditions { delay, jitter, loss, rate, slice, reset, close, connections, .. } = *conditions;
-    // `jitter` adds to the delay, while a toxic varies it to both sides.
+    // Center the toxic on `delay + jitter / 2`, because a condition's jitter only adds delay, while a toxic's
+    // jitter is symmetric.
     let half = jitter.duration() / 2;
     let slice = usize::try_from(slice).unwrap_or(usize::MAX);
     let effects = [

@@ -30,9 +30,9 @@ pub(super) fn reset(stream: &TcpStream) {
     }
 }
 
-/// How a connection ends before both ends have closed it.
+/// The ways in which a connection can end before both sides have closed it.
 enum Broken {
-    /// With a reset: it was cut, one of its ends failed, or a toxic resets it.
+    /// The connection is reset, because its link was cut, a socket failed, or a toxic requested it.
     Reset,
     /// A toxic closed the connection without a reset.
     Closed,
@@ -52,7 +52,8 @@ pub(super) struct Connection {
     pub(super) sampling: Sampling,
     /// The random seed for toxics.
     pub(super) seed: u64,
-    /// How many times the link had been cut when it was admitted.
+    /// The link's cut count when this connection was admitted. A higher count means that the connection has
+    /// been cut.
     pub(super) cuts_before: u64,
     pub(super) counters: Arc<Counters>,
 }
@@ -71,11 +72,11 @@ impl Connection {
     async fn reset_both(&mut self, client: TcpStream, server: TcpStream) {
         loop {
             let was_cut = self.open().await.is_err();
-            let gate = self.gate.borrow(); // while it is borrowed, the link is not severed
+            let gate = self.gate.borrow(); // Holding this read lock blocks `sever`.
             if was_cut || self.passable(&gate) {
                 reset(&client);
                 reset(&server);
-                drop((client, server)); // before the gate is released
+                drop((client, server)); // Close both sockets while still holding the lock.
                 return;
             }
         }
@@ -115,7 +116,8 @@ impl Connection {
         let back = pin!(self.clone().pump(Direction::Downstream, from_server, to_client));
         match select(forth, back).await {
             Either::Left((Ok(()), other)) | Either::Right((Ok(()), other)) => other.await,
-            // What one end had sent before the other failed is still delivered.
+            // One direction has failed. Give the other direction time to deliver the bytes that latency
+            // toxics are still delaying.
             Either::Left((broken, other)) | Either::Right((broken, other)) => {
                 let _late_or_broken = timeout(self.longest_delay(), other).await;
                 broken
@@ -146,7 +148,8 @@ impl Connection {
         let mut buffer = vec![0; BUFFER];
         let mut held = HeldBytes::new(Arc::clone(&self.counters));
         let mut has_ended = false;
-        // These wait for rare events, so they are not set up again for each piece of data.
+        // Create these futures outside the loop. They rarely complete, so recreating them for each read would
+        // be wasteful.
         let mut cut = pin!(self.clone().into_cut());
         let mut change = pin!(next_change(self.toxics.clone()));
         loop {
@@ -163,7 +166,7 @@ impl Connection {
                             Item::Close => return Err(Broken::Closed),
                             Item::Reset => return Err(Broken::Reset),
                         }
-                        // Many small pieces may be due, and other tasks need this thread, too.
+                        // Yield to other tasks periodically, because many small slices may be due in a row.
                         consume_budget().await;
                         if !self.toxics.has_changed().unwrap_or(true) {
                             continue;
@@ -233,7 +236,7 @@ impl Connection {
     /// Writes as much as the socket accepts if the link is open, otherwise nothing. Returns the number of
     /// bytes.
     fn write_if_open(&self, bytes: &[u8], to: &WriteHalf<'_>) -> io::Result<usize> {
-        let gate = self.gate.borrow(); // while it is borrowed, the link is not severed
+        let gate = self.gate.borrow(); // Holding this read lock blocks `sever`.
         if !self.passable(&gate) {
             return Ok(0);
         }
@@ -255,7 +258,7 @@ impl Connection {
 
     /// Shuts down the sending side if the link is open. Returns whether it did.
     fn shut_down_if_open(&self, to: &TcpStream) -> io::Result<bool> {
-        let gate = self.gate.borrow(); // while it is borrowed, the link is not severed
+        let gate = self.gate.borrow(); // Holding this read lock blocks `sever`.
         let passable = self.passable(&gate);
         if passable {
             socket2::SockRef::from(to).shutdown(Shutdown::Write)?;
@@ -279,7 +282,7 @@ impl Connection {
     /// Returns when this connection has been cut.
     async fn cut(&mut self) {
         let cuts_before = self.cuts_before;
-        // An error means that the gate was dropped, which also breaks the connection.
+        // An error means that the `LinkGate` was dropped, which also breaks the connection.
         let _gone_or_cut = self.gate.wait_for(|gate| gate.cuts != cuts_before).await;
     }
 
@@ -327,7 +330,7 @@ mod tests {
         let link = LinkGate::open();
         let connection = connection(&link).await;
         let (mut near, far) = pair().await;
-        // The connection has just seen an open link, and the hold comes before it writes.
+        // Simulate a race in which the link is held after the connection saw it open, but before the write.
         link.sever(Sever::Hold);
         assert!(!connection.shut_down_if_open(&near).unwrap());
         assert_eq!(connection.write_if_open(b"bytes", &near.split().1).unwrap(), 0);

@@ -8,7 +8,7 @@
 //!
 //! Memory is bounded. Each direction of a connection has one buffer, and up to 1 MiB in its toxics. Further
 //! data stays in the buffers of the kernel, which slows the sender down. The number of connections per link
-//! is limited, so that a held link cannot use up what others behind the same listener need.
+//! is limited, so that a held link can't starve other links that share its listener.
 
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -31,9 +31,9 @@ const ACCEPT_RETRY: Duration = Duration::from_millis(20);
 /// How connections are assigned to links.
 #[derive(Clone, Debug)]
 pub enum Routing {
-    /// All belong to this link.
+    /// All connections belong to this link.
     One(LinkEntry),
-    /// By the connecting process.
+    /// The link is chosen by the process that opened the connection.
     ByClient(Dispatcher),
 }
 

@@ -26,28 +26,30 @@ pub(super) enum State {
     Severed(Sever),
 }
 
-/// The state of a link, and how many times it was cut. A connection from before the latest cut is broken,
-/// even if the link was restored before that was noticed.
+/// The state of a link, and the number of times it has been cut. The count lets a connection detect a cut
+/// even if the link was healed before the connection noticed.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct GateState {
     pub(super) state: State,
     pub(super) cuts: u64,
 }
 
-/// Counts since the link was severed, unless stated otherwise.
+/// A link's traffic counters and shared settings. `refused`, `held` and `bytes` count blocked traffic, and
+/// restart each time the link is severed.
 #[derive(Debug, Default)]
 pub(super) struct Counters {
     pub(super) refused: AtomicU64,
     pub(super) held: AtomicU64,
     pub(super) bytes: AtomicU64,
-    /// Open connections.
+    /// The number of open connections.
     pub(super) alive: AtomicU64,
-    /// All connections so far.
+    /// The total number of connections admitted.
     pub(super) entered: AtomicU64,
     /// Bytes that were read and written so far, by direction.
     pub(super) received: [AtomicU64; 2],
     pub(super) sent: [AtomicU64; 2],
-    /// Pieces and bytes that toxics have delayed or cut so far, and connections that they have ended.
+    /// The number of chunks that toxics have delayed or sliced. `disturbed_bytes` is their total size, and
+    /// `ended` counts the connections that toxics have closed or reset.
     pub(super) disturbed: AtomicU64,
     pub(super) disturbed_bytes: AtomicU64,
     pub(super) ended: AtomicU64,
@@ -62,7 +64,7 @@ pub(super) struct Counters {
     pub(super) ways: Ways,
 }
 
-/// The bytes of all connections of a link so far, in one direction.
+/// The total traffic of a link in one direction, summed over all connections.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Traffic {
     /// Bytes that the proxy has read.
@@ -74,9 +76,9 @@ pub struct Traffic {
 /// Cumulative counts of the effects of a link's toxics.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Disturbed {
-    /// Pieces of data that were delayed, or were cut from a larger one.
+    /// The number of data chunks that were delayed or sliced.
     pub pieces: u64,
-    /// Their bytes.
+    /// The total size of the delayed or sliced chunks, in bytes.
     pub bytes: u64,
     /// Connections that were closed or reset.
     pub connections: u64,
@@ -163,10 +165,11 @@ impl LinkGate {
         }
     }
 
-    /// The number of all connections so far, and of those that are open.
+    /// Returns the total number of connections admitted, and the number that are still open.
     pub fn connections(&self) -> (u64, u64) {
+        // Load `alive` first, so that it can never exceed the total.
         let alive = self.counters.alive.load(Ordering::SeqCst);
-        (self.counters.entered.load(Ordering::SeqCst), alive) // in this order, so that the first includes the second
+        (self.counters.entered.load(Ordering::SeqCst), alive)
     }
 
     /// Delays all bytes by this time, in each direction, for as long as the link exists.
@@ -192,7 +195,7 @@ impl LinkGate {
         self.counters.seed.store(seed, Ordering::Relaxed);
     }
 
-    /// The bytes so far, upstream and downstream.
+    /// Returns the link's total traffic as `[upstream, downstream]`.
     pub fn traffic(&self) -> [Traffic; 2] {
         let get = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
         [0, 1].map(|at| Traffic {
@@ -239,7 +242,8 @@ impl LinkGate {
         });
     }
 
-    /// Restores the link, beginning with the held bytes. Returns what was held or refused.
+    /// Heals the link, which releases any held bytes. Returns counts of the traffic that was blocked while it
+    /// was severed.
     pub fn mend(&self) -> LinkCounts {
         let mut counts = LinkCounts::default();
         self.gate.send_modify(|gate| {
@@ -278,7 +282,7 @@ pub struct LinkEntry {
 impl LinkEntry {
     /// Admits a connection. If the link is cut or full, resets it instead.
     pub(super) fn admit(&self, client: &TcpStream) -> Option<(Connection, OpenConnection)> {
-        let gate = self.gate.borrow(); // while it is borrowed, the link is neither severed nor restored
+        let gate = self.gate.borrow(); // Holding this read lock blocks `sever` and `mend`.
         if gate.state == State::Severed(Sever::Cut) {
             count(&self.counters.refused, 1);
             reset(client);

@@ -1,27 +1,22 @@
-//! Finds out which node opened a connection.
+//! Determines which node opened a connection.
 //!
-//! When all links to a node share one proxy address, a connection does not show where it comes from: on
-//! loopback all source addresses are equal. But its other end is a socket of this machine, and the kernel
-//! knows its process. `/proc/net/tcp` maps the port of the client to an inode, and `/proc/PID/fd` lists the
-//! inodes that a process has open. The data on the connection is not inspected, so this works for any
-//! protocol.
+//! When all links to a node share one proxy address, the source address doesn't identify the sender, because
+//! it is always loopback. However, the client's socket is on this machine. `/proc/net/tcp` maps its port to
+//! an inode, and `/proc/PID/fd` lists the inodes that a process has open. This works for any protocol. A
+//! node's child processes count as that node.
 //!
 //! Special cases:
 //!
-//! * *The process is not announced yet.* A node may connect before the harness knows its process id. So a
-//!   connection from an unknown process is held and checked again for a while. After that its client is a
-//!   *stranger*, for example a person with a tool. Strangers always pass, and the evidence of a cut counts
-//!   them: see [`LinkCounts::strangers`](nemesis::LinkCounts::strangers).
-//! * *The client is gone*: it closed the connection, or was killed, before it was identified. No one waits
-//!   for an answer, and the link cannot be determined any more. The connection is reset, since its data might
-//!   otherwise pass a cut.
-//! * *The kernel gives no answer*, for example because the open files of a node cannot be read. The
-//!   connection may belong to that node, so it is reset, too.
-//! * *The node was restarted* with a new process id. Each start is announced, and replaces the old id.
+//! * *The process is not registered yet.* A node may connect before the harness knows its PID, so the lookup
+//!   is retried for a while. After that, the client counts as a *stranger*, such as a user's command-line
+//!   tool. Strangers bypass partitions, and are counted in
+//!   [`LinkCounts::strangers`](nemesis::LinkCounts::strangers).
+//! * *The client closed the connection before it was identified.* The connection is reset, because its data
+//!   might otherwise cross a partition.
+//! * *A node's open files can't be read.* The connection might belong to that node, so it is reset too.
+//! * *The node was restarted.* Each start registers a new PID, which replaces the old PID.
 //!
-//! Processes that a node has started count as that node.
-//!
-//! Not supported: clients on other machines or in other network namespaces.
+//! Clients on other machines or in other network namespaces are not supported.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -37,10 +32,12 @@ use tokio::net::TcpStream;
 use crate::group;
 use crate::proxy::engine::LinkEntry;
 
-/// How long a process may take to be announced before it counts as a stranger.
+/// How long to wait for an unknown client process to be registered as a node, before treating it as unrelated
+/// to the cluster.
 const ANNOUNCEMENT_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// How long a socket may be missing from the kernel's table, which is not read atomically.
+/// How long to retry if a socket is missing from `/proc/net/tcp`. The table isn't read atomically, so one
+/// read can miss a socket.
 const TABLE_TIMEOUT: Duration = Duration::from_millis(50);
 
 /// The interval between checks.
@@ -59,7 +56,7 @@ impl Owners {
         self.lock().insert(node, pid);
     }
 
-    /// The data behind a poisoned lock is intact: a panic elsewhere leaves no incomplete entry.
+    /// Locks the table. Poisoning is ignored, because a panic can't leave an entry half-updated.
     fn lock(&self) -> MutexGuard<'_, BTreeMap<NodeId, u32>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -68,7 +65,7 @@ impl Owners {
 /// The client of a connection.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Origin {
-    /// This node.
+    /// A process of the given node.
     Node(NodeId),
     /// A process that is not known as a node.
     Stranger,
@@ -76,7 +73,7 @@ enum Origin {
     Gone,
 }
 
-/// Assigns each connection to a shared proxy address to a link.
+/// Chooses the link for each connection that arrives at a shared proxy address.
 #[derive(Clone, Debug)]
 pub struct Dispatcher {
     owners: Owners,
@@ -85,22 +82,25 @@ pub struct Dispatcher {
 }
 
 impl Dispatcher {
-    /// Assigns connections of each node to its own link, and all others to the one for strangers.
+    /// Creates a dispatcher. Connections from a node use that node's link in `entries`, and connections from
+    /// unknown processes use `strangers`.
     pub fn new(owners: Owners, entries: BTreeMap<NodeId, LinkEntry>, strangers: LinkEntry) -> Dispatcher {
         Dispatcher { owners, entries: Arc::new(entries), strangers }
     }
 
-    /// The number of links, including the one for strangers.
+    /// Returns the number of links, including the link for unknown processes.
     pub(crate) fn links(&self) -> u64 {
         self.entries.len() as u64 + 1
     }
 
-    /// The link of this connection; none if its client is gone.
+    /// Returns the link that a connection belongs to, or `None` if the client has disconnected or the lookup
+    /// fails.
     pub(crate) async fn entry(&self, client: &TcpStream) -> Option<LinkEntry> {
         let (peer, entrance) = (client.peer_addr().ok()?, client.local_addr().ok()?);
         let began = Instant::now();
         loop {
-            // Read the clock first, so that the last lookup sees every process that was announced in time.
+            // Read the clock before the table of owners, so that the last attempt sees every process that was
+            // registered before the timeout.
             let waited = began.elapsed();
             let owners = self.owners.lock().clone();
             let look = move || origin(Path::new(PROC), peer, entrance, &owners);
@@ -137,7 +137,7 @@ fn origin(
 ) -> io::Result<Origin> {
     let mut inode = inode(&fs::read_to_string(proc.join("net/tcp"))?, peer, entrance);
     if inode.is_none() {
-        // The file does not exist without IPv6.
+        // Try the IPv6 table too. It doesn't exist if the kernel has no IPv6 support.
         let sockets = unless_missing(fs::read_to_string(proc.join("net/tcp6")))?.unwrap_or_default();
         inode = self::inode(&sockets, peer, entrance);
     }
@@ -183,7 +183,7 @@ fn is_dead(process: &Path) -> bool {
     stat.rsplit_once(") ").is_some_and(|(_, rest)| rest.starts_with(['Z', 'X']))
 }
 
-/// None for files that do not exist, or were removed meanwhile.
+/// Converts a "no such file" or "no such process" error to `Ok(None)`.
 fn unless_missing<T>(found: io::Result<T>) -> io::Result<Option<T>> {
     match found {
         Err(error) if error.kind() == io::ErrorKind::NotFound || is_gone(&error) => Ok(None),
@@ -199,7 +199,8 @@ fn is_gone(error: &io::Error) -> bool {
 /// no process holds it any more.
 fn inode(table: &str, local: SocketAddr, remote: SocketAddr) -> Option<u64> {
     table.lines().find_map(|line| {
-        // number, local, remote, state, queues, timer, retransmissions, user, timeout, inode
+        // The columns are: slot, local address, remote address, state, queues, timer, retransmissions, user,
+        // timeout, inode.
         let mut fields = line.split_ascii_whitespace().skip(1);
         let (from, to) = (fields.next()?, fields.next()?);
         if endpoint(from)? != local || endpoint(to)? != remote {
@@ -209,8 +210,8 @@ fn inode(table: &str, local: SocketAddr, remote: SocketAddr) -> Option<u64> {
     })
 }
 
-/// `0100007F:1F90` is 127.0.0.1:8080. Each word of the address is in the byte order of this machine, the port
-/// is a plain number. IPv6-mapped IPv4 addresses are converted to IPv4.
+/// Parses an address from `/proc/net/tcp`, where `0100007F:1F90` means 127.0.0.1:8080. The IP address
+/// consists of 32-bit words in native byte order. IPv4-mapped IPv6 addresses are converted to IPv4.
 fn endpoint(text: &str) -> Option<SocketAddr> {
     let (address, port) = text.split_once(':')?;
     let port = u16::from_str_radix(port, 16).ok()?;
@@ -262,7 +263,8 @@ mod tests {
         assert_eq!(origin(&owners), Origin::Node(NodeId(2)));
         assert_eq!(origin(&no_owners), Origin::Stranger);
         drop(stream);
-        // A process that another test starts has a copy of the socket until its `exec`.
+        // Poll until the socket is gone. A child that another test has just forked holds a copy of it until
+        // `exec`.
         let began = Instant::now();
         while origin(&owners) != Origin::Gone {
             assert!(began.elapsed() < Duration::from_mins(2), "the connection still has an origin");

@@ -11,7 +11,7 @@ use super::toxic::{Effect, Toxic};
 /// The memory overhead of a queued item, in bytes.
 const OVERHEAD: usize = 64;
 
-/// The time after which a lost segment is sent again, as in Linux. It doubles if that one is lost, too.
+/// The initial TCP retransmission timeout, as in Linux. It doubles with each further loss of the segment.
 const RETRANSMISSION: Duration = Duration::from_millis(200);
 /// The maximum number of retransmissions of a segment.
 const RETRANSMISSIONS: u32 = 6;
@@ -22,11 +22,11 @@ const PIECES: u64 = 10;
 
 /// What a stage does with the first item in its queue.
 pub(super) enum Move {
-    /// It has left the stage.
+    /// The item leaves the stage now.
     On(Passing),
-    /// It cannot leave before this time.
+    /// The item can't leave before this time.
     At(Duration),
-    /// Nothing leaves until something else happens.
+    /// No item can leave until more input arrives or the toxic changes.
     Never,
 }
 
@@ -34,19 +34,20 @@ pub(super) enum Move {
 #[derive(Debug)]
 pub(super) struct Stage {
     toxic: Toxic,
-    /// Whether this connection is among those affected.
+    /// True if this connection was randomly selected to be affected by the toxic.
     applies: bool,
     queue: VecDeque<Passing>,
     bytes: usize,
-    /// When the last item left; nothing overtakes it.
+    /// The time at which the previous item left. No later item may leave before it.
     last: Duration,
-    /// When the first item is due, once that is sampled.
+    /// The departure time of the first queued item, once its random delay has been chosen.
     due: Option<Duration>,
     /// How many bytes have passed, for [`Effect::LimitData`].
     passed: u64,
-    /// When bytes came last, for [`Effect::Timeout`]. None once it has closed the connection.
+    /// The time at which bytes last arrived, for [`Effect::Timeout`]. `None` once this stage has closed the
+    /// connection.
     heard: Option<Duration>,
-    /// Whether bytes are missing from the stream.
+    /// True if this stage has dropped any data, so that the stream can't continue.
     has_lost: bool,
 }
 
@@ -65,18 +66,20 @@ impl Stage {
         }
     }
 
-    /// Its toxic.
     pub(super) fn toxic(&self) -> &Toxic {
         &self.toxic
     }
 
     /// Changes the toxic, and whether this connection is affected.
     pub(super) fn change(&mut self, now: Duration, toxic: Toxic, applies: bool) {
-        (self.toxic, self.applies) = (toxic, applies);
-        (self.last, self.due, self.heard) = (now, None, self.heard.map(|_| now));
+        self.toxic = toxic;
+        self.applies = applies;
+        self.last = now;
+        self.due = None;
+        self.heard = self.heard.map(|_| now);
     }
 
-    /// Whether it loses all bytes.
+    /// True if this stage currently drops all bytes.
     fn loses(&self) -> bool {
         self.applies && matches!(self.toxic.effect, Effect::Timeout { .. })
     }
@@ -86,12 +89,12 @@ impl Stage {
         self.bytes + OVERHEAD * self.queue.len()
     }
 
-    /// How many bytes it holds back.
+    /// Returns the number of bytes queued in this stage.
     pub(super) fn bytes(&self) -> usize {
         self.bytes
     }
 
-    /// Whether nothing waits in it.
+    /// True if the stage's queue is empty.
     pub(super) fn is_idle(&self) -> bool {
         self.queue.is_empty()
     }
@@ -150,7 +153,8 @@ impl Stage {
 
     fn left(&mut self, passing: Passing) -> Move {
         self.bytes -= size(&passing.item);
-        (self.last, self.due) = (passing.at, None);
+        self.last = passing.at;
+        self.due = None;
         Move::On(passing)
     }
 
@@ -163,7 +167,7 @@ impl Stage {
         if due > now {
             return Move::At(due);
         }
-        let first = self.queue.pop_front().expect("it was just looked at");
+        let first = self.queue.pop_front().expect("the queue is not empty");
         self.left(Passing { at: due, disturbed: first.disturbed || due >= at + NOTICEABLE, ..first })
     }
 
@@ -175,7 +179,7 @@ impl Stage {
                 let piece = bytes.split_to(size);
                 Passing { at: first.at, item: Item::Bytes(piece), disturbed: true }
             }
-            _ => self.queue.pop_front().expect("it was just looked at"),
+            _ => self.queue.pop_front().expect("the queue is not empty"),
         }
     }
 
@@ -246,7 +250,7 @@ impl Stage {
         self.left(piece)
     }
 
-    /// Ends the connection, once.
+    /// Discards the queue and emits `how`, which closes or resets the connection. Later calls do nothing.
     fn end(&mut self, at: Duration, how: Item) -> Move {
         if self.heard.take().is_none() {
             return Move::Never;

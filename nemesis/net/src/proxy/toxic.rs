@@ -18,7 +18,7 @@ pub struct Toxic {
     pub direction: Direction,
     /// The share of the connections that are affected, from 0 to 1. It is sampled for each connection.
     pub toxicity: f32,
-    /// What happens to their bytes.
+    /// The effect on the affected connections.
     pub effect: Effect,
 }
 
@@ -29,7 +29,7 @@ pub enum Effect {
     Latency {
         /// The usual delay.
         latency: Duration,
-        /// The greatest deviation from it.
+        /// The maximum deviation from `latency`.
         jitter: Duration,
     },
     /// Limits the throughput. A rate of 0 holds all bytes until the toxic is removed.
@@ -45,7 +45,7 @@ pub enum Effect {
     /// Drops all bytes. Closes the connection when the stream ends, when the toxic is removed, or after
     /// `timeout` without data. Zero disables the timeout.
     Timeout {
-        /// The time without any bytes.
+        /// The idle time after which the connection is closed.
         timeout: Duration,
     },
     /// The connection is reset this long after its first bytes.
@@ -57,7 +57,7 @@ pub enum Effect {
     Slicer {
         /// The average size of a piece, in bytes.
         average_size: usize,
-        /// The greatest deviation from it, in bytes.
+        /// The maximum deviation from `average_size`, in bytes.
         size_variation: usize,
         /// The pause after each piece.
         delay: Duration,

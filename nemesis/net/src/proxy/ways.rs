@@ -23,7 +23,7 @@ impl Ways {
         self.lock().get(target).cloned().unwrap_or_else(|| target.into())
     }
 
-    /// The data behind a poisoned lock is intact: a panic elsewhere leaves no incomplete entry.
+    /// Locks the table. Poisoning is ignored, because a panic can't leave an entry half-updated.
     fn lock(&self) -> MutexGuard<'_, BTreeMap<String, Arc<str>>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }

@@ -1,5 +1,5 @@
 //! The proxies, with real sockets.
-#![expect(clippy::unwrap_used, reason = "in a test, what must not fail may panic")]
+#![expect(clippy::unwrap_used, reason = "test helpers may panic")]
 
 use std::collections::BTreeSet;
 use std::io::ErrorKind;
@@ -16,7 +16,7 @@ use tokio::time::timeout;
 
 use crate::own_process::in_own_process;
 
-/// Only a hang takes this long.
+/// A timeout that only a hang can exceed.
 const DEADLINE: Duration = Duration::from_mins(2);
 
 const N1_TO_N2: Link = Link { from: NodeId(1), to: NodeId(2) };
@@ -157,7 +157,8 @@ async fn held_link_delivers_in_order_after_the_heal() {
     old.write_all(b"first ").await.unwrap();
     let mut new = connect(&network, N1_TO_N2).await;
     new.write_all(b"elsewhere").await.unwrap();
-    // Traffic on another link takes some time. Its proxy runs on the same thread.
+    // Run traffic on another link, to give the held link's proxy time to read the bytes. Both proxies run on
+    // this thread.
     let mut other = connect(&network, N2_TO_N1).await;
     for _ in 0..50 {
         echoes(&mut other, b"tick").await;
@@ -248,11 +249,12 @@ async fn unknown_link_is_refused_and_nothing_is_severed() {
 
 // --- shared proxy addresses -------------------------------------------------------------------------
 
-/// Not the id of any process.
+/// A PID that no real process can have.
 const NO_PROCESS: u32 = u32::MAX;
 const N3_TO_N2: Link = Link { from: NodeId(3), to: NodeId(2) };
 
-/// Three nodes with one shared proxy address each. This process may be announced as any of them.
+/// Opens a network of three nodes with one shared proxy address each. A test acts as a node by passing its
+/// own PID to `owns`.
 async fn shared() -> Network {
     let mut nodes = std::collections::BTreeMap::new();
     for node in nemesis::cluster(3) {
@@ -273,7 +275,7 @@ async fn cut_affects_only_its_link_of_a_shared_address() {
     is_reset(&mut stream).await;
     is_reset(&mut connect(&network, N1_TO_N2).await).await;
 
-    // A restarted node has a new process id, and another node may get the old one.
+    // Register this process as n3 instead of n1, as if the PID had been reused after a restart.
     network.owns(N1_TO_N2.from, NO_PROCESS);
     network.owns(N3_TO_N2.from, std::process::id());
     let mut other = connect(&network, N3_TO_N2).await;
@@ -291,10 +293,11 @@ async fn unannounced_process_cannot_pass_a_cut() {
         let began = Instant::now();
         let mut stream = connect(&network, N1_TO_N2).await;
         stream.write_all(b"too early").await.unwrap();
-        // The proxy looks for the owner of the connection several times.
+        // Let the proxy's lookup of the connection's owner fail a few times before registering this process.
         tokio::time::sleep(Duration::from_millis(50)).await;
         network.owns(N1_TO_N2.from, std::process::id());
-        // On a busy machine, the process may be announced so late that it counts as a stranger.
+        // Retry the test if the registration took over a second. The proxy then treats the client as
+        // unrelated to the cluster, and lets it through.
         if began.elapsed() < Duration::from_secs(1) {
             is_reset(&mut stream).await;
             assert_eq!(network.mend(&only(N1_TO_N2)).unwrap()[&N1_TO_N2].refused, 1);
@@ -329,7 +332,8 @@ async fn only_strangers_during_a_cut_are_counted() {
         links.iter().map(|link| kept[link].strangers).collect::<Vec<u64>>()
     };
     let both: BTreeSet<Link> = [N1_TO_N2, N2_TO_N1].into();
-    // A connection is removed shortly after its client has seen the end.
+    // Wait until the proxy has dropped the closed connection, which happens shortly after the client sees
+    // EOF.
     let forgotten = async {
         loop {
             network.sever(&both, Sever::Hold).unwrap();
@@ -365,8 +369,8 @@ async fn closed_client_then_stranger() {
     let mut gone = std::net::TcpStream::connect(network.entrance(N1_TO_N2).unwrap()).unwrap();
     std::io::Write::write_all(&mut gone, b"last words").unwrap();
     drop(gone);
-    // The proxy takes longer to classify a stranger, so the closed client's data would arrive first if it
-    // were forwarded.
+    // Now connect as an unknown process. The proxy waits longer before forwarding such a connection, so the
+    // closed client's data would arrive first if it weren't dropped.
     network.owns(N1_TO_N2.from, NO_PROCESS);
     let mut stranger = connect(&network, N1_TO_N2).await;
     stranger.write_all(b"stranger").await.unwrap();

@@ -2,7 +2,7 @@
 //!
 //! The tests run themselves again as the harness: no code of a process can react to SIGKILL, so the harness
 //! must be a separate process.
-#![expect(clippy::unwrap_used, reason = "in a test, what must not fail may panic")]
+#![expect(clippy::unwrap_used, reason = "test helpers may panic")]
 
 use std::fs;
 use std::io::{BufRead, BufReader};
@@ -17,9 +17,10 @@ use nemesis_net::{Launch, LaunchError, Supervisor};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
-/// Only a hang takes this long.
+/// A timeout that only a hang can exceed.
 const DEADLINE: Duration = Duration::from_mins(2);
-/// Set in the process that acts as the harness; the value says how it starts its node.
+/// The environment variable that makes this test binary act as the harness. Its value selects how the node is
+/// started.
 const ROLE: &str = "NEMESIS_NET_TEST_HARNESS";
 
 /// Starts a process in a session of its own, as `postgres` does, and prints its id.
@@ -82,7 +83,7 @@ fn acts_as_the_harness() {
             assert_eq!(node.await_standstill().unwrap(), Some('T'));
         }
         println!("node {}", node.pid());
-        std::mem::forget(node); // so that no destructor does the work of the kernel
+        std::mem::forget(node); // Skip `Drop`, which would kill the node.
     }
     thread::sleep(Duration::from_mins(10));
 }
@@ -119,7 +120,8 @@ fn paused_node_dies_with_a_killed_harness() {
     assert!(becomes_true(|| !runs(node)), "the paused node outlived its harness");
 }
 
-/// The kernel kills the node. Its child is killed only by the guard.
+/// The kernel's parent-death signal only kills the node itself, so this tests the guard process that kills
+/// the rest of the group.
 #[test]
 fn child_of_a_node_dies_with_a_killed_harness() {
     let child = kill_a_harness("with-child");
@@ -133,8 +135,7 @@ fn paused_process_outside_the_group_dies_with_a_killed_harness() {
     assert!(becomes_true(|| !runs(outside)), "the paused process outlived the harness");
 }
 
-/// The control: without the request to the kernel a node does outlive its harness, so the tests above can
-/// fail.
+/// A control for the other tests. Without `PR_SET_PDEATHSIG`, a child does outlive a killed harness.
 #[test]
 fn ordinary_child_outlives_its_harness() {
     let node = kill_a_harness("careless");
@@ -215,7 +216,8 @@ fn node_that_exited_does_not_count_as_killed() {
 #[test]
 fn paused_node_is_stopped_until_resumed() {
     let folder = tempfile::tempdir().unwrap();
-    // It starts no process: a shell that waits for a child when the signal comes does not stop.
+    // Use a busy loop instead of `sleep`. A shell that is spawning a child when SIGSTOP arrives may never
+    // appear as stopped.
     let answering = "trap 'echo here' USR1; echo ready; while :; do :; done";
     let mut node = Supervisor::start().unwrap().spawn(shell(folder.path(), answering)).unwrap();
     let output = || fs::read_to_string(folder.path().join("stdout")).unwrap();
@@ -346,7 +348,7 @@ fn faults_affect_descendants_outside_the_group() {
     assert!(!runs(outside), "it has ended when `kill` returns");
 }
 
-/// `postgres` refuses to run as root.
+/// Some programs, such as `postgres`, won't run as root.
 #[test]
 fn program_that_refuses_root_does_not_see_it() {
     let folder = tempfile::tempdir().unwrap();

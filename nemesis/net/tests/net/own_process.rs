@@ -5,7 +5,7 @@
 
 use std::process::Command;
 
-/// Set in the process that runs one test only.
+/// The environment variable that marks the child process, which runs a single test.
 const IS_CHILD: &str = "TEST_IN_OWN_PROCESS";
 
 /// Runs `body` in a new process of this program, in which the calling test is the only one.

@@ -51,7 +51,7 @@ impl Parser for Http {
             let no_content = matches!(status, 204 | 304);
             responses.push(request.name, no_content && request.method == "GET");
 
-            // An upgrade or a tunnel continues in a different protocol.
+            // Stop parsing after an upgrade or a `CONNECT`, because the rest of the connection is not HTTP/1.
             require(status != 101 && request.method != "CONNECT")?;
             // Unless a header says otherwise, the body lasts until the connection closes.
             self.server.body = if no_content || request.method == "HEAD" {
@@ -71,7 +71,7 @@ fn parse_request_line(line: &str) -> Result<Request, ParseError> {
     require((1..=20).contains(&method.len()) && method.bytes().all(|byte| byte.is_ascii_uppercase()))?;
 
     let mut path = target.split(['?', '#']).next().unwrap_or_default();
-    // A request to a proxy includes the host, and possibly a password.
+    // Reduce an absolute URL, as sent to a proxy, to its path. The rest may contain a password.
     if !path.starts_with('/') {
         let address = path.split_once("://").map_or("", |(_, address)| address);
         path = address.find('/').map_or("/", |slash| &address[slash..]);

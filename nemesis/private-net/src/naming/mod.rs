@@ -1,8 +1,8 @@
 //! Names the requests on a TCP connection, so that a schedule can inject a fault at one of them.
 //!
 //! A name is a request with its values removed, such as `POST /orders/?/pay`, so it is the same in every run.
-//! Every name costs test time. Logins, `BEGIN`, `PING` and the like get no name, because a fault there has
-//! the same effect as a fault at the next request.
+//! Each distinct name is another fault target to test, so logins, `BEGIN`, `PING` and the like get no name,
+//! because a fault there has the same effect as a fault at the next request.
 //!
 //! The first byte selects a parser for HTTP/1, PostgreSQL, MySQL or Redis. The parsers use bounded memory,
 //! and their names don't depend on how the stream is split into segments. After anything unexpected,
@@ -42,10 +42,10 @@ enum State {
 }
 
 impl Conversation {
-    /// Takes the next bytes from the connecting side, and returns their requests.
+    /// Parses the next bytes from the client, and returns the names of the requests in them.
     ///
-    /// A request that spans segments is reported once, while withholding these bytes still prevents its
-    /// effect.
+    /// A request that spans several TCP segments is reported once. It is reported early enough that dropping
+    /// these bytes keeps the server from executing it.
     pub(crate) fn client_sent(&mut self, bytes: &[u8]) -> Vec<String> {
         let mut names = Vec::new();
         let Some(first) = bytes.first() else { return names };
@@ -69,10 +69,10 @@ impl Conversation {
         names
     }
 
-    /// Takes the next bytes from the accepting side, and returns the requests that they respond to.
+    /// Parses the next bytes from the server, and returns the names of the requests that they respond to.
     ///
-    /// A response that spans segments is reported once, with the bytes that show that the request was
-    /// executed.
+    /// A response that spans several TCP segments is reported once, at the segment that shows that the
+    /// request was executed.
     pub(crate) fn server_sent(&mut self, bytes: &[u8]) -> Vec<String> {
         self.response_was_empty = false;
         if bytes.is_empty() {

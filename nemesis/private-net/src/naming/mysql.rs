@@ -3,7 +3,8 @@
 //! Sequence numbers show where commands and responses begin, so result sets need not be parsed. A command
 //! starts at 0, and its response continues the count. Login packets from the client never have the number 0.
 //!
-//! TLS, compression, replication and `LOAD DATA LOCAL` make the connection opaque.
+//! TLS, compression, replication and `LOAD DATA LOCAL` aren't supported, so requests on such connections get
+//! no names.
 
 use std::collections::VecDeque;
 
@@ -67,7 +68,7 @@ enum Phase {
 struct Command {
     response_sequence: u8,
     request: Option<Request>,
-    /// The statement whose ID the response will contain.
+    /// For `COM_STMT_PREPARE`, the statement to store under the ID that the response assigns.
     prepares: Option<Statement>,
 }
 
@@ -89,7 +90,8 @@ impl Parser for Mysql {
     }
 
     fn server_sent(&mut self, mut input: &[u8], responses: &mut Responses) -> Result<(), ParseError> {
-        // This is local because a result set counts as empty only if it ends in the segment where it begins.
+        // Count down the metadata packets of a result set, to detect whether it has no rows. The count isn't
+        // kept between calls, so an empty result is only detected within one TCP segment.
         let mut packets_before_rows: Option<usize> = None;
         while let Some(packet) = self.server.read(&mut input) {
             let ends_rows = packet.payload.first() == Some(&EOF);
@@ -158,7 +160,8 @@ impl Mysql {
             COM_BINLOG_DUMP | COM_BINLOG_DUMP_GTID => return Err(ParseError),
             _ => {}
         }
-        // Outside a pipeline, a new command shows that the previous response has ended.
+        // If no command is pending, a new command means that the previous response is complete, so clear its
+        // wraparound flag.
         if self.pending.is_empty() {
             self.wrapped = false;
         }

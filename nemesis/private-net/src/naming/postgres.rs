@@ -120,7 +120,8 @@ impl Postgres {
             self.phase = Phase::EncryptionRequested;
             return Ok(());
         }
-        // Other protocols can begin with the same header, such as a Kafka metadata request.
+        // Require the `user` parameter, because other protocols can begin with the same eight bytes. A Kafka
+        // metadata request is an example.
         require(message.windows(5).any(|window| window == b"user\0"))?;
         self.phase = Phase::Messages;
         enqueue(&mut self.pending, None)

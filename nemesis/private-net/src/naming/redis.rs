@@ -9,10 +9,11 @@ use std::mem;
 use super::stream::{ParseError, Parser, Reader, Responses, decimal, enqueue, require};
 use super::values;
 
-/// The words kept of each command. A script's first argument can follow many keys.
+/// The maximum number of words to keep per command. It is generous because a script's first argument can
+/// follow many keys.
 const MAX_WORDS: usize = 32;
 const MAX_WORD_LENGTH: usize = 256;
-/// The most commands in the name of a transaction.
+/// The maximum number of commands to include in a transaction's name.
 const MAX_QUEUED_NAMES: usize = 3;
 
 #[derive(Debug, Default)]
@@ -76,7 +77,7 @@ impl Redis {
 
         let mut name = None;
         match command.as_str() {
-            // After these, responses no longer pair up with commands.
+            // Stop parsing, because responses no longer pair up with commands after these commands.
             "MONITOR" | "SYNC" | "PSYNC" => return Err(ParseError),
             "CLIENT" => require(!arguments.first().is_some_and(|word| word.eq_ignore_ascii_case("REPLY")))?,
             // The server confirms these with a push for each channel, instead of a response.
@@ -139,8 +140,8 @@ fn script_name(command: &str, arguments: &[String]) -> String {
     {
         parts.push(values::remove_from_key(key));
     }
-    // Some libraries have one script whose first argument selects the action, such as `fetch` or `ack`.
-    // Others have several scripts for the same key.
+    // Distinguish script calls on the same key. Use the first argument if it looks like an action, such as
+    // `fetch` or `ack`. Otherwise use a fingerprint of the script's SHA.
     if let Some(action) = rest.get(key_count)
         && !action.is_empty()
         && action.split('_').all(values::is_word)

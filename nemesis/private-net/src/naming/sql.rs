@@ -43,7 +43,8 @@ pub(super) fn shapes(text: &[u8], dialect: Dialect) -> Vec<String> {
     statements
 }
 
-/// Fits a shape into a name. Column lists are elided first, because the table and the condition say more.
+/// Shortens a normalized statement to fit the maximum name length. Column lists are elided first, because the
+/// table and the condition are more informative.
 pub(super) fn name(shape: &str) -> String {
     let mut summary = shape.to_owned();
     if shape.len() <= values::MAX_NAME_LENGTH {
@@ -52,7 +53,7 @@ pub(super) fn name(shape: &str) -> String {
     for (before, after) in [("SELECT ", " FROM "), ("(", ") VALUES"), (" SET ", " WHERE ")] {
         let upper = summary.to_ascii_uppercase();
         let Some(start) = upper.find(before).map(|index| index + before.len()) else { continue };
-        // A short list, as in `SET state = ?`, is worth its space.
+        // Only elide long lists. A short list, as in `SET state = ?`, helps to identify the statement.
         if let Some(length) = upper[start..].find(after)
             && length > 24
         {
@@ -177,7 +178,8 @@ impl Shape {
     }
 
     fn push_word(&mut self, word: &str) {
-        // Drivers add casts that depend on the value, such as `::int2`.
+        // Drop a cast that follows a value, such as `::int2`, because drivers choose the type based on the
+        // value.
         if self.text.ends_with("?::") {
             self.text.truncate(self.text.len() - "::".len());
             return;
@@ -190,13 +192,14 @@ impl Shape {
                 return;
             }
         }
-        // Drivers number their cursors and prepared statements.
+        // Replace numbered cursor and statement names with `?`, because drivers generate them.
         let digits = word.bytes().filter(u8::is_ascii_digit).count();
         let verb = self.text.split(' ').next().unwrap_or_default();
         if digits > 0 && is_any(verb, &["DECLARE", "FETCH", "MOVE", "EXECUTE"]) {
             self.text.push('?');
         } else if digits >= 4 {
-            // `events_20240131` is generated, but `address2` is not.
+            // Treat four or more digits as a generated suffix: `events_20240131` becomes `events_?`, but
+            // `address2` is kept.
             self.text.push_str(&values::remove_from_key(word));
         } else {
             self.text.extend(word.chars().map(|c| if is_word_char(c) { c } else { '_' }));

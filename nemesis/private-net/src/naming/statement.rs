@@ -8,9 +8,9 @@ use std::collections::BTreeMap;
 use super::UNNAMED;
 use super::sql::{self, Dialect};
 
-/// The most prepared statements per connection. Drivers usually cache a few hundred.
+/// The maximum number of prepared statements to track per connection. Drivers usually cache a few hundred.
 const MAX_PREPARED: usize = 2048;
-/// PostgreSQL ignores the rest of a longer statement name.
+/// The maximum length of a statement name, in bytes. PostgreSQL truncates longer names.
 const MAX_ID_LENGTH: usize = 63;
 
 #[derive(Clone, Debug)]
@@ -99,7 +99,8 @@ fn has_write_clause(words: &[&str]) -> bool {
         .any(|pair| matches!(pair[1], "INSERT" | "UPDATE" | "DELETE") && !matches!(pair[0], "FOR" | "KEY"))
 }
 
-/// The statements that name a connection's current transaction and current request.
+/// Tracks the most important statement of a connection's current transaction, and of its current request.
+/// Commits and requests are named after these statements.
 #[derive(Debug, Default)]
 pub(super) struct Session {
     transaction: Option<Request>,

@@ -5,9 +5,11 @@ use std::fmt::Debug;
 use std::mem;
 use std::str::FromStr;
 
-/// The bytes kept of each message. An ORM's column list can put `FROM` several kilobytes into a statement.
+/// The number of leading bytes to keep of each message. It is large because an ORM's column list can put
+/// `FROM` several kilobytes into a statement.
 const MAX_PREFIX: usize = 16 * 1024;
-/// The most requests that can await a response. A deeper pipeline makes the connection opaque.
+/// The maximum number of requests that can await a response. A connection with a deeper pipeline is no longer
+/// parsed.
 const MAX_PENDING: usize = 4096;
 
 /// The bytes are malformed, or use a feature that the parser doesn't support.
@@ -43,7 +45,8 @@ pub(super) struct Reader {
 }
 
 impl Reader {
-    /// Reads the first `N` bytes of the message, which remain part of it.
+    /// Returns the first `N` bytes of the message once they have arrived. [`Reader::message`] still includes
+    /// these bytes in its length and result.
     pub(super) fn header<const N: usize>(&mut self, input: &mut &[u8]) -> Option<[u8; N]> {
         self.consume(input, N.saturating_sub(self.consumed));
         self.prefix.first_chunk().copied()

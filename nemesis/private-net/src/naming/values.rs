@@ -3,7 +3,7 @@
 //! No syntax marks a value in a path, so this keeps what looks like a word and replaces the rest with `?`.
 //! A value that looks like a word, as in `/users/alice`, stays in the name.
 
-/// The most bytes in a name, not counting a leading `COMMIT after`.
+/// The maximum length of a request name in bytes, not counting a leading `COMMIT after`.
 pub(super) const MAX_NAME_LENGTH: usize = 120;
 
 const SEGMENT_SEPARATORS: [char; 5] = ['/', ':', '|', '{', '}'];
@@ -32,12 +32,14 @@ fn remove_from_segment(segment: &str) -> String {
             shape.push_str(part);
             continue;
         }
-        // A random token can contain separators, so a very short prefix is probably part of the token.
+        // Drop a very short prefix too. A random token can contain separators, so the prefix is probably part
+        // of the token.
         if shape.len() <= 3 {
             shape.clear();
         }
         shape.push('?');
-        // For the same reason, keep a suffix only after a number, as in `user.17.cart`.
+        // Keep the words that follow a plain number, as in `user.17.cart`. After any other value, they could
+        // be part of a random token.
         if piece.bytes().all(|byte| byte.is_ascii_digit())
             && let Some((_, suffix)) = segment.split_once(piece)
             && suffix.split(WORD_SEPARATORS).all(is_word)

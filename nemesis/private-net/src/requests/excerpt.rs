@@ -1,11 +1,11 @@
-//! Keeps the first bytes of a connection's latest exchange, so that a report can tell which IDs a fault has
-//! hit.
+//! Keeps the first bytes of a connection's latest exchange, so that a report can identify the data, such as
+//! an order ID, in a request that a fault affected.
 //!
 //! An exchange ends when the client sends again after a response, so pipelined requests form one exchange.
 
 use std::mem;
 
-/// The limit for each direction of an exchange.
+/// The maximum number of bytes to keep of a request, and of its response.
 const MAX_BYTES: usize = 2048;
 
 /// Raw bytes from the exchange that a fault has hit.
@@ -53,8 +53,8 @@ impl Exchanges {
     pub(super) fn into_excerpt(self) -> Excerpt {
         let Exchanges { current, previous } = self;
         let mut parts = vec![current.request, current.response];
-        // A commit has no values, so add the statement that it is named after. Its name may have been
-        // truncated.
+        // A `COMMIT` contains no data, so include the previous exchange if the commit is named after it.
+        // Compare by prefix, because the name may have been truncated.
         let statement =
             current.name.as_deref().and_then(|name| name.strip_prefix("COMMIT after ")?.split('…').next());
         if statement.zip(previous.name).is_some_and(|(start, name)| name.starts_with(start)) {

@@ -10,7 +10,7 @@ const DB: NodeId = NodeId(2);
 const NOW: Duration = Duration::ZERO;
 const REQUEST: &str = "GET /hunter HTTP/1.1\r\nHost: db\r\n\r\n";
 const RESPONSE: &str = "HTTP/1.1 200 OK\r\nContent-Length: 5\r\n\r\nhello";
-/// The sequence numbers of the first request wrap around.
+/// The initial TCP sequence number, chosen so that sequence numbers wrap around during the first request.
 const START: u32 = u32::MAX - 3;
 
 /// A description of each frame that has arrived.

@@ -22,7 +22,8 @@ fn frame(to: [u8; 6], kind: [u8; 2], number: u16) -> Vec<u8> {
     [&to[..], &mac(LINK.from), &kind, &[0; 84], &number.to_be_bytes()].concat()
 }
 
-/// Sends 10,000 frames, one each millisecond. Returns the numbers that arrived, and the evidence.
+/// Sends 10,000 numbered frames under these conditions, one per millisecond. Returns the numbers in arrival
+/// order, and the link's fault counters.
 fn under(conditions: LinkConditions) -> (Vec<u16>, PacketCounts) {
     let (mut switch, mut out) = (Switch::new(&HOSTS, Duration::ZERO, 1), Vec::new());
     switch.wire(LINK).disturb(conditions);

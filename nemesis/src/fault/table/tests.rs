@@ -1,4 +1,5 @@
-//! Tests of the table, and of a kind that exists nowhere else.
+//! Tests the table of faults. The test-only kind `read-only` checks that a table row is enough to define a
+//! new fault.
 
 use itertools::Itertools as _;
 
