@@ -1,5 +1,5 @@
 //! End-to-end runs of a small gossip protocol, with in-memory nodes and a simulated clock.
-#![expect(clippy::unwrap_used, reason = "a test may stop where it stands")]
+#![expect(clippy::unwrap_used, reason = "a panic fails the test")]
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -15,15 +15,16 @@ use serde_json::{Value, json};
 
 const GOSSIP_INTERVAL: u64 = 500 * MILLISECOND;
 
-/// Nodes that send each new value to all others once, and all their values regularly if they `retry`.
+/// Three in-memory nodes that send each new value to their peers once. If `retry` is set, they also resend
+/// all their values periodically.
 #[derive(Default)]
 struct Gossip {
     retry: bool,
-    /// When n0 begins to read its input.
+    /// The time at which n0 starts reading its input.
     slow_start: u64,
-    /// The type of request that no node answers.
+    /// A request type that all nodes ignore.
     ignored: &'static str,
-    /// When no node answers `broadcast`.
+    /// The time range in which all nodes ignore `broadcast` requests.
     outage: Range<u64>,
     now: u64,
     nodes: [Node; 3],
@@ -40,7 +41,7 @@ struct Node {
 impl Gossip {
     fn send(&mut self, node: usize, dest: &str, body: &Value) {
         let line = format!("{}\n", json!({ "src": format!("n{node}"), "dest": dest, "body": body }));
-        // A pipe may return any part of a line.
+        // Split the line into chunks, because a read from a real pipe may return a partial line.
         self.events.extend(line.as_bytes().chunks(40).map(|part| (node, Event::Stdout(part.to_vec()))));
     }
 
@@ -51,7 +52,8 @@ impl Gossip {
     }
 
     fn handle(&mut self, node: usize, message: &Value) {
-        let (body, values) = (&message["body"], &mut self.nodes[node].values);
+        let body = &message["body"];
+        let values = &mut self.nodes[node].values;
         let kind = body["type"].as_str().unwrap();
         let mut reply = json!({ "type": format!("{kind}_ok"), "in_reply_to": body["msg_id"] });
         match kind {
@@ -138,8 +140,11 @@ impl Place for Gossip {
 
 fn settings(seed: u64, nemesis: &[FaultKind]) -> Settings {
     let mut settings = Settings::new(Workload::Broadcast, 3);
-    (settings.seed, settings.nemesis) = (seed, nemesis.to_vec());
-    (settings.time_limit, settings.nemesis_interval, settings.rate) = (20 * SECOND, SECOND, 10.0);
+    settings.seed = seed;
+    settings.nemesis = nemesis.to_vec();
+    settings.time_limit = 20 * SECOND;
+    settings.nemesis_interval = SECOND;
+    settings.rate = 10.0;
     settings
 }
 
@@ -186,7 +191,7 @@ fn recorded_script_repeats_the_run() {
 
 #[test]
 fn generated_case_ends_soon_after_its_first_violation() {
-    // From the third second on, all ids are equal.
+    // The `Gossip` nodes generate the same ID for every request after 3 s, which violates uniqueness.
     let mut settings = settings(0, &[]);
     settings.workload = Workload::UniqueIds;
     settings.reads_back = true;
@@ -198,7 +203,7 @@ fn generated_case_ends_soon_after_its_first_violation() {
 
 #[test]
 fn only_the_last_read_counts_unless_the_rules_are_strict() {
-    // n0 misses what n1 sends, but the last read asks n2.
+    // The cut makes n0 miss n1's values. Only the strict rules notice, because the last read goes to n2.
     let script = with_fault(Fault::Cut { links: vec![(NodeId(1), NodeId(0))] });
     let (_, results) = play(&settings(1, &[]), &script, false);
     assert_eq!(results.verdict.word(), "valid");
@@ -208,7 +213,8 @@ fn only_the_last_read_counts_unless_the_rules_are_strict() {
 #[test]
 fn statistics_match_the_protocol() {
     let mut settings = settings(1, &[]);
-    (settings.latency, settings.rate) = (100 * MILLISECOND, 100.0);
+    settings.latency = 100 * MILLISECOND;
+    settings.rate = 100.0;
     let (record, results) = play(&settings, &Script::default(), false);
     assert!((1900..2100).contains(&results.ops.count), "{:?}", results.ops);
     assert_eq!(record.journal.servers.sent, 2 * results.by_f["broadcast"].count);
@@ -306,7 +312,8 @@ fn clients_wait_for_a_node_that_was_killed_near_the_end() {
     script.faults.push(PlannedFault::new(17 * SECOND, 18 * SECOND, Fault::Kill { node: NodeId(1) }));
     let (record, _) = play(&settings, &script, true);
 
-    // The client of n1 waits for 5 s, so the time limit has passed when it asks the new process.
+    // The client of n1 waits 5 s for a reply from the killed process, so its first request to the restarted
+    // process comes after the time limit.
     let ops = record.script.ops.as_ref().unwrap();
     let first_after_restart = ops.iter().find(|op| op.client == 1 && op.time > 18 * SECOND).unwrap();
     assert!(first_after_restart.time > settings.time_limit);

@@ -14,14 +14,14 @@ use virtual_time::{End, Program};
 
 use crate::place::{Ended, Meter, VirtualPlace};
 
-/// Starting an interpreter costs about as much as this many traced calls.
+/// The cost of starting a node's interpreter, expressed as an equivalent number of traced system calls.
 const START_COST: u64 = 5_000;
 
-/// A run's budget, as `[initial, per second, per op]`. `CALLS` is per node, and allows for a thread that
-/// polls every 100 µs. `MESSAGES` is per pair of nodes.
+/// The limits on a run's system calls and messages, each as `[initial, per second, per op]`. `CALLS` is per
+/// node, and allows for a thread that polls every 100 µs. `MESSAGES` is per pair of nodes.
 const CALLS: [u64; 3] = [100_000, 40_000, 100];
 const MESSAGES: [u64; 3] = [1_000, 100, 5];
-/// A run in real time costs as much as this many traced calls for each millisecond.
+/// The cost of one millisecond of a real-time run, expressed as an equivalent number of traced system calls.
 const REAL_TIME_COST: u64 = 25;
 
 /// Runs a case in real time.
@@ -51,8 +51,8 @@ impl<'a> Subject<'a> {
         Subject { program, scratch, check, stop, has_budget: false, real_run: None }
     }
 
-    /// Ends each run in virtual time that takes far more work than usual, so that it cannot hold up the
-    /// others.
+    /// Limits the system calls and messages of each virtual-time run, so that one expensive run can't stall a
+    /// search.
     #[must_use]
     pub fn with_budget(self) -> Subject<'a> {
         Subject { has_budget: true, ..self }
@@ -64,7 +64,8 @@ impl<'a> Subject<'a> {
         Subject { real_run: Some(run), ..self }
     }
 
-    /// An empty directory for the nodes of one run, which is removed when it is dropped.
+    /// Creates an empty working directory for the nodes of one run. Dropping the result removes the
+    /// directory.
     pub fn working_directory(&self) -> io::Result<TempDir> {
         tempfile::tempdir_in(self.scratch)
     }
@@ -92,7 +93,8 @@ impl Budget<'_> {
         let allowance = |[at_start, per_second, per_op]: [u64; 3]| {
             at_start + per_second * (now / MILLISECOND) / 1000 + per_op * self.ops
         };
-        // Even a single node talks to clients and services.
+        // Budget for at least three nodes, because even a single node exchanges messages with clients and
+        // services.
         let pairs = self.nodes.max(3).pow(2);
         let is_over = calls > self.nodes * allowance(CALLS) || self.messages > pairs * allowance(MESSAGES);
         self.subject.has_budget && is_over
@@ -133,7 +135,8 @@ pub struct Run {
     pub calls: u64,
     /// The run's cost, measured in traced calls so that it doesn't depend on the machine's speed.
     pub(crate) cost: u64,
-    /// True if the tracer killed a stuck node. Such a run has no verdict, and takes seconds.
+    /// True if the system call tracer killed a stuck node. The verdict is then unknown. Detecting a stuck
+    /// node takes seconds of real time.
     pub was_stuck: bool,
     /// True if the run was stopped for exceeding its budget. Such a run has no verdict.
     pub was_too_costly: bool,
@@ -205,7 +208,7 @@ impl Case {
 }
 
 impl Run {
-    /// A run that was made in real time.
+    /// Creates a `Run` for a real-time execution, which has no tracer statistics.
     pub fn untraced(record: Record, results: Results) -> Run {
         Run {
             record,
@@ -218,7 +221,7 @@ impl Run {
         }
     }
 
-    /// Why the run is invalid, if it is.
+    /// Returns the violation behind the verdict, or `None` if the run is not invalid.
     pub fn finding(&self) -> Option<&Finding> {
         match &self.results.verdict {
             Verdict::Invalid(finding) => Some(finding),

@@ -1,4 +1,5 @@
-//! Nodes in virtual time. Only one of them runs at any moment, and the clock jumps to whatever is due next.
+//! Runs node processes in virtual time. Only one node runs at any moment, and the clock jumps to the next
+//! event.
 
 use std::cell::Cell;
 use std::collections::BTreeMap;
@@ -25,7 +26,7 @@ pub(crate) struct Usage {
     pub(crate) calls: u64,
     pub(crate) starts: u64,
     pub(crate) leaks: BTreeMap<&'static str, u64>,
-    /// The first node whose exit was reported to the run.
+    /// The first node whose exit event `wait` returned.
     pub(crate) ended: Option<Ended>,
 }
 
@@ -102,7 +103,7 @@ impl Node {
         if !self.held.is_empty() {
             return Some(self.process.now());
         }
-        self.process.next_wakeup().filter(|_| !self.is_paused)
+        if self.is_paused { None } else { self.process.next_wakeup() }
     }
 
     fn step(&mut self, now: Duration) -> io::Result<()> {

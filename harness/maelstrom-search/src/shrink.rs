@@ -5,7 +5,8 @@
 //! random choices, so each candidate is tried with several seeds, and keeps the seed that fails.
 //!
 //! A run here costs a thousand times as much as a simulated run, so the steps that shorten runs come first.
-//! The first step, truncation, needs no luck: a truncated run is identical to the original up to the cut.
+//! The first step, truncation, needs only one seed: a truncated run is identical to the original up to the
+//! cut.
 
 use std::io;
 
@@ -16,8 +17,8 @@ use crate::case::{Case, Run, Subject};
 
 /// The total budget for all runs, in traced calls. This is a few minutes on one core.
 const BUDGET: u64 = 15_000_000;
-/// The number of seeds for a candidate, in each pass over all reductions. More are tried only when few do not
-/// suffice.
+/// The number of seeds to try per candidate case, in each round of reduction. Later rounds are skipped once
+/// the case is small enough.
 const SEEDS_BY_ROUND: [u64; 4] = [1, 2, 4, 8];
 /// The number of seeds to try after removing the start of a run, which changes everything that follows.
 const SEEDS_FOR_HEAD: u64 = 6;
@@ -25,24 +26,28 @@ const SEEDS_FOR_HEAD: u64 = 6;
 const TRIES_IN_REAL_TIME: u64 = 3;
 /// Violations of these liveness rules aren't reduced, because removing ops would violate them trivially.
 const RULES_OF_PROGRESS: [&str; 5] = ["no-success", "no-progress", "no-leader", "no-commit", "no-copy"];
-/// A case with no more ops and faults than this is not worth more seeds.
+/// Once a case has at most this many ops and faults in total, further rounds with more seeds aren't worth
+/// their cost.
 const SMALL_ENOUGH: usize = 8;
-/// The end of a run is found to this precision.
+/// The precision of the bisection that finds the earliest time at which a failing run can be truncated.
 const PRECISION: u64 = 100 * MILLISECOND;
 
-/// The smallest case that was found.
+/// The result of a reduction: the smallest failing case that was found.
 #[non_exhaustive]
 pub struct Shrunk {
-    /// The case.
+    /// The reduced case.
     pub case: Case,
-    /// Its run.
+    /// The failing run of the reduced case.
     pub run: Run,
     /// True if the reduction completed, rather than running out of budget or being interrupted.
     pub is_finished: bool,
 }
 
-/// Reduces an invalid run, and calls `progress` with each smaller case. Returns `None` if a smaller case
-/// would explain nothing, or if replaying the recorded ops doesn't reproduce the failure.
+/// Reduces an invalid run, and calls `progress` with each smaller case.
+///
+/// Returns `None` if there is nothing to remove, or if replaying the recorded ops doesn't reproduce the
+/// failure. Also returns `None` if the failure is a lack of progress, which removing ops would cause
+/// trivially.
 pub fn shrink(
     subject: Subject<'_>,
     case: &Case,
@@ -89,7 +94,8 @@ impl Case {
         case
     }
 
-    /// The ops before the final reads. Empty if the workload generates them.
+    /// Returns the scripted ops, which exclude the final reads. Empty if the workload generates the ops
+    /// during the run.
     pub fn ops(&self) -> &[PlannedOp] {
         self.script.ops.as_deref().unwrap_or_default()
     }
@@ -128,7 +134,7 @@ impl Case {
         self.script.faults.retain(|planned| planned.from < planned.until);
     }
 
-    /// The times at which something happens, in order.
+    /// Returns the sorted times of all ops, fault injections and heals, starting with 0.
     fn moments(&self) -> Vec<u64> {
         let faults = self.script.faults.iter().flat_map(|planned| [planned.from, planned.until]);
         let mut moments: Vec<u64> = self.ops().iter().map(|op| op.time).chain(faults).chain([0]).collect();
@@ -141,8 +147,8 @@ impl Case {
 struct Goal<'a> {
     subject: Subject<'a>,
     signature: String,
-    /// True if the finding is the reason for the verdict. It must then remain so, or a replay would report
-    /// another one.
+    /// True if the finding is the run's primary finding, which the verdict reports. It must stay primary in
+    /// smaller cases, or replaying them would report a different violation.
     is_first: bool,
 }
 
@@ -163,7 +169,7 @@ impl Reducible for Goal<'_> {
     }
 
     fn cost(&self, run: &Run) -> u64 {
-        // The watchdog needs seconds to find a stuck node.
+        // Charge extra for a run with a stuck node, because the watchdog takes seconds to detect it.
         if run.was_stuck { BUDGET / 20 } else { run.cost }
     }
 
@@ -183,9 +189,9 @@ impl Reducible for Goal<'_> {
 /// Proposes smaller cases to the reducer.
 struct Shrinker<'a> {
     reducer: Reducer<'a, Goal<'a>>,
-    /// How many seeds a candidate gets in this pass.
+    /// The number of seeds to try per candidate case in the current round.
     seeds: u64,
-    /// How many tries it takes to see a failure again.
+    /// The number of attempts allowed for reproducing a failure: one in virtual time, more in real time.
     tries: u64,
 }
 
@@ -229,7 +235,8 @@ impl Shrinker<'_> {
         self.reducer.bisect(self.reducer.case().settings.time_limit, 0, PRECISION, Case::end_at);
     }
 
-    /// Keeps only the first second, in which the nodes start up, and the last few seconds.
+    /// Tries to remove the early part of the run, keeping only the first second (node startup) and the last
+    /// few seconds.
     fn cut_head(&mut self) {
         let end = self.reducer.case().settings.time_limit;
         let lengths = std::iter::successors(Some(SECOND), |length| length.checked_mul(2));
@@ -260,7 +267,7 @@ impl Shrinker<'_> {
         self.reducer.drop_items(&ops, |_| self.seeds, |case, ops| case.script.ops = Some(ops.to_vec()));
     }
 
-    /// Shortens the stretches in which nothing happens, the last one first.
+    /// Shortens the idle gaps between consecutive ops and fault events, starting with the last gap.
     fn close_gaps(&mut self) {
         for pair in self.reducer.case().moments().windows(2).rev() {
             let (start, end) = (pair[0], pair[1]);

@@ -27,8 +27,8 @@ const MAX_NODES: u16 = 200;
 const MAX_CLIENTS: usize = 2000;
 const MAX_RATE: f64 = 100_000.0;
 const MAX_TIME: Duration = Duration::from_hours(24);
-/// The default of `--nemesis-interval` with faults that Maelstrom lacks. They take turns, and each should get
-/// one.
+/// The default `--nemesis-interval`, unless `partition` is the only fault kind. It is short so that a run has
+/// time to inject every kind.
 const SHORT_INTERVAL: u64 = 2 * SECOND;
 
 /// Test node programs that were written for Maelstrom, with the same flags.
@@ -195,7 +195,8 @@ pub(crate) struct CommonArgs {
 }
 
 impl TestArgs {
-    /// Checks the flags. `origin` is the case that they come from.
+    /// Validates the flags and builds the test. The test keeps `origin`, the parsed command, for saving and
+    /// repeating its runs.
     pub(crate) fn into_test(self, origin: &NodeCase) -> Result<Test, Refusal> {
         let settings = self.settings()?;
         let is_mixed = self.common.seeds.is_mixed(self.common.seed);
@@ -281,18 +282,19 @@ impl TestArgs {
         if !settings.nemesis.is_empty() {
             settings.choices = self.choices();
         }
-        // The share of ops that succeed depends on the load, so a test that demands one keeps Maelstrom's.
+        // The fraction of successful ops depends on the load, so with `--availability`, seeds may vary only
+        // the fault interval.
         if self.availability.is_some() {
             settings.choices.retain(|choice| *choice == Choice::Interval);
         }
         Ok(settings)
     }
 
-    /// The settings that no flag names.
+    /// Returns the settings that may vary by seed, because the user didn't fix them with a flag.
     fn choices(&self) -> Vec<Choice> {
         let names_nodes = self.node_count.is_some() || !self.nodes.is_empty() || self.nodes_file.is_some();
         let named = [
-            // `--concurrency 2n` depends on the number of nodes.
+            // `--concurrency` also fixes the node count, because a value such as `2n` depends on it.
             (Choice::NodeCount, names_nodes || self.concurrency.is_some()),
             (Choice::Concurrency, self.concurrency.is_some()),
             (Choice::Rate, self.rate.is_some()),
@@ -310,7 +312,7 @@ fn single_run() -> u64 {
     1
 }
 
-/// Parses one of the names of an enum, and lists them in `--help`.
+/// Returns a parser for an enum's variant names, which also lists the names in `--help`.
 fn named<T>() -> impl TypedValueParser<Value = T>
 where
     T: FromStr<Err = strum::ParseError> + VariantNames + Clone + Send + Sync + 'static,
@@ -341,7 +343,7 @@ fn nodes(names: &[String]) -> Result<Vec<NodeId>, Refusal> {
         return Err(Refusal::wrong(format_args!("--nodes must be at most {MAX_NODES} different names")));
     }
     let node = |name: &String| {
-        // A name is an address, and the name of a log file.
+        // Restrict node names, because they are used as message addresses and as log file names.
         let is_plain =
             name.bytes().all(|byte| byte.is_ascii_alphanumeric()) && (1..=40).contains(&name.len());
         let is_client = name.strip_prefix('c').is_some_and(|number| number.parse::<u64>().is_ok());
@@ -391,7 +393,8 @@ fn availability(text: &str) -> Result<f64, String> {
         .ok_or_else(|| "expected total, or a number from 0 to 1".to_owned())
 }
 
-/// A level by Elle's name. Without predicates, Elle's repeatable read forbids the same as serializable.
+/// Parses an isolation level by its name in Elle, Jepsen's transaction checker. Without predicate reads,
+/// Elle's repeatable read is equivalent to serializable.
 fn level(name: &str) -> Result<Level, transactions::UnknownLevel> {
     if name.trim() == "repeatable-read" { "serializable".parse() } else { name.parse() }
 }

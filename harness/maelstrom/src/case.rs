@@ -1,4 +1,5 @@
-//! The case of a run, which the run saves and `harness recheck` loads. Repeat commands are rendered from it.
+//! Defines [`NodeCase`], the command and flags behind a run. Each run saves its case, and `harness recheck`
+//! loads it. The shell command that repeats a run is also built from the case.
 //!
 //! Flags that can't change a run, such as `--threads` and `--out`, aren't serialized. The operations and
 //! faults of a reduced run are in a separate [`CaseFile`](crate::seeds::CaseFile).
@@ -20,7 +21,7 @@ use crate::seeds::{self, SeedArgs};
 use crate::test::{Logging, Test};
 use crate::{ChallengeArgs, CourseArgs, MaelstromArgs, challenges, course, is_drop_in};
 
-/// The command and the flags that decide the runs of a node program.
+/// The subcommand and flags that determine how a node program is tested.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct NodeCase {
     #[serde(flatten)]
@@ -39,7 +40,8 @@ enum Flags {
 }
 
 impl MaelstromArgs {
-    /// Returns the case of these arguments, which were parsed from `argv`. Only `maelstrom test` has a case.
+    /// Converts these arguments, which were parsed from `argv`, into a [`NodeCase`]. Fails for any subcommand
+    /// other than `maelstrom test`.
     pub fn into_case(self, argv: &[String]) -> Result<NodeCase, Refusal> {
         match self.command {
             Command::Test(args) => Ok(NodeCase::new(Flags::Test(args), argv)),
@@ -49,14 +51,14 @@ impl MaelstromArgs {
 }
 
 impl ChallengeArgs {
-    /// Returns the case of these arguments, which were parsed from `argv`.
+    /// Converts these arguments, which were parsed from `argv`, into a [`NodeCase`].
     pub fn to_case(&self, argv: &[String]) -> NodeCase {
         NodeCase::new(Flags::Challenge(self.clone()), argv)
     }
 }
 
 impl CourseArgs {
-    /// Returns the case of these arguments, which were parsed from `argv`.
+    /// Converts these arguments, which were parsed from `argv`, into a [`NodeCase`].
     pub fn to_case(&self, argv: &[String]) -> NodeCase {
         NodeCase::new(Flags::Course(self.clone()), argv)
     }
@@ -78,15 +80,16 @@ impl NodeCase {
         }
     }
 
-    /// Returns the variations of the finding in `directory`. Their repeat commands use the output directory
-    /// `out`.
+    /// Returns runs similar to the failing run saved in `directory`, which `harness recheck` uses to test a
+    /// fix. The commands printed for repeating these runs use `out` as their output directory.
     pub fn variations(
         mut self,
         out: &Path,
         directory: &Path,
         saved: &SavedFinding,
     ) -> Result<Box<dyn Variations>, Refusal> {
-        // The recheck selects the runs and prints the results itself.
+        // Reset the seed and output flags, because `harness recheck` picks its own seeds and prints its own
+        // results.
         "harness".clone_into(&mut self.invoked_as);
         let common = self.common_mut();
         common.seed = None;
@@ -117,7 +120,7 @@ impl NodeCase {
         }
     }
 
-    /// Returns this case with this value of `--seeds`, and without `--seed`.
+    /// Returns a copy with `--seeds` set to `seeds`, and with `--seed` removed.
     pub(crate) fn with_seeds(&self, seeds: Option<String>) -> NodeCase {
         let mut case = self.clone();
         case.common_mut().seed = None;
@@ -154,7 +157,8 @@ impl NodeCase {
         self.words().iter().map(|word| quote(word)).join(" ")
     }
 
-    /// Returns the subcommand and the flags on which all parts of a series must agree.
+    /// Returns the subcommand and its flags, without the seed and output flags. This string identifies a
+    /// series of seeds, so it must be equal for every `--part` of the series.
     pub(crate) fn series_name(&self) -> String {
         let mut case = self.with_seeds(None);
         case.common_mut().output = Output::default();
@@ -163,7 +167,7 @@ impl NodeCase {
     }
 }
 
-/// Serializes a path even if it isn't UTF-8, so that such a path doesn't cost a run its results.
+/// Serializes a path lossily, so that a non-UTF-8 path doesn't prevent a run from saving its results.
 #[expect(clippy::ref_option, reason = "serde requires this signature")]
 pub(crate) fn lossy_path<S: Serializer>(path: &Option<PathBuf>, serializer: S) -> Result<S::Ok, S::Error> {
     path.as_deref().map(Path::to_string_lossy).serialize(serializer)

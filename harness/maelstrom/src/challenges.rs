@@ -29,12 +29,13 @@ pub struct ChallengeArgs {
 struct Challenge {
     name: &'static str,
     title: &'static str,
-    /// The flags of `maelstrom test`, for each of its runs.
+    /// The `maelstrom test` flags for each run of the challenge.
     runs: &'static [&'static str],
     targets: Option<Targets>,
 }
 
-/// What a broadcast must stay below. Latencies are milliseconds.
+/// The performance targets of a broadcast challenge, as exclusive upper bounds. Latencies are in
+/// milliseconds.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Targets {
     messages_per_op: u32,
@@ -42,7 +43,7 @@ pub(crate) struct Targets {
     max_latency: u32,
 }
 
-/// A figure of a run beside its target.
+/// A measurement from a run, compared with its performance target.
 #[derive(Clone, Debug, Serialize)]
 pub(crate) struct Grade {
     pub(crate) name: &'static str,
@@ -125,7 +126,7 @@ impl Challenge {
 }
 
 impl Targets {
-    /// The figures that the run has, beside their targets.
+    /// Compares the run's measurements with the targets. Skips a target if the run has no measurement for it.
     pub(crate) fn grade(self, record: &Record, results: &Results) -> Vec<Grade> {
         let latency =
             |percentile| Some(f64::from(u32::try_from(results.set.as_ref()?.latency(percentile)?).ok()?));
@@ -172,9 +173,10 @@ pub(crate) fn tests(args: &ChallengeArgs, origin: &NodeCase) -> Result<Vec<test:
         test_args.common = args.common.clone();
         let title = Some(format!("challenge {}: {} ({flags})", challenge.name, challenge.title));
         let mut test = test::Test { title, targets: challenge.targets, ..test_args.into_test(origin)? };
-        // A challenge prescribes its load, and its targets depend on it.
+        // Let seeds vary only the fault interval, because the challenge's targets assume its prescribed load.
         test.settings.choices.retain(|choice| *choice == maelstrom_core::Choice::Interval);
-        // Some challenges are solved best without any message that a partition could cut.
+        // Don't require faults to take effect. The best solution to some challenges sends no messages between
+        // nodes, so a partition has nothing to drop.
         test.seeds.iter_mut().for_each(|seeds| seeds.rule.requires_faults = false);
         tests.push(test);
     }

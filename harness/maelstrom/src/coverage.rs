@@ -1,4 +1,4 @@
-//! What a run of node programs has tried.
+//! Computes a run's coverage: which faults took effect, and which operations succeeded during and after them.
 
 use engine::{Coverage, Fact};
 use maelstrom_core::{Fate, Fault, FaultKind, PlannedFault, Record, Script, Settings, Workload, is_write};
@@ -7,7 +7,8 @@ use maelstrom_core::{Fate, Fault, FaultKind, PlannedFault, Record, Script, Setti
 const BETWEEN_NODES: [FaultKind; 5] =
     [FaultKind::Partition, FaultKind::Isolate, FaultKind::Loss, FaultKind::Late, FaultKind::Duplicates];
 
-/// `planned` is the script from which the run was made: a record does not tell `isolate` from `partition`.
+/// Computes the coverage of a run. `planned` is the run's original script, which is needed because `record`
+/// doesn't distinguish `isolate` from `partition`.
 pub(crate) fn coverage(settings: &Settings, planned: &Script, record: &Record) -> Coverage {
     let mut coverage = Coverage::default();
     let between_nodes = BETWEEN_NODES.into_iter().filter(|_| settings.nodes.len() > 1);
@@ -20,7 +21,8 @@ pub(crate) fn coverage(settings: &Settings, planned: &Script, record: &Record) -
     let attempts = record.history.attempts.iter();
     let successes = attempts.filter(|op| op.ret().is_some()).filter_map(|op| Some((op, op.completed?.time)));
     let Some(last_heal) = record.script.faults.iter().map(|fault| times(fault).end).max() else {
-        // The other runs of a series with faults would not add to this count.
+        // Count successful ops only if no faults were requested. Runs with faults don't report `Fact::OP`, so
+        // a total over a mix of runs would be misleading.
         if settings.nemesis.is_empty() {
             coverage.add(Fact::OP, successes.count() as u64);
         }
@@ -46,8 +48,8 @@ pub(crate) fn coverage(settings: &Settings, planned: &Script, record: &Record) -
     coverage
 }
 
-/// Counts the faults that took effect, or for faults of messages the messages. Returns those faults, in their
-/// order.
+/// Adds the faults that took effect to `coverage`, and returns them in script order. For message loss, delay
+/// and duplication, it counts the affected messages instead of the faults.
 fn add_faults<'a>(coverage: &mut Coverage, planned: &Script, record: &'a Record) -> Vec<&'a PlannedFault> {
     let Record { journal, script, began, .. } = record;
     let with_fate = |fate: Fate| journal.messages().filter(move |sent| sent.fate == fate);
@@ -77,7 +79,7 @@ fn add_faults<'a>(coverage: &mut Coverage, planned: &Script, record: &'a Record)
         }
         effective.push(played);
 
-        // The counts of messages are those of the whole run, however many faults of the kind it has.
+        // Message counts are totals for the whole run, so add them only once per fault kind.
         let counts_messages = matches!(kind, FaultKind::Loss | FaultKind::Late | FaultKind::Duplicates);
         if !counts_messages || coverage.effective(&kind.to_string()) == 0 {
             coverage.add_faults(&kind.to_string(), times);

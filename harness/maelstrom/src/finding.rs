@@ -1,10 +1,10 @@
-//! Converts a broken rule into the finding that summaries explain and a series groups.
+//! Converts a Maelstrom rule violation into the engine-independent [`Finding`] that reports use.
 
 use engine::{Finding, Kind, Synopsis};
 use itertools::Itertools as _;
 use maelstrom_core::{MILLISECOND, Record};
 
-/// A synopsis has this many of the last lines of a node's log, and names this many of the last faults.
+/// The maximum numbers of log lines and faults in a finding's synopsis. The most recent are shown.
 const MAX_LOG_LINES: usize = 4;
 const MAX_FAULTS: usize = 4;
 
@@ -18,14 +18,14 @@ pub(crate) fn convert(broken: &maelstrom_core::Finding, record: &Record) -> Find
     let nodes = ops.iter().filter_map(|op| op.node).chain(broken.node);
     finding.nodes = nodes.sorted().dedup().map(|node| node.to_string()).collect();
 
-    // A contradiction becomes visible when the last of its ops completes.
+    // Unless the violation has its own timestamp, use the time at which the last of its ops completed.
     let attempts =
         record.history.attempts.iter().filter(|attempt| finding.ops.contains(&attempt.invoked.index));
     let last_completion = attempts.map(|attempt| attempt.completed.unwrap_or(attempt.invoked).time).max();
     let time = broken.time.or(last_completion);
     finding.at_millis = time.map(|time| time / MILLISECOND);
 
-    // A fault that began later can't be the cause.
+    // Omit faults that began after the violation, because they can't have caused it.
     let faults = &record.script.faults;
     let earlier =
         faults.iter().positions(|planned| time.is_none_or(|time| record.began + planned.from <= time));
@@ -45,7 +45,8 @@ fn synopsis(broken: &maelstrom_core::Finding, faults: &[String]) -> Synopsis {
         (false, _) => format!("Faults up to then: {}; and {earlier} earlier.", faults[earlier..].join("; ")),
     });
     synopsis.figure = match &broken.witness {
-        // The timeline explains a wrong response, so it would mislead about a missing one.
+        // Show the log instead of the witness's timeline for an unanswered request. The timeline is designed
+        // to explain a wrong response, not a missing response.
         Some(witness) if broken.rule != "unanswered" => witness.synopsis().figure,
         _ => {
             let last_lines = &broken.output[broken.output.len().saturating_sub(MAX_LOG_LINES)..];

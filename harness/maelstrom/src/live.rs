@@ -21,7 +21,7 @@ pub(crate) struct Live<'a> {
     board: Board,
     nodes: &'a [NodeId],
     logging: Logging,
-    /// The log of each node, and how much it has written.
+    /// Each node's log file, and the number of bytes written to it.
     logs: Vec<(BufWriter<File>, usize)>,
     /// The first error in writing a log. It ends the run.
     error: Option<io::Error>,

@@ -79,13 +79,15 @@ impl Pipes {
         })
     }
 
-    /// Waits for pipes that can be read, or written if lines are queued for them.
+    /// Waits until a pipe is ready, and returns the ready pipes with their node indexes. A node's stdin is
+    /// polled only if lines are queued for it.
     fn poll(&self, timeout: Duration) -> io::Result<Vec<(usize, Pipe)>> {
         let (mut pipes, mut fds) = (Vec::new(), Vec::new());
         for (position, node) in self.nodes.iter().enumerate() {
             let Some(node) = node else { continue };
             let input = node.input.as_ref().filter(|_| !node.queue.is_empty());
-            // The log comes first, since programs log a message before they send it.
+            // List stderr before stdout to keep events in order, because programs usually log a message
+            // before sending it.
             for (pipe, file, flags) in [
                 (Pipe::Input, input, PollFlags::POLLOUT),
                 (Pipe::Stderr, node.stderr.as_ref(), PollFlags::POLLIN),
@@ -108,7 +110,7 @@ impl Pipes {
             .collect())
     }
 
-    /// Adds the last output and the exit of each node that has ended.
+    /// For each node that has exited, appends its remaining output and its exit status to `events`.
     fn find_exits(&mut self, events: &mut Vec<(usize, Event)>) -> io::Result<()> {
         for (position, slot) in self.nodes.iter_mut().enumerate() {
             let Some(node) = slot else { continue };
@@ -221,7 +223,10 @@ impl Node {
     }
 
     fn close_input(&mut self) {
-        (self.input, self.queue, self.written, self.backlog) = Default::default();
+        self.input = None;
+        self.queue = VecDeque::new();
+        self.written = 0;
+        self.backlog = 0;
     }
 }
 

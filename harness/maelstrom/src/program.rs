@@ -53,7 +53,7 @@ fn on_search_path(name: &Path) -> Option<PathBuf> {
 /// Checks a script's shebang line. The OS would misreport a bad shebang as a missing file, or run a script
 /// without one in a shell.
 fn check_first_line(path: &Path) -> Result<(), String> {
-    // A program can be executable without being readable.
+    // Skip the check if reading fails, because a program can be executable without being readable.
     let mut line = Vec::new();
     if File::open(path).and_then(|file| BufReader::new(file.take(256)).read_until(b'\n', &mut line)).is_err()
     {

@@ -1,4 +1,4 @@
-//! `harness maelstrom serve`: shows the runs in a folder to a browser on this machine.
+//! Implements `harness maelstrom serve`, which serves the saved runs over HTTP on localhost.
 
 use std::fs;
 use std::io;
@@ -61,7 +61,7 @@ pub(crate) fn serve(ServeArgs { port, out }: &ServeArgs) -> Result<Exit, Refusal
 }
 
 fn respond(store: &Path, uri: &Uri, headers: &HeaderMap) -> Response {
-    // Otherwise a page from elsewhere could read the results, by a name of its own for this address.
+    // Check the `Host` header, so that a remote website can't read the results through DNS rebinding.
     let host =
         headers.get(header::HOST).and_then(|host| host.to_str().ok()).and_then(|host| host.split(':').next());
     if !matches!(host, Some("localhost" | "127.0.0.1")) {
@@ -84,7 +84,7 @@ fn content(store: &Path, path: &Path) -> io::Result<Response> {
     if !path.is_file() {
         return Err(io::ErrorKind::NotFound.into());
     }
-    // What nodes have written stays text.
+    // Serve files written by the nodes as plain text, so that the browser never runs scripts in them.
     let is_of_nodes = path.strip_prefix(store).unwrap_or(path).iter().any(|part| part == NODE_FILES);
     let kind = if path.ends_with(Folder::PAGE) && !is_of_nodes { "text/html" } else { "text/plain" };
     let headers = [

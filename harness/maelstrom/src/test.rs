@@ -30,26 +30,27 @@ use crate::seeds::{self, CaseFile, Seeds};
 pub(crate) struct Test {
     pub(crate) settings: Settings,
     pub(crate) program: Program,
-    /// The folder of all runs.
+    /// The output directory, which contains all run directories.
     pub(crate) out: PathBuf,
     pub(crate) output: Output,
     pub(crate) logging: Logging,
-    /// How often it is repeated.
+    /// The number of times to run the test (`--test-count`).
     pub(crate) count: u64,
     /// The case that this test was built from.
     pub(crate) origin: NodeCase,
-    /// Whether the harness was called as `maelstrom`. Then it also prints what scripts look for.
+    /// True if the harness was invoked as `maelstrom`. It then also prints the Maelstrom output that scripts
+    /// look for.
     pub(crate) is_drop_in: bool,
-    /// The challenge that it belongs to, and its targets.
+    /// The title of the challenge or course step that this test grades, if any.
     pub(crate) title: Option<String>,
     pub(crate) targets: Option<Targets>,
-    /// What a step of the course requires beyond the workload.
+    /// The checks that a course step adds to the workload's checker.
     pub(crate) rules: &'static [Rule],
-    /// What it requires of a majority that is on its own.
+    /// The progress that the majority side of a partition must make, if any.
     pub(crate) majority: Option<Duty>,
-    /// Whether a seed draws settings and a mix of faults.
+    /// True if the settings and the fault mix vary by seed.
     pub(crate) is_mixed: bool,
-    /// The runs in virtual time; none for a test in real time.
+    /// The seeds to run or the case to replay. `None` for a plain real-time test.
     pub(crate) seeds: Option<Seeds>,
 }
 
@@ -71,13 +72,14 @@ pub(crate) struct Logging {
 }
 
 impl Test {
-    /// Creates the folder of a run, `OUT/WORKLOAD/TIME-SEED`, and links `latest` and `current` to it.
+    /// Creates the run directory, `OUT/WORKLOAD/TIME-SEED`, and links `latest` and `current` to it.
     pub(crate) fn create_folder(&self) -> Result<Folder, Refusal> {
         let name = format!("{}-{}", stamp(SystemTime::now()), self.settings.seed);
         let folder = Folder::begin_run(&self.out, &self.settings.workload.to_string(), &name)
             .map_err(Refusal::broken)?;
 
-        // These are for scripts that were written for Maelstrom. Another run may be making them, too.
+        // Create the symlinks that scripts written for Maelstrom expect. Ignore errors, because a concurrent
+        // run may be creating the same links.
         let _ = fs::remove_file(self.out.join("current"));
         let _ = symlink("latest", self.out.join("current"));
         let _ = fs::remove_file(folder.path().with_file_name("latest"));
@@ -92,7 +94,7 @@ impl Test {
         test
     }
 
-    /// The case of its seed, which is the same in virtual and in real time.
+    /// Generates the case for this test's seed. The case is the same in virtual and in real time.
     pub(crate) fn case(&self) -> Case {
         if self.is_mixed {
             return Case::of_seed(&self.settings, self.settings.seed);
@@ -100,12 +102,13 @@ impl Test {
         Case::new(self.settings.clone(), Script::draw(&self.settings))
     }
 
-    /// Whether each seed has settings of its own.
+    /// True if any setting other than the fault interval varies by seed.
     pub(crate) fn draws_settings(&self) -> bool {
         self.is_mixed && self.settings.choices.iter().any(|choice| *choice != Choice::Interval)
     }
 
-    /// This test with the settings of one of its cases, for the report on that case.
+    /// Returns a copy of this test with the settings of `case`, for reporting on that case. Keeps the test's
+    /// seed.
     pub(crate) fn for_case(&self, case: &Case) -> Test {
         let mut test = self.clone();
         test.settings.clone_from(&case.settings);
@@ -114,7 +117,8 @@ impl Test {
         test
     }
 
-    /// Says which settings a case has, if they were drawn.
+    /// Describes the settings that were generated for a case. Returns `None` if the settings don't vary by
+    /// seed.
     pub(crate) fn drawn_settings(&self, Case { settings, .. }: &Case) -> Option<String> {
         let Settings { nodes, concurrency, rate, latency, distribution, init_delay, .. } = settings;
         let late_init = if *init_delay > 0 { ", and one node gets its `init` late" } else { "" };
@@ -128,13 +132,13 @@ impl Test {
         })
     }
 
-    /// Records that a run of this test begins.
+    /// Appends a run of this test to the run log.
     pub(crate) fn log(&self, kind: RunKind) -> Result<(), Refusal> {
         let time_limit = Duration::from_nanos(self.settings.time_limit);
         run_log::record(kind, time_limit, &self.origin.words()).map_err(Refusal::broken)
     }
 
-    /// Returns the case that selects only the run with this test's seed.
+    /// Returns the command and flags that repeat only the run with this test's seed.
     pub(crate) fn saved_case(&self) -> NodeCase {
         let mut case = self.origin.with_seeds(None);
         let flags = case.common_mut();
@@ -143,7 +147,8 @@ impl Test {
         } else {
             flags.seed = Some(self.settings.seed);
         }
-        // On its own, `--seed` would select virtual time and generated settings.
+        // Add `--real-time` and `--no-mix` where needed to keep the original mode, because `--seed` alone
+        // selects virtual time and generated settings.
         flags.seeds.real_time = self.seeds.as_ref().is_none_or(|seeds| seeds.is_real_time);
         flags.seeds.no_mix |= !self.is_mixed && flags.seeds.replay.is_none();
         case
@@ -155,7 +160,8 @@ impl Test {
     }
 }
 
-/// Runs these tests, each as often as it asks for, until one is not valid.
+/// Runs the tests in order, each with all its seeds or repetitions. Stops at the first test that is not
+/// valid.
 pub(crate) fn command(tests: impl AsRef<[Test]>) -> Result<Exit, Refusal> {
     let tests = tests.as_ref();
     let first = tests.first().expect("there is a test");
@@ -233,7 +239,8 @@ fn in_real_time(tests: &[Test], cases: &mut Vec<TestCase>) -> Result<Exit, Refus
 
 fn run(test: &Test, script: &Script, folder: &Folder) -> Result<Record, Refusal> {
     let Test { settings, program, logging, .. } = test;
-    let (logs, files) = (folder.file("node-logs"), folder.file(report::NODE_FILES));
+    let logs = folder.file("node-logs");
+    let files = folder.file(report::NODE_FILES);
     let unwritable = |error| Refusal::broken(format_args!("{}: {error}", folder.path().display()));
     fs::create_dir(&files).map_err(unwritable)?;
     let mut live =
@@ -242,7 +249,7 @@ fn run(test: &Test, script: &Script, folder: &Folder) -> Result<Record, Refusal>
     let record = Pipes::open(program, &files, settings.nodes.len())
         .and_then(|mut pipes| maelstrom_core::run(settings, script, &mut pipes, &mut live));
 
-    // The folder of the nodes stays only if they have put something into it.
+    // Remove the nodes' working directory if it is empty.
     let _ = fs::remove_dir(&files);
     live.finish().map_err(unwritable)?;
     record.map_err(Refusal::broken)

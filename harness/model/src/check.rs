@@ -12,7 +12,7 @@ use crate::raft_model::profile::Profile;
 use crate::raft_model::{Failure, Move, RaftModel};
 use crate::search::{Figures, Limit, Limits, Outcome, search};
 
-/// A core that can be model-checked.
+/// A protocol model that [`check_model`] can check.
 pub trait Checked: Model<State: Clone + Hash + Send + Sync, Action: Clone> + Sync {
     /// The type of a property violation.
     type Failure: Clone;
@@ -39,7 +39,7 @@ impl Checked for RaftModel {
     }
 }
 
-/// The verdict type of a core.
+/// The [`Verdict`] type for model `M`.
 pub type VerdictOn<M> = Verdict<<M as Checked>::Failure, <M as Model>::Action, <M as Checked>::Milestone>;
 
 /// The result of a search.
@@ -61,21 +61,22 @@ pub enum Verdict<E = Failure, A = Move, M = Milestone> {
 /// The reason why a search is inconclusive.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Unknown<M = Milestone> {
-    /// It was stopped before it had visited all states.
+    /// The search hit a limit before it had visited all states.
     Stopped(Limit),
-    /// It visited all states, but never reached these milestones, so it did not test what the profile is for.
+    /// The search visited all states but never reached these milestones, so it didn't test the profile's
+    /// scenario.
     Unreached(Vec<M>),
 }
 
 /// A search and its result.
 pub struct Report {
-    /// The bounds.
+    /// The profile that bounded the search.
     pub profile: Profile,
     /// The result.
     pub verdict: Verdict,
     /// How many states were visited.
     pub figures: Figures,
-    /// How long it took.
+    /// The duration of the search.
     pub took: Duration,
     /// Whether stale messages were removed from states; see `raft_model/stale_messages.rs`.
     pub stale_removed: bool,
@@ -91,7 +92,8 @@ pub fn check(
     progress: &(dyn Fn(Figures) + Sync),
 ) -> Report {
     let report = search_once(RaftModel::new(profile, bugs), limits, progress);
-    // A path to a failure is real, whatever messages were removed.
+    // A violation is real even if stale messages were removed. Any other verdict needs that removal to be
+    // sound, or the search is repeated with all messages.
     if matches!(report.verdict, Verdict::Invalid { .. }) || report.model.stale_removal_is_sound() {
         return report;
     }
@@ -113,7 +115,8 @@ fn search_once(model: RaftModel, limits: Limits<'_>, progress: &(dyn Fn(Figures)
     }
 }
 
-/// Visits all states of a core within its bounds.
+/// Explores all states of `model` within `limits`. Returns the verdict, the search statistics and the elapsed
+/// time.
 pub fn check_model<M: Checked>(
     model: &M,
     limits: Limits<'_>,
@@ -139,5 +142,5 @@ fn failure_of<M: Checked>(model: &M, path: &[M::Action]) -> M::Failure {
         model.next_state(&state, step.clone()).expect("the steps of a found path are possible")
     };
     let last = path.iter().fold(first, step);
-    (*model.failure(&last).expect("something goes wrong at its end")).clone()
+    (*model.failure(&last).expect("a counterexample ends in a violation")).clone()
 }

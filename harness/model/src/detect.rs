@@ -1,6 +1,6 @@
-//! Searches for switchable bugs by trying each profile in turn until one reveals the bug. Most bugs appear
-//! early in some profile, so the first round visits only a few states per profile. The second round visits
-//! ten times as many, and the last round visits all of them.
+//! Checks that the model detects a deliberately enabled Raft bug, by trying each profile until one reveals
+//! it. Most bugs appear early in some profile, so the first round visits only a few states per profile. The
+//! second round visits ten times as many, and the last round visits all of them.
 //!
 //! Every bug gets the same search, with no hint about where to look. A bug counts as detected when it
 //! violates an invariant, fences a node, breaks linearizability or leaves the cluster stuck. A failed
@@ -17,7 +17,7 @@ use crate::raft_model::Failure;
 use crate::raft_model::profile::Profile;
 use crate::search::Limits;
 
-/// The bugs that a search of the Raft core can detect: those in the core.
+/// Returns the bugs that the Raft model can detect, which are the bugs in the `raft` crate.
 pub fn within() -> Vec<Bug> {
     Bug::ALL.into_iter().filter(|bug| shows(*bug)).collect()
 }
@@ -34,16 +34,16 @@ pub struct Row {
     pub bug: Bug,
     /// The violation, if one was found.
     pub found: Option<Found>,
-    /// How many states were visited in all profiles together; some of them more than once.
+    /// The number of states visited, summed over all profiles and rounds.
     pub states: u64,
-    /// How long it took.
+    /// The total duration of the search.
     pub took: Duration,
 }
 
 /// A violation caused by a bug.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Found {
-    /// The name of the profile that shows it.
+    /// The name of the profile in which the violation was found.
     pub profile: &'static str,
     /// The length of the path.
     pub steps: usize,
@@ -56,13 +56,13 @@ fn only(bug: Bug) -> Bugs {
     Bugs::of([bug])
 }
 
-/// This build has no switchable bugs.
+/// Enables nothing, because this build lacks the `bugs` feature.
 #[cfg(not(feature = "bugs"))]
 fn only(_bug: Bug) -> Bugs {
     Bugs::none()
 }
 
-/// How many states of each profile are visited, per round.
+/// The state limit per profile, for each round of the search.
 const ROUNDS: [Option<u64>; 3] = [Some(20_000), Some(200_000), None];
 
 /// Searches these profiles, in order, for a violation caused by `bug`.

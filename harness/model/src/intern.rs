@@ -17,7 +17,7 @@ use std::sync::{Arc, PoisonError, RwLock};
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
 pub(crate) struct Handle(pub(crate) u64);
 
-/// The low bits hold a tag, so that some properties of a value are known without looking it up.
+/// The mask for a handle's tag bits. The tag exposes some properties of a value without a pool lookup.
 const TAG: u64 = 0xff;
 
 impl Handle {
@@ -28,7 +28,7 @@ impl Handle {
         Handle(mixer.finish() & !TAG | u64::from(tag))
     }
 
-    /// The tag in its low bits.
+    /// Returns the tag stored in the handle's low bits.
     pub(crate) fn tag(self) -> u8 {
         (self.0 & TAG) as u8
     }
@@ -138,7 +138,7 @@ impl<T: Hash + Eq> Pool<T> {
         Pool(ShardedMap::new())
     }
 
-    /// Keeps `value`, and returns its handle with this tag.
+    /// Stores `value` if it is new, and returns its handle with `tag` in the low bits.
     pub(crate) fn intern(&self, value: T, tag: u8) -> Handle {
         let handle = Handle::of(&value, tag);
         match self.0.get(&handle) {
@@ -173,8 +173,8 @@ impl<K: Hash + Eq, V: Clone> Memo<K, V> {
         Memo(ShardedMap::new())
     }
 
-    /// The result for `key`; computed if it is not known. Two threads may both compute it, with the same
-    /// result.
+    /// Returns the cached result for `key`, computing it on a miss. Two threads may compute it concurrently,
+    /// which is harmless because the function is pure.
     pub(crate) fn get_or_compute(&self, key: K, compute: impl FnOnce(&K) -> V) -> V {
         if let Some(result) = self.0.get(&key) {
             return result;
@@ -183,7 +183,7 @@ impl<K: Hash + Eq, V: Clone> Memo<K, V> {
         self.0.put(key, result)
     }
 
-    /// All arguments so far, sorted.
+    /// Returns all cached keys, sorted.
     pub(crate) fn keys(&self) -> Vec<K>
     where
         K: Copy + Ord,

@@ -38,7 +38,7 @@ pub use raft_model::profile::{Bounds, Budget, CI, Clocks, DEEP, Profile};
 pub use raft_model::{Failure, MessageId, Move, RaftModel, State};
 pub use search::{Figures, Limit, Limits, NEVER_STOP, Outcome, search};
 
-/// Names of earlier releases.
+/// Aliases for the names that earlier releases exported.
 #[doc(hidden)]
 pub use {
     detect::detect as hunt,

@@ -17,7 +17,7 @@ pub(crate) type Value = u8;
 
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 enum Kind {
-    /// Writes its own number, counted from 1, so all values differ.
+    /// A write. The value written is the op's number, counted from 1, so all values are distinct.
     Write,
     /// A write whose value may expire at any later time.
     Expiring,
@@ -42,10 +42,10 @@ pub(crate) const MAX_OPS: usize = 8;
 
 impl Ops {
     pub(crate) fn len(&self) -> u8 {
-        u8::try_from(self.0.len()).expect("they are few")
+        u8::try_from(self.0.len()).expect("there are at most MAX_OPS ops")
     }
 
-    /// Whether no further op fits.
+    /// True if the history has reached [`MAX_OPS`].
     pub(crate) fn is_full(&self) -> bool {
         self.0.len() == MAX_OPS
     }
@@ -81,7 +81,7 @@ impl Ops {
         self.can_follow(0, 0)
     }
 
-    /// Whether this value can disappear without another write. An expired value does not return.
+    /// True if `value` was written with an expiry, so the register may revert to 0 without another write.
     fn expires(&self, value: Value) -> bool {
         let written = usize::from(value).checked_sub(1).and_then(|place| self.0.get(place));
         written.is_some_and(|op| op.kind == Kind::Expiring)

@@ -1,7 +1,7 @@
-//! Catches failed assertions of a core.
+//! Catches panics from failed assertions in the code being model-checked.
 //!
-//! A failed assertion is a result like any other: the search reports the path that leads to it. So the panic
-//! is neither printed nor does it end the program.
+//! The search reports a failed assertion like any other violation, with the path that leads to it. The panic
+//! therefore must not be printed or end the program.
 
 use std::cell::{Cell, RefCell};
 use std::fmt;

@@ -28,7 +28,7 @@ use stateright::{Expectation, Model};
 
 use crate::intern::Mixer;
 
-/// When to stop early.
+/// The thread count for a search, and the conditions that stop it early.
 #[derive(Clone, Copy, Debug)]
 pub struct Limits<'a> {
     /// The number of threads.
@@ -55,7 +55,7 @@ impl Default for Limits<'_> {
 pub struct Figures {
     /// The number of distinct states.
     pub unique: u64,
-    /// Steps that were taken, including those to known states.
+    /// The number of transitions taken, including those that led to already visited states.
     pub generated: u64,
     /// The number of steps from the initial state to the last level.
     pub depth: usize,
@@ -68,7 +68,7 @@ pub struct Figures {
 pub enum Outcome<A> {
     /// All states were visited.
     Exhausted,
-    /// A property does not hold after these steps; no path to a broken property is shorter.
+    /// A property is violated after these steps, which form a shortest counterexample.
     Broken(Vec<A>),
     /// A limit was reached.
     Stopped(Limit),
@@ -77,11 +77,11 @@ pub enum Outcome<A> {
 /// The reason that a search stopped early.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Limit {
-    /// The duration.
+    /// The time limit was reached.
     Time,
-    /// The number of states.
+    /// The state limit was reached.
     States,
-    /// It was interrupted.
+    /// The stop flag was set.
     Interrupted,
 }
 
@@ -109,7 +109,7 @@ fn fingerprint(state: &impl Hash) -> u64 {
     mixer.finish()
 }
 
-/// The low bits of a [`Parent`] hold a level.
+/// The mask for the low bits of a [`Parent`], which hold the child state's search depth.
 const LEVEL: u64 = 0xff;
 
 /// The parent of a state: its fingerprint, with the low bits replaced by the level of the child.
@@ -141,7 +141,8 @@ impl Visited {
         &self.0[(state >> 32) as usize % SHARDS]
     }
 
-    /// Returns whether this state is new. If it was reached in this level before, the smaller parent is kept.
+    /// Marks a state as visited, and returns true if it is new. If the state was already reached at the same
+    /// depth, keeps the parent with the smaller fingerprint, so that paths don't depend on thread timing.
     fn enter(&self, state: u64, from: Parent) -> bool {
         let mut shard = self.shard(state).lock().unwrap_or_else(PoisonError::into_inner);
         match shard.entry(state) {
@@ -248,7 +249,8 @@ where
             if !frontier.is_empty() {
                 self.depth.fetch_add(1, Ordering::Relaxed);
             }
-            // A violation is real even if the rest of the level was not visited.
+            // Report the limit only if no violation was found. A violation counts even if the level was cut
+            // short.
             if let (Some(limit), true) = (enough, broken.is_empty()) {
                 return Outcome::Stopped(limit);
             }

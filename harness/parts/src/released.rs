@@ -1,4 +1,5 @@
-//! The released types of `part.json`, as views of [`Totals`] and [`Series`].
+//! The API that earlier releases offered for one part of a seed search (`part.json`), implemented on top of
+//! [`Totals`] and [`Series`].
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -12,23 +13,24 @@ use itertools::Itertools as _;
 use serde::{Deserialize, Serialize};
 use terminal::build_server::BuildServer;
 
-/// The [situation](Results::situations) of a run that broke no rule, but proves little.
+/// The key in [`Results::situations`] for an inconclusive run, in which the faults kept some kind of op from
+/// ever succeeding.
 pub const OVERWHELMED: &str = "some kind of op never succeeded under the faults, but does without them";
 
-/// The results of some runs.
+/// The aggregated results of a set of runs.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Results {
     /// The number of runs.
     pub runs: u64,
-    /// How many of them could have shown a violation.
+    /// The number of runs that exercised the system enough to be able to reveal a violation.
     pub conclusive: u64,
-    /// The ops of their clients.
+    /// The total number of client ops.
     pub ops: u64,
-    /// The sum of the digests of simulated runs: the same for the same seeds, however they were divided.
+    /// The sum of the simulated runs' digests. It doesn't depend on how the seeds were split into parts.
     pub checksum: u32,
     /// The faults that had an effect, by kind. Requested kinds are listed even if they had none.
     pub faults: BTreeMap<String, Tally>,
-    /// The situations that occurred, or could have.
+    /// Counts of notable events, by name. An event that never occurred may be listed with a count of zero.
     pub situations: BTreeMap<String, Tally>,
     /// The invalid runs, by reason.
     pub failures: BTreeMap<String, Finding>,
@@ -39,7 +41,7 @@ pub struct Results {
 /// How often something happened.
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
 pub struct Tally {
-    /// In how many runs.
+    /// The number of runs with at least one occurrence.
     pub runs: u64,
     /// The total number of occurrences.
     pub times: u64,
@@ -48,7 +50,7 @@ pub struct Tally {
 /// A group of runs that were invalid or unknown for the same reason.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Finding {
-    /// Their seeds.
+    /// The seeds of the runs in this group.
     pub seeds: BTreeSet<u64>,
     /// The run with the fewest ops and faults.
     pub smallest: Case,
@@ -57,19 +59,19 @@ pub struct Finding {
 /// A run that was not valid.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Case {
-    /// Its seed.
+    /// The run's seed.
     pub seed: u64,
     /// A description of the problem.
     pub sentence: String,
-    /// Its number of ops.
+    /// The number of ops in the run.
     pub ops: u64,
-    /// Its number of faults.
+    /// The number of faults in the run.
     pub faults: u64,
     /// Whether the case was reduced.
     pub minimized: bool,
-    /// The ops and faults that show it, as text.
+    /// The ops and faults that demonstrate the problem, as text.
     pub evidence: String,
-    /// The command that repeats it.
+    /// The command that repeats the run.
     pub repeat: String,
     /// The run's directory. In `part.json`, the path is relative to that file.
     pub folder: Option<PathBuf>,
@@ -96,7 +98,8 @@ impl Results {
         self.add(Results { failures: [(reason, case.into())].into(), ..Results::default() });
     }
 
-    /// Notes a run without a verdict. Its reason is the first clause of its sentence, without numbers.
+    /// Records a run with an unknown verdict. Such runs are grouped by the first clause of `case.sentence`,
+    /// with numbers masked.
     pub fn undecided(&mut self, case: Case) {
         let words = case.sentence.split([';', '(']).next().unwrap_or_default().split_whitespace();
         let reason =
@@ -114,7 +117,7 @@ impl Results {
         self.situations.get(OVERWHELMED).map_or(0, |tally| tally.runs)
     }
 
-    /// Whether too many runs were overwhelmed for the verdict *valid*.
+    /// True if more than half of the runs were [`OVERWHELMED`], which rules out the verdict *valid*.
     pub fn is_mostly_overwhelmed(&self) -> bool {
         self.overwhelmed() > self.runs / 2
     }
@@ -198,7 +201,8 @@ pub struct Search {
     pub enough_runs: u64,
 }
 
-/// A part's results so far. Only one process can have them open at a time.
+/// The saved progress of one part (a subrange of the seeds) of a search. Only one process can open it at a
+/// time.
 pub struct Progress {
     series: Series,
     results: Results,
@@ -214,7 +218,7 @@ impl Progress {
         Ok(Progress { results: Results::of(series.totals()), series })
     }
 
-    /// The directory for the files of its runs.
+    /// Returns the output directory for this part's runs.
     pub fn folder(&self) -> &Path {
         self.series.out()
     }
@@ -224,7 +228,7 @@ impl Progress {
         self.series.recorded_path(folder)
     }
 
-    /// The seeds that are left. Their results must be added in their order.
+    /// Returns the seeds that have yet to run. Their results must be added in seed order.
     pub fn unfinished(&self) -> Range<u64> {
         self.series.unfinished()
     }

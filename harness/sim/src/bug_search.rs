@@ -23,9 +23,9 @@
 //! * `change-before-own-commit`: two leaders that each begin a membership change which the other never
 //!   receives.
 //!
-//! Two were not found in 60,000 virtual seconds. `trust-clocks` needs a read in the few milliseconds by which
-//! the lease of a leader without a quorum is too long. `reuse-read-round` needs two late replies between a
-//! read and the news of another leader.
+//! Two other bugs were not found in 60,000 virtual seconds. `trust-clocks` needs a read in the few
+//! milliseconds by which the lease of a leader without a quorum is too long. `reuse-read-round` needs two
+//! late replies between a read and the news of another leader.
 
 use std::ops::ControlFlow;
 use std::sync::atomic::AtomicBool;
@@ -105,12 +105,12 @@ pub fn event_store_plans() -> Vec<Plan> {
     plans
 }
 
-/// The plans for bugs of the watches and leases of the key-value store.
+/// Returns the plans for watch and lease bugs in the key-value store.
 pub fn store_plans() -> Vec<Plan> {
     mixed(&[Name::Watch, Name::Lock], &Kind::SIMULATED)
 }
 
-/// The plans for bugs of the cache.
+/// Returns the plans for cache bugs.
 pub fn cache_plans() -> Vec<Plan> {
     let workloads = [Name::Register, Name::CasRegister, Name::Counter, Name::Set, Name::AsyncSet];
     let plans = mixed(&workloads, System::Cache.faults());
@@ -140,7 +140,7 @@ fn mixed(workloads: &[Name], kinds: &[Kind]) -> Vec<Plan> {
     plans
 }
 
-/// The plan that belongs to a seed.
+/// Returns the plan for a seed. Consecutive seeds cycle through `plans`.
 pub fn plan_of(plans: &[Plan], seed: u64) -> &Plan {
     let turn = seed % plans.len() as u64;
     &plans[usize::try_from(turn).expect("there are few plans")]
@@ -169,11 +169,11 @@ impl SearchResult {
 /// A failed run.
 #[derive(Clone, Debug)]
 pub struct Found {
-    /// Its seed.
+    /// The run's seed.
     pub seed: u64,
-    /// Its plan, with the bug.
+    /// The run's plan, including the enabled bugs.
     pub plan: Plan,
-    /// How it failed.
+    /// The kind of failure.
     pub kind: OutcomeKind,
     /// The failure in one sentence.
     pub sentence: String,
@@ -206,7 +206,7 @@ pub fn search(
     let options = if visibility == Visibility::WhiteBox { options } else { options.black_box() };
     let run = |seed| plan_of(&plans, seed).run_with(&plan_of(&plans, seed).config(seed), options);
 
-    // A suite searches for several bugs at a time, so each search has one thread.
+    // Use one thread, because `harness suite` already searches for several bugs in parallel.
     let seeds = if budget.is_zero() { 0..0 } else { 0..u64::MAX };
     let _ = run_seeds(seeds, 1, &run, &mut |seed, RunResult { outcome, lasted, .. }| {
         if outcome == RunOutcome::Stopped {
@@ -225,8 +225,9 @@ pub fn search(
     result
 }
 
-/// Runs the same plans without a bug, on all threads, for at least `budget` of virtual time. `visibility`
-/// only selects the plans: a control always uses the white-box checks, which include the black-box checks.
+/// Checks for false alarms by running [`plans`] without any bug, on all threads, for at least `budget` of
+/// virtual time. `visibility` only selects the plans: a control always uses the white-box checks, which
+/// include the black-box checks.
 pub fn control(
     visibility: Visibility,
     budget: Duration,
@@ -248,7 +249,8 @@ pub fn control_by(
     sweep_by(&|seed| plan_of(plans, seed), first..u64::MAX, &enough, progress, stop)
 }
 
-/// The failure that a control found, if any: a bug in the code or in the harness.
+/// Returns the failure that a [`control`] sweep found, if any. No bug was planted, so a failure means a real
+/// bug in the system or in the harness.
 pub fn false_alarm(control: &SweepResult, visibility: Visibility) -> Option<Found> {
     false_alarm_in(control, &plans(visibility))
 }

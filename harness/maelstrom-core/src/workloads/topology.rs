@@ -10,11 +10,11 @@ use serde_json::{Map, Value, json};
 #[serde(rename_all = "lowercase")]
 #[non_exhaustive]
 pub enum Topology {
-    /// A square, with up to four neighbours.
+    /// A square grid, in which each node has up to four neighbours.
     Grid,
-    /// One row.
+    /// A chain, in which each node is linked to the previous and the next node.
     Line,
-    /// All other nodes.
+    /// A full mesh, in which each node is linked to all other nodes.
     Total,
     /// The same as `Tree2`.
     Tree,
@@ -27,7 +27,7 @@ pub enum Topology {
 }
 
 impl Topology {
-    /// The neighbours of each node, by name.
+    /// Returns a JSON object that maps each node's name to its neighbours.
     pub(crate) fn of(self, nodes: &[NodeId]) -> Value {
         let neighbours = |position| {
             let positions = self.neighbours(position, nodes.len());

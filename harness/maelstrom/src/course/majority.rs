@@ -50,7 +50,7 @@ impl Duty {
         long.filter(move |planned| {
             let is_due = match self {
                 Duty::Elect => majority(planned).is_some(),
-                // Nothing can be acknowledged unless a client asks.
+                // A commit is only expected if a node in the majority was sent a write.
                 Duty::Commit => has_message(record, planned, "write", |sent| &sent.dest),
             };
             is_due && !self.is_done(record, planned)

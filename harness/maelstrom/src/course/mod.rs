@@ -1,8 +1,8 @@
 //! `harness course`: grades the steps of the course in which learners write a node.
 //!
 //! A step is a test with fixed flags and seeds, so on one machine a program gets the same grade every time.
-//! `rules` and `majority` have what a step requires beyond its workload. `raft_node` is the course's last
-//! example.
+//! The `rules` and `majority` modules hold the checks that a step adds to its workload's checker. `raft_node`
+//! is the course's last example.
 
 mod majority;
 mod raft_node;
@@ -241,7 +241,7 @@ fn enabled(bugs: Vec<raft::Bug>) -> raft::Bugs {
     raft::Bugs::of(bugs)
 }
 
-/// This build has no bugs to enable.
+/// Enables nothing, because this build lacks the `bugs` feature.
 #[cfg(not(feature = "bugs"))]
 fn enabled(_: Vec<raft::Bug>) -> raft::Bugs {
     raft::Bugs::none()

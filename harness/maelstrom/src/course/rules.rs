@@ -6,7 +6,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use maelstrom_core::{Fate, Finding, MILLISECOND, Record, SECOND, Sent};
 use serde_json::Value;
 
-/// A replica that serves no reads is only reported if it received this many while no fault was active.
+/// The minimum number of reads that a replica must receive while no fault is active, before it can be
+/// reported for serving none.
 const ENOUGH_READS: usize = 5;
 
 /// A check that returns a finding if the run violates its rule.
@@ -22,7 +23,8 @@ fn body(message: &Sent) -> Value {
 }
 
 pub(crate) fn copies_answer_reads(record: &Record) -> Option<Finding> {
-    // A node may forward a request under the client's name.
+    // Skip forwarded reads. A node may forward a request with the client's name in `src`, but `from` is
+    // always the actual sender.
     let requests = of_type(record, "read").filter(|request| request.from == request.src);
     let asked: BTreeMap<u64, &str> =
         requests.filter_map(|request| Some((request.op?, &*request.dest))).collect();
@@ -34,7 +36,7 @@ pub(crate) fn copies_answer_reads(record: &Record) -> Option<Finding> {
     })
 }
 
-/// The reads that clients have sent, and not those that a node has forwarded under a client's name.
+/// Returns the reads sent directly by clients, excluding reads that a node forwarded under a client's name.
 fn reads(record: &Record) -> impl Iterator<Item = &Sent> {
     of_type(record, "read").filter(|read| read.from == read.src && read.op.is_some())
 }
@@ -87,8 +89,8 @@ pub(crate) fn nodes_talk(record: &Record) -> Option<Finding> {
     is_silent.then(|| Finding::new("no-leader", sentence.to_owned()))
 }
 
-/// Checks that each leader heard from a majority in its term before it sent `append`. Any message counts as a
-/// vote, because votes may have any type.
+/// Checks that each leader received messages with its term from a majority before it first sent `append`. Any
+/// such message counts as a vote, because programs may name their vote messages freely.
 pub(crate) fn leader_was_elected(record: &Record) -> Option<Finding> {
     let nodes: BTreeSet<&str> = of_type(record, "init").map(|init| &*init.dest).collect();
     let mut terms = BTreeSet::new();
@@ -118,8 +120,8 @@ pub(crate) fn reads_bypass_the_log(record: &Record) -> Option<Finding> {
     ))
 }
 
-/// Checks that a node heard from a majority between a read's invocation and its reply. Any message counts as
-/// a confirmation, because confirmations may have any type.
+/// Checks that a node received messages from a majority between a read's invocation and its reply. Any
+/// message counts as confirming leadership, because programs may name their messages freely.
 pub(crate) fn reads_are_confirmed(record: &Record) -> Option<Finding> {
     let nodes: BTreeSet<&str> = of_type(record, "init").map(|init| &*init.dest).collect();
     let by_id: BTreeMap<_, _> =

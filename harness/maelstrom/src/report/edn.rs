@@ -1,4 +1,4 @@
-//! `results.edn`: the keys of Maelstrom's results that the challenges grade.
+//! Renders `results.edn`, with the subset of Maelstrom's result keys that the Gossip Glomers challenges use.
 //!
 //! Scripts search this file line by line, so it follows Maelstrom's layout: one key per line, with all
 //! latencies on a single line.

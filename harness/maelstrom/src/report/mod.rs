@@ -32,25 +32,26 @@ use crate::test::Test;
 /// The name of the nodes' working directory inside the run directory.
 pub(crate) const NODE_FILES: &str = "node-files";
 
-/// The percentiles of the stable latencies that Maelstrom reports.
+/// The percentiles that Maelstrom reports for stable latency, the time until a value appears in every read.
 const PERCENTILES: [usize; 5] = [0, 50, 95, 99, 100];
 
-/// The record of a run, and the details that only this engine has.
+/// The report of a run: the engine-independent [`RunRecord`], plus Maelstrom-specific details.
 #[derive(Debug, Serialize)]
 pub(crate) struct Report {
     #[serde(skip)]
     pub(crate) record: RunRecord,
     /// The name of the rule that was broken.
     rule: Option<&'static str>,
-    /// The rule, followed by the cause of a crash.
+    /// The string that groups equal failures: the name of the violated rule, plus the cause if a node
+    /// crashed.
     pub(crate) signature: Option<String>,
     witness: Option<Box<Witness>>,
-    /// The other rules that make the run invalid, unless they are in `stricter`.
+    /// Violations other than the primary one in `rule`, excluding those listed in `stricter`.
     other_findings: Vec<BrokenRule>,
-    /// The end of the log of a node that has crashed or is silent.
+    /// The last log lines of the node that crashed or didn't respond.
     node_output: Vec<String>,
     strict: bool,
-    /// The violations that only the stricter rules found, except for the verdict's own finding.
+    /// The violations that only the `--strict` checks detect, excluding the primary one in `rule`.
     stricter: Vec<BrokenRule>,
     remarks: Vec<String>,
     targets: Vec<Grade>,
@@ -62,7 +63,7 @@ pub(crate) struct Report {
     by_f: BTreeMap<String, Counts>,
     messages: Messages,
     set: Option<SetFigures>,
-    /// By percentile.
+    /// The time until a value appears in every read, keyed by percentile.
     stable_latencies_ms: BTreeMap<usize, u64>,
     /// The number of set elements missing from at least one node's final read.
     #[serde(skip)]
@@ -106,7 +107,8 @@ pub(crate) fn grade(test: &Test, record: &Record, results: &mut Results) -> Vec<
         let broken: Vec<Finding> =
             test.rules.iter().filter_map(|rule| rule(record)).chain(majority).collect();
         for finding in broken.into_iter().rev() {
-            // A run is graded again when it is saved, which must not change the order of its findings.
+            // Skip rules that already have a finding. A run is graded again when it is saved, and that must
+            // not reorder its findings.
             if results.findings().all(|known| known.rule != finding.rule) {
                 results.put_first(finding);
             }
@@ -234,7 +236,7 @@ impl Report {
     }
 }
 
-/// A verdict without its reason.
+/// Converts a Maelstrom verdict into the engine-independent verdict, dropping the reason.
 fn typed(verdict: &Verdict) -> engine::Verdict {
     match verdict {
         Verdict::Valid => engine::Verdict::Valid,
@@ -243,14 +245,14 @@ fn typed(verdict: &Verdict) -> engine::Verdict {
     }
 }
 
-/// The note on a cluster that had stopped serving, unless the run has failed anyway.
+/// Returns a note if the cluster stopped serving requests. Returns `None` if the run is already invalid.
 pub(crate) fn stall_note(results: &Results) -> Option<String> {
     let stall = results.stall.as_ref().filter(|stall| stall.is_notable)?;
     let has_failed = matches!(results.verdict, Verdict::Invalid(_));
     (!has_failed).then(|| stall.sentence.clone())
 }
 
-/// The remark on a run whose faults had no effect.
+/// Returns a note for the user if faults were requested but none had any effect.
 fn idle_faults(test: &Test, Record { journal, script, .. }: &Record) -> Option<&'static str> {
     let affects_node = script.faults.iter().any(|planned| ["pause", "kill"].contains(&planned.fault.name()));
     if test.settings.nemesis.is_empty() || journal.disturbed > 0 || affects_node {
@@ -265,7 +267,7 @@ fn idle_faults(test: &Test, Record { journal, script, .. }: &Record) -> Option<&
     }
 }
 
-/// A time of a run in seconds.
+/// Converts nanoseconds to seconds.
 pub(crate) fn seconds(time: u64) -> f64 {
     Duration::from_nanos(time).as_secs_f64()
 }

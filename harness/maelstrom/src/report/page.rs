@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 use super::{Report, seconds};
 use crate::test::Test;
 
-/// How many entries of the journal are drawn.
+/// The maximum number of journal entries (messages and log lines) in the diagram.
 const MAX_DRAWN: usize = 2000;
 /// The maximum number of a violation's ops on which to center the diagram.
 const MAX_OPS: usize = 8;
@@ -61,7 +61,8 @@ pub(super) fn page(
     assessment.isolation_anomaly = shown.map(|(_, anomaly)| anomaly.clone());
     let page = html::report(&title, &history.untyped(), &assessment, &summary, None);
 
-    // A valid run may still have a witness from the stricter rules.
+    // If the verdict has no witness, highlight a violation of the `--strict` checks, which even a valid run
+    // can have.
     let witness = report
         .witness
         .as_deref()
@@ -96,7 +97,8 @@ fn centres(record: &Record, witness: Option<&Witness>) -> Vec<usize> {
     }
 }
 
-/// The positions that are nearest to the centres.
+/// Returns the journal indexes to draw: about `MAX_DRAWN` indexes in `0..count`, as close to `centres` as
+/// possible.
 fn choose(count: usize, centres: &[usize]) -> BTreeSet<usize> {
     let mut chosen = BTreeSet::new();
     for distance in 0.. {

@@ -1,4 +1,4 @@
-//! Describes a run of node programs in the terms that all engines share.
+//! Converts a Maelstrom run into the engine-independent [`RunRecord`].
 
 use engine::{Coverage, Finding, Folder, Kind, RecordedFault, RunRecord, SavedEngine};
 use maelstrom_core::{Fault, PlannedFault, Record, Results, Verdict};
@@ -20,7 +20,8 @@ pub(super) fn new(
     if let Verdict::Unknown(why) = &results.verdict {
         record.add_finding(Finding::new(Kind::Undecided, "the run has no verdict", why));
     }
-    // JSON can't hold a path that isn't UTF-8. `recheck` then uses the saved command.
+    // Store null if the case can't be serialized. `harness recheck` then falls back to the saved command
+    // line.
     record.case = serde_json::to_value(test.saved_case()).unwrap_or_default();
     record.add_role(RunRecord::DEFAULT_ROLE, test.settings.nodes.iter().map(|node| NodeId(node.0)));
     for (recorded, node) in record.nodes.iter_mut().zip(&test.settings.nodes) {
@@ -33,7 +34,8 @@ pub(super) fn new(
     record
 }
 
-/// Converts a fault whose times count from `began`.
+/// Converts a fault into a [`RecordedFault`]. The fault's times are relative to `began`, the start of the
+/// workload.
 fn convert(PlannedFault { from, until, fault, .. }: &PlannedFault, began: u64) -> RecordedFault {
     let text = format!("{:.1} s to {:.1} s: {fault}", seconds(*from), seconds(*until));
     let mut recorded = RecordedFault::new(fault.name(), Time(began + from), Time(began + until), text);

@@ -1,4 +1,4 @@
-//! The report for a terminal.
+//! Formats a run's report for the terminal.
 
 use engine::{Folder, Synopsis, Verdict};
 use frontend::TerminalSummary;
@@ -20,7 +20,8 @@ pub(crate) fn announcement(test: &Test, seeds: &str) -> String {
     let clients = counted(settings.concurrency as u64, "client");
     let faults =
         if settings.nemesis.is_empty() { "none".to_owned() } else { settings.nemesis.iter().join(", ") };
-    let (workload, time) = (settings.workload, seconds(settings.time_limit / MILLISECOND * MILLISECOND));
+    let workload = settings.workload;
+    let time = seconds(settings.time_limit / MILLISECOND * MILLISECOND);
 
     let mut lines = Lines::default();
     if test.draws_settings() {
@@ -35,8 +36,8 @@ pub(crate) fn announcement(test: &Test, seeds: &str) -> String {
     lines.to_string()
 }
 
-/// Prints the result of a test. The drop-in adds the last line that Maelstrom prints, because scripts look
-/// for it.
+/// Prints the result of a test. If the harness was invoked as `maelstrom`, also prints Maelstrom's final
+/// line, because scripts look for it.
 pub(crate) fn print(
     test: &Test,
     verdict: Verdict,
@@ -61,8 +62,8 @@ impl Report {
         self.edn.iter().try_for_each(|edn| test.output.print(&format!("\n{edn}\n")))
     }
 
-    /// Returns the summary of this run. `verdict` is the verdict of its series, and `reduction` says what was
-    /// reduced.
+    /// Returns the terminal summary of this run. `verdict` is the overall verdict for all seeds, and
+    /// `reduction` is a sentence about how far the case was reduced.
     pub(crate) fn summary(&self, verdict: Verdict, reduction: Option<&str>) -> TerminalSummary {
         let mut out = TerminalSummary::new(verdict);
         out.finding(self.record.verdict, &self.synopsis());
@@ -128,7 +129,7 @@ impl Report {
         lines.to_string()
     }
 
-    /// The figures of the run, each with a name.
+    /// Returns the run's statistics as pairs of a label and a formatted value.
     pub(super) fn figures(&self) -> Vec<(&'static str, String)> {
         let Counts { count, ok, fail, info, .. } = self.ops;
         let mut figures =
@@ -136,7 +137,8 @@ impl Report {
         let per_op = self.messages.per_op.map(|per_op| format!(", {per_op:.1} per op")).unwrap_or_default();
         figures.push(("messages", format!("{} between servers{per_op}", self.messages.servers.sent)));
         if self.missing_values > 0 {
-            // The stable latency of a missing value would only reflect the length of the run.
+            // Omit the latency. For a value that never reached every node, it would only reflect the length
+            // of the run.
             let values = counted(self.missing_values as u64, "value");
             figures.push(("latency", format!("not measured, since {values} never reached every node")));
         } else if let (Some(median), Some(maximum)) =
@@ -148,7 +150,8 @@ impl Report {
             ));
         }
         for Grade { name, unit, value, below, met } in &self.targets {
-            let (result, digits) = (if *met { "met" } else { "missed" }, usize::from(unit.is_empty()));
+            let result = if *met { "met" } else { "missed" };
+            let digits = usize::from(unit.is_empty());
             figures.push((
                 "target",
                 format!("{name} below {below}{unit}: {result}, with {value:.digits$}{unit}"),

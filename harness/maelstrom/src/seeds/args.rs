@@ -1,4 +1,4 @@
-//! The flags of runs in virtual time.
+//! The flags that select seeds and replays, and the `case.json` file that `--replay` reads.
 
 use std::ops::Range;
 use std::path::{Path, PathBuf};
@@ -56,7 +56,7 @@ pub(crate) struct SeedArgs {
     part: PartArgs,
 }
 
-/// The runs that the flags ask for.
+/// The validated form of [`SeedArgs`]: which seeds to run, and how.
 #[derive(Clone, Debug)]
 pub(crate) struct Seeds {
     pub(super) range: Range<u64>,
@@ -68,8 +68,8 @@ pub(crate) struct Seeds {
     pub(super) threads: Option<usize>,
 }
 
-/// The content of `case.json`: what was drawn, and what reducing has changed. All other settings come from
-/// the command line.
+/// The contents of `case.json`: the parts of a case that were generated from the seed or changed by
+/// reduction. All other settings come from the command line.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct CaseFile {
@@ -82,17 +82,19 @@ pub(crate) struct CaseFile {
 }
 
 impl SeedArgs {
-    /// Whether the flags say which runs to make.
+    /// True if the user selected runs with `--seeds`, `--real-time` or `--replay`.
     pub(crate) fn chooses_runs(&self) -> bool {
         self.seeds.is_some() || self.real_time || self.replay.is_some()
     }
 
-    /// Whether a seed draws its case. Without `--seed` and `--seeds`, a test is Maelstrom's.
+    /// True if the settings and the fault mix vary by seed. Without `--seed` or `--seeds`, they are fixed, as
+    /// in Maelstrom.
     pub(crate) fn is_mixed(&self, seed: Option<u64>) -> bool {
         !self.no_mix && (seed.is_some() || self.seeds.is_some())
     }
 
-    /// None for a test in real time. `seed` and `count` are the flags `--seed` and `--test-count`.
+    /// Validates the flags, and returns the seeds to run, or `None` for a plain real-time test. `seed` and
+    /// `count` are the values of `--seed` and `--test-count`.
     pub(crate) fn check(
         &self,
         settings: &Settings,
@@ -112,7 +114,8 @@ impl SeedArgs {
         };
         let part = if self.seeds.is_some() { self.part.part(&range)? } else { None };
         let shrinks = self.shrink || (!self.no_shrink && replay.is_none());
-        // Without --seeds, a test stays Maelstrom's, which does not ask whether its faults took effect.
+        // Require faults to take effect only with `--seeds`. Other tests follow Maelstrom, which has no such
+        // requirement.
         let mut rule = Rule::default();
         rule.requires_faults = self.seeds.is_some();
         Ok(Some(Seeds {
@@ -134,7 +137,7 @@ fn from_seed(seed: u64, count: u64) -> Result<Range<u64>, Refusal> {
 }
 
 impl Seeds {
-    /// A single run that is not reduced.
+    /// Selects a single run without reduction, for one variation of a saved failure.
     pub(super) fn of_variation(seed: u64, replay: Option<CaseFile>, is_real_time: bool) -> Seeds {
         let range = seed..seed.saturating_add(1);
         let mut rule = Rule::default();
@@ -146,7 +149,8 @@ impl Seeds {
         self.part.is_some()
     }
 
-    /// Whether `--seeds` names one seed. Unlike with `--seed`, its faults must then take effect.
+    /// True if `--seeds` selects exactly one seed. This differs from `--seed`, which doesn't require faults
+    /// to take effect.
     pub(crate) fn is_series_of_one(&self) -> bool {
         self.rule.requires_faults && self.range.end - self.range.start == 1
     }
@@ -159,7 +163,7 @@ impl Seeds {
         result
     }
 
-    /// Whether other runs wait for each run.
+    /// True if there is more than one seed to run.
     pub(super) fn is_search(&self) -> bool {
         self.range.end - self.range.start > 1
     }
@@ -177,10 +181,11 @@ impl Seeds {
 }
 
 impl CaseFile {
-    /// Its name in the folder of a run.
+    /// The file's name in a run directory.
     pub(super) const NAME: &str = "case.json";
 
-    /// The file of a case of this test. Reducing may have given the case another seed than that of the test.
+    /// Builds the case file for a case of `test`. Stores the case's own seed, because reduction may have
+    /// changed it.
     pub(crate) fn of(test: &Test, Case { settings, script, .. }: &Case) -> CaseFile {
         let drawn = match test.seeds.as_ref().and_then(|seeds| seeds.replay.as_ref()) {
             Some(replayed) => replayed.drawn.clone(),
@@ -191,11 +196,11 @@ impl CaseFile {
         CaseFile { workload, seed: settings.seed, time_limit: settings.time_limit, drawn, script }
     }
 
-    /// Returns a case with the same faults up to a second later, and with generated operations. It lasts at
-    /// most `max_time`, unless this case is longer.
+    /// Returns a copy that delays the faults by up to a second, and generates new operations from `seed`. The
+    /// time limit is extended, but not beyond `max_time`.
     pub(super) fn varied(&self, seed: u64, max_time: u64) -> CaseFile {
         let room = max_time.saturating_sub(self.time_limit);
-        // Consecutive seeds get delays that are far apart.
+        // Multiply by 617 so that consecutive seeds get very different delays.
         let delay = (seed.wrapping_mul(617) % 1000 * MILLISECOND).min(room);
         let mut varied = CaseFile { seed, ..self.clone() };
         varied.script.ops = None;
@@ -203,13 +208,13 @@ impl CaseFile {
             fault.from += delay;
             fault.until += delay;
         }
-        // Generated operations are fewer than those that a case needs at the right moments, so they get more
-        // time.
+        // Add two more seconds, because randomly generated operations take longer to trigger the failure than
+        // the precisely timed operations of the saved case.
         varied.time_limit += (delay + 2 * SECOND).min(room);
         varied
     }
 
-    /// Writes it into the folder of a run, and returns its path as a word of a command.
+    /// Writes `case.json` into a run directory, and returns the file's shell-quoted path.
     pub(crate) fn write(&self, folder: &Folder) -> Result<String, Refusal> {
         folder.write_json(CaseFile::NAME, self).map_err(Refusal::broken)?;
         let here = std::env::current_dir().unwrap_or_default();
@@ -225,7 +230,8 @@ impl CaseFile {
         if file.workload != settings.workload.to_string() {
             return Err(wrong(&format_args!("this is a case of the workload {}", file.workload)));
         }
-        // The course lets a slow majority go on after the time limit.
+        // Allow an extra `MAJORITY_TIME`, because a run is extended by that much when the majority side of a
+        // partition stalls.
         if file.time_limit > settings.time_limit + MAJORITY_TIME {
             return Err(wrong(
                 &"the case is longer than --time-limit: give the flags of the search that saved it",

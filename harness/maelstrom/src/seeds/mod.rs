@@ -1,8 +1,9 @@
-//! `--seeds` and `--seed`: runs in virtual time, which repeat exactly. The runs themselves are in
-//! `maelstrom-search`.
+//! Implements `--seeds` and `--seed`, which run a program deterministically in virtual time. The
+//! `maelstrom-search` crate executes the runs.
 //!
-//! - `args`: the flags. `trials` is the engine: it runs a seed, and runs an invalid one again.
-//! - `progress` runs a case for longer, to tell a stuck cluster from a slow one.
+//! - `args` defines the flags.
+//! - `trials` runs a seed, and repeats the run if it is invalid.
+//! - `progress` runs a case for longer, to distinguish a stuck cluster from a slow one.
 //! - `save` reduces an invalid run, and writes its directory.
 //! - `variations` runs similar cases, to measure a failure rate and to test a fix.
 
@@ -63,10 +64,11 @@ pub(crate) fn command(tests: &[Test], cases: &mut Vec<TestCase>) -> Result<Exit,
     Ok(exit)
 }
 
-/// Opens the series for a test, and prints its header.
+/// Opens the [`Series`] that collects the results of a test's seeds, and prints its header.
 fn open(trials: &Trials<'_>) -> Result<Series, Refusal> {
     let Trials { test, seeds, .. } = trials;
-    // A program can be executable without being readable.
+    // Identify the program by its checksum. Fall back to 0, because a program can be executable without being
+    // readable.
     let files = fs::read(&test.program.path).map_or(0, |program| crc32c::crc32c(&program));
     let definition = Definition::new(test.origin.series_name(), files, seeds.range.clone(), seeds.rule);
     let mut series = Series::open(&test.out, definition, seeds.part)?;
@@ -83,7 +85,7 @@ struct Effort {
     calls: u64,
 }
 
-/// Runs the seeds up to the first that is invalid. Returns the verdict, and the object for `--json`.
+/// Runs the seeds until a run is invalid. Returns the exit status, and the object to print for `--json`.
 fn search(trials: &Trials<'_>, cases: &mut Vec<TestCase>) -> Result<(Exit, Value), Refusal> {
     let Trials { test, seeds, .. } = *trials;
     let is_single = !seeds.is_search();
@@ -112,7 +114,8 @@ fn search(trials: &Trials<'_>, cases: &mut Vec<TestCase>) -> Result<(Exit, Value
     })?;
     effort.real_time = started.elapsed();
 
-    // One run gets a report of its own: the only one, the invalid one, or the first that got stuck.
+    // Save a full report for at most one run: a single-seed run, an invalid run, or else the first run with a
+    // stuck node.
     let mut shown_run = None;
     if let Some(mut trial) = shown {
         let doubts = series.summary().doubts();
@@ -151,7 +154,8 @@ fn search(trials: &Trials<'_>, cases: &mut Vec<TestCase>) -> Result<(Exit, Value
     Ok((summary.verdict().into(), object))
 }
 
-/// Prints the result of a search. If one of its runs has a report of its own, the summary explains that run.
+/// Prints the result of a search. Describes `shown_run` in detail if it is given, and otherwise summarizes
+/// all runs.
 fn print(
     trials: &Trials<'_>,
     summary: &Summary,

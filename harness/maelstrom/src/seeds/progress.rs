@@ -17,7 +17,8 @@ impl Trials<'_> {
     /// program's fault: a few fault mixes prevent even a correct program from making progress.
     pub(super) fn is_overwhelmed(&self, case: &Case, run: &Run) -> Result<bool, Refusal> {
         let lacks_success = |run: &Run| run.finding().is_some_and(|finding| finding.rule == "no-success");
-        // In real time, the few ops of a reduced case may all coincide with an election.
+        // Don't blame the program when replaying fixed ops in real time. A reduced case has so few ops that
+        // they may all fall within an election.
         if lacks_success(run) && !self.is_virtual && case.script.ops.is_some() {
             return Ok(true);
         }
@@ -29,11 +30,12 @@ impl Trials<'_> {
         Ok(!lacks_success(&self.run_case(&calm)?))
     }
 
-    /// True if a run has ended in a stall although progress is required, and has no worse problem. Ops from a
-    /// list can't continue, so they never qualify.
+    /// True if the run should be extended to see whether the cluster recovers: the test requires progress,
+    /// the run ended in a stall, and it has only minor findings. A case with a fixed list of ops can't be
+    /// extended.
     pub(super) fn may_be_stuck(&self, case: &Case, run: &Run) -> bool {
         let is_required = self.test.settings.needs_progress && !case.settings.needs_progress;
-        // A stall may affect far more ops than a malformed message or a dead thread does.
+        // Treat a malformed message or a dead thread as minor, because a stall may affect far more ops.
         let is_minor = |finding: &Finding| {
             let mut complaints = run.record.complaints.iter();
             finding.rule == "dead-thread" || complaints.any(|complaint| complaint.rule == finding.rule)
@@ -42,8 +44,8 @@ impl Trials<'_> {
         is_required && is_worst && case.script.ops.is_none() && run.results.stall.is_some()
     }
 
-    /// Repeats a run, and lets it go on after its time limit. Returns that longer run if the cluster stays
-    /// stuck, or if the additional ops show a violation.
+    /// Repeats a stalled run, letting it continue past its time limit. Returns the longer run if the cluster
+    /// stays stuck or the additional ops show a violation. Otherwise returns the original run.
     pub(super) fn await_recovery(&self, case: Case, mut run: Run) -> Result<(Case, Run), Refusal> {
         let mut longer_case = case.clone();
         longer_case.settings.needs_progress = true;
@@ -59,8 +61,8 @@ impl Trials<'_> {
         Ok((case, run))
     }
 
-    /// Reruns the case with more time for each stalled majority. Returns the first extended run that is not
-    /// valid.
+    /// For each partition whose majority side made no progress, reruns the case with that partition extended.
+    /// Returns the first extended run that is not valid.
     pub(super) fn await_majorities(&self, case: &Case, run: &Run) -> Result<Option<(Case, Run)>, Refusal> {
         let is_strict_register = case.settings.strict && case.settings.workload == Workload::LinKv;
         let is_implied = is_strict_register && self.test.is_mixed && self.test.rules.is_empty();
@@ -96,7 +98,7 @@ impl Trials<'_> {
             self.run_case(&other).map(|run| (other, run))
         };
 
-        // Most majorities are only a little slow, which a short extension shows.
+        // Try a short extension first, because most stalled majorities are just slightly slow.
         let (short_case, short) = run_with(course::extended(faults, partition, SHORT_EXTENSION))?;
         if short.finding().is_some() {
             return Ok(Some((short_case, short)));
@@ -105,9 +107,9 @@ impl Trials<'_> {
             return Ok(None);
         }
 
-        // A store with a fixed primary doesn't promise this. That exemption ends if the store has already
-        // served without these nodes, for example after a leader change, or if it serves when this partition
-        // is its only fault.
+        // A store with a fixed primary may legitimately stall while the primary is cut off. So unless the
+        // test requires majority progress, look for evidence that the store can work without the minority: it
+        // did so earlier in the run, or it does so when this partition is the only fault.
         let has_served_before = course::has_served_without_minority(record, partition);
         if self.test.majority.is_none() && !has_served_before {
             let alone =

@@ -21,7 +21,8 @@ use crate::live::Live;
 use crate::report::{self, Report, seconds};
 use crate::test::Test;
 
-/// A summary has the steps of a reduced case if they are this few. Otherwise, only `--verbose` prints them.
+/// The summary lists the steps of a reduced case only if there are at most this many. Longer lists need
+/// `--verbose`.
 const MAX_STEPS_IN_SUMMARY: usize = 2;
 
 /// A run whose directory has been written.
@@ -36,10 +37,10 @@ struct Reduced {
     case: Case,
     /// Why the reduced run is invalid.
     reason: String,
-    /// Says what was reduced.
+    /// A sentence that compares the case's size before and after reduction.
     sentence: String,
-    /// Why the original run was invalid, if that differs. Removing steps can lead to another violation of the
-    /// same rule.
+    /// Why the original run was invalid, if different from `reason`. Removing steps can lead to a different
+    /// violation of the same rule.
     original_reason: Option<String>,
 }
 
@@ -59,7 +60,7 @@ impl Saved {
         }
     }
 
-    /// Returns the summary of the run, in a series with this verdict.
+    /// Returns the terminal summary of this run. `verdict` is the overall verdict for all seeds.
     pub(super) fn summary(&self, verdict: Verdict) -> TerminalSummary {
         let reduction = self.reduced.as_ref().map(|Reduced { case, sentence, .. }| {
             let steps = steps(case);
@@ -100,7 +101,8 @@ pub(super) fn save(
     let mut remarks = Vec::from_iter(of_seed.drawn_settings(&trial.case));
     if let Some(repetition) = trial.repetition {
         let sentence = format!("seed {} is invalid, and {}", trial.seed, repetition.text());
-        // Reducing takes a while, so this is printed first. The report has it only if it is a warning.
+        // Announce the failure now, because reducing takes a while. Add the sentence to the report only if
+        // the run didn't repeat exactly.
         if trials.seeds.part.is_none() {
             test.output.print(&format!("{sentence}\n"))?;
         }
@@ -151,7 +153,8 @@ pub(super) fn save(
     Ok(Saved { folder: folder.path().to_owned(), report, object, reduced })
 }
 
-/// Makes the finding with the same signature the reason for the verdict.
+/// If `run` has a finding with the signature of `finding`, makes it the primary finding, which the verdict
+/// reports.
 fn put_first(run: &mut Run, finding: Option<&Finding>) {
     if let Some(same) = finding.and_then(|finding| run.finding_named(&finding.signature())) {
         run.results.put_first(same.clone());
@@ -206,9 +209,9 @@ fn describe_reduction(original: &Run, reduced: &Run, is_finished: bool) -> Strin
 }
 
 fn shrink(trials: &Trials<'_>, trial: &Trial, finding: &Finding) -> Result<Option<Shrunk>, Refusal> {
-    // A target is measured over all ops, so a missed target can't be reduced.
+    // A missed performance target can't be reduced, because it is measured over all ops.
     let has_cause = finding.rule != "target";
-    // Reducing in real time takes minutes, so it must be asked for.
+    // Reducing in real time takes minutes, so do it only if the user passed `--real-time`.
     let is_wanted = trials.seeds.shrinks && (trials.is_virtual || trials.seeds.is_real_time);
     let cannot_repeat = trials.is_virtual && trial.repetition == Some(Repetition::NoFailure);
     if !is_wanted || !has_cause || cannot_repeat {
@@ -218,7 +221,7 @@ fn shrink(trials: &Trials<'_>, trial: &Trial, finding: &Finding) -> Result<Optio
     let mut shown = None;
     let mut progress = |case: &Case| {
         let (ops, faults) = (case.ops().len() as u64, case.script.faults.len() as u64);
-        // A reduction may only shorten the run. Don't print the same counts again.
+        // Don't print the same counts twice. They stay the same when a step only shortens the run's duration.
         if shown == Some((ops, faults)) {
             return;
         }
@@ -263,7 +266,8 @@ fn steps(case: &Case) -> Vec<String> {
     events.into_iter().map(|(time, text)| format!("At {:.3} s, {text}.", seconds(time - first))).collect()
 }
 
-/// Writes the logs of the nodes, and prints what the flags `--log-…` ask for, as during a run in real time.
+/// Writes the node logs and prints the output of the `--log-…` flags, by replaying the journal through the
+/// observer that real-time runs use.
 fn write_logs(test: &Test, folder: &Folder, record: &Record) -> io::Result<()> {
     let nodes = &test.settings.nodes;
     let mut live = Live::new(&folder.file("node-logs"), nodes, test.logging, stop_on_signal())?;

@@ -21,11 +21,11 @@ use crate::pipes::Pipes;
 use crate::test::Test;
 use crate::{finding, report};
 
-/// The label for a run that violated no rule, but proves little.
+/// The label for an inconclusive run, in which the faults kept some kind of op from ever succeeding.
 const OVERWHELMED: &str = "some kind of op never succeeded under the faults, but does without them";
 /// The label for a run that was stopped so that the search could continue.
 const TOO_COSTLY: &str = "a run was cut short by its budget";
-/// The note on a run that breaks only the stricter rules.
+/// The note for a run that passes Maelstrom's checks but would fail with `--strict`.
 const WRONG_PROGRAM: &str =
     "the program is wrong, although Maelstrom would pass it; add --strict to see the evidence";
 /// The maximum number of attempts to reproduce a replayed failure before reducing it.
@@ -42,12 +42,12 @@ pub(super) struct Trials<'a> {
     scratch: Scratch,
 }
 
-/// The run of a seed.
+/// The case and the result for one seed.
 pub(super) struct Trial {
     pub(super) seed: u64,
     pub(super) case: Case,
     pub(super) run: Run,
-    /// The checksum of the run that ends at the time limit.
+    /// The journal checksum of the original run, before any rerun with a longer time limit.
     checksum: u32,
     /// The result of repeating the run, if it was invalid.
     pub(super) repetition: Option<Repetition>,
@@ -144,22 +144,23 @@ impl<'a> Trials<'a> {
         Ok(run)
     }
 
-    /// Adds a run to the run log. Call this when consuming its result, because the number of runs that
-    /// threads finish ahead of that point depends on the load.
+    /// Records one run in the run log. Call this when a result is consumed, not when the run executes. Worker
+    /// threads run ahead by an amount that depends on machine load, which would make the count
+    /// nondeterministic.
     pub(super) fn log(&self) -> Result<(), Refusal> {
         self.test.log(if self.is_virtual { RunKind::Virtual } else { RunKind::Real })
     }
 }
 
 impl Engine for Trials<'_> {
-    /// None if it was interrupted.
+    /// `None` if the run was interrupted.
     type Run = Option<Trial>;
 
-    /// Runs a seed, and once more if it is invalid.
+    /// Runs a seed. Repeats an invalid run to check that the failure is reproducible.
     fn run(&self, seed: u64, _: &Path) -> Result<Option<Trial>, Refusal> {
         let mut case = self.seeds.case(self.test, seed);
-        // Extending a run past its time limit changes its checksum, so in virtual time that is only done
-        // after a stall.
+        // `needs_progress` can extend a run past its time limit, which changes its checksum. In virtual time,
+        // turn it off for the first run. `await_recovery` turns it on again if that run stalls.
         case.settings.needs_progress &= !self.is_virtual;
         let mut run = self.first_run(&mut case)?;
         let checksum = checksum(&run.record);
@@ -211,8 +212,8 @@ impl Engine for Trials<'_> {
         if let Some(sentence) = report::stall_note(results) {
             outcome.notes.insert("no progress".to_owned(), sentence);
         }
-        // The verdict follows Maelstrom, but a learner must not leave with the belief that the program is
-        // right.
+        // The run is valid by Maelstrom's rules but fails the `--strict` checks. Warn the user that the
+        // program still has a bug.
         if results.verdict == Verdict::Valid && !results.stricter.is_empty() {
             outcome.notes.insert("invalid with --strict".to_owned(), WRONG_PROGRAM.to_owned());
         }
@@ -220,7 +221,8 @@ impl Engine for Trials<'_> {
     }
 
     fn reduce_finding(&self, signature: &str, example: &mut Example, out: &Path) -> Result<(), Refusal> {
-        // A run in real time may fail differently the second time.
+        // Rerun the seed, and reduce it only if the finding recurs. A real-time run may fail differently the
+        // second time.
         if let Some(trial) = self.run(example.seed, out)?
             && let Some(finding) = trial.run.finding_named(signature).cloned()
         {
@@ -231,7 +233,7 @@ impl Engine for Trials<'_> {
 }
 
 impl Trial {
-    /// The time up to the last message.
+    /// Returns the time from the start of the run to its last message or log line.
     pub(super) fn duration(&self) -> Duration {
         Duration::from_nanos(self.run.record.journal.entries.last().map_or(0, Entry::time))
     }
@@ -250,7 +252,8 @@ impl Trial {
     /// Returns the reason why a run that broke no rule is still not valid.
     fn doubt(&self) -> Option<Finding> {
         let Run { record, results, was_stuck, was_too_costly, .. } = &self.run;
-        // If no read has succeeded, the check has nothing to decide.
+        // `needs_successes` is cleared when the faults kept some kind of op from ever succeeding. The checker
+        // may then have nothing to check, so an unknown verdict is expected and counts as inconclusive.
         let is_overwhelmed = !self.case.settings.needs_successes && record.ending == Ending::Complete;
         if let Verdict::Unknown(why) = &results.verdict
             && (!is_overwhelmed || results.is_suspicious)
@@ -280,6 +283,6 @@ impl Trial {
 fn checksum(record: &Record) -> u32 {
     let mut writer = crc32c::Crc32cWriter::new(io::sink());
     serde_json::to_writer(io::BufWriter::new(&mut writer), &record.journal.entries)
-        .expect("a sink takes everything");
+        .expect("writing to a sink never fails");
     writer.crc32c()
 }

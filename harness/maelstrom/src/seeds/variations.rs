@@ -1,8 +1,8 @@
-//! The variations of an invalid run, for `harness recheck`.
+//! Generates variations of an invalid run, which `harness recheck` runs to test a fix.
 //!
-//! A list of operations fails only as long as the program's timing stays the same, so no variation uses one.
-//! The odd variations inject the faults of the saved case a little later, under the normal workload. The even
-//! ones are the original test with another seed.
+//! Variation 0 replays the saved case. The others generate new operations, because a fixed list reproduces a
+//! failure only while the program's timing stays the same. Odd-numbered variations inject the saved faults
+//! slightly later. Even-numbered variations run the original test with a different seed.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -21,7 +21,8 @@ use super::{CaseFile, Seeds, save};
 use crate::case::NodeCase;
 use crate::test::Test;
 
-/// The limits of measuring a failure rate. A learner is waiting for the verdict.
+/// The run and time limits for measuring a failure rate. They are low because the user is waiting for the
+/// verdict.
 const MAX_MEASURED_RUNS: u64 = 100;
 const MEASURING_TIME: Duration = Duration::from_secs(15);
 
@@ -41,7 +42,8 @@ struct NodeVariations {
     case: Option<CaseFile>,
     is_real_time: bool,
     threads: usize,
-    /// The invalid runs by their number. A run in real time can't be repeated when it is saved.
+    /// The invalid runs, keyed by variation number. They are kept until `save`, because a real-time run can't
+    /// be reproduced.
     invalid: Mutex<BTreeMap<u64, Trial>>,
 }
 
@@ -58,8 +60,8 @@ pub(crate) fn variations(
     Ok(Box::new(NodeVariations::new(test, directory, setup.is_real_time, saved.threads)?))
 }
 
-/// Writes `finding.json` into the directory of an invalid run of `test`, and measures the failure rate of a
-/// reduced one.
+/// Writes `finding.json` into the directory of an invalid run of `test`. In virtual time with reduction
+/// enabled, first measures how often variations of the run fail.
 pub(crate) fn save_finding(
     test: &Test,
     signature: &str,
@@ -72,7 +74,7 @@ pub(crate) fn save_finding(
     let Test { title, is_mixed, settings, .. } = test.clone();
     saved.set_setup(&Setup { seed: settings.seed, title, is_mixed, is_real_time })?;
 
-    // In real time, even five runs take minutes.
+    // Measure the failure rate only in virtual time. In real time, even five runs take minutes.
     if !is_real_time && test.seeds.as_ref().is_some_and(|seeds| seeds.shrinks) {
         let board = Board::new();
         board.state(|| "measuring how often it fails".to_owned());
@@ -96,7 +98,7 @@ impl NodeVariations {
         Ok(NodeVariations { test, case, is_real_time, threads, invalid: Mutex::default() })
     }
 
-    /// Returns the test that has the variation with this number as its only run.
+    /// Builds a single-run test for variation `number`.
     fn test(&self, number: u64, out: &Path) -> Test {
         let seed = self.test.settings.seed.wrapping_add(number);
         let replay = match &self.case {
@@ -105,7 +107,7 @@ impl NodeVariations {
             _ => None,
         };
         let mut output = Output::default();
-        // Only the recheck prints results.
+        // JSON mode suppresses the test's text output, so that only `harness recheck` prints results.
         output.json = true;
         let seeds = Some(Seeds::of_variation(seed, replay, self.is_real_time));
         Test { seeds, output, out: out.to_owned(), ..self.test.with_seed(seed) }
@@ -125,7 +127,7 @@ impl Variations for NodeVariations {
         let (Some(mut outcome), Some(trial)) = (trials.outcome(test.settings.seed, &trial), trial) else {
             return Ok(None);
         };
-        // The command of a variation needs its case file, which exists only once the run is saved.
+        // Omit the repeat command for now. It needs the variation's case file, which `save` writes later.
         if trials.seeds.replay.is_some() {
             outcome.repeat.clear();
         }

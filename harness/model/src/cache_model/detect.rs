@@ -1,4 +1,5 @@
-//! Searches for a switchable bug: first some states of each profile, then more, then random paths.
+//! Checks that the model detects a deliberately enabled cache bug. Searches each CI profile with a small
+//! state limit, then with a larger limit, and finally tries random walks.
 
 use std::time::{Duration, Instant};
 
@@ -10,7 +11,7 @@ use super::walk::{Finding, walk};
 use crate::check::{Verdict, check_model};
 use crate::search::Limits;
 
-/// How many states of each profile are visited, per round.
+/// The state limit per profile, for each round of the search.
 const ROUNDS: [u64; 2] = [20_000, 300_000];
 
 /// The result of the search for one bug.
@@ -21,7 +22,7 @@ pub struct Row {
     /// The violation that the bug causes, if one was found. Its profile is named `walks` if a random walk
     /// found it.
     pub found: Option<Finding>,
-    /// How long it took.
+    /// The duration of the search.
     pub took: Duration,
 }
 
@@ -49,7 +50,7 @@ fn only(bug: Bug) -> Bugs {
     Bugs::of([bug])
 }
 
-/// This build has no switchable bugs.
+/// Enables nothing, because this build lacks the `bugs` feature.
 #[cfg(not(feature = "bugs"))]
 fn only(_: Bug) -> Bugs {
     Bugs::none()

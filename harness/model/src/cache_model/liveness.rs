@@ -13,7 +13,8 @@ use super::{CacheModel, Failure};
 
 /// The time between two decisions of the policy.
 const TICK: Duration = Duration::from_millis(25);
-/// Long enough for a node that was removed several times: it waits up to ten seconds for new copies.
+/// The number of ticks within which the cluster must recover. This allows for a node that was removed several
+/// times, which waits up to ten seconds before it gets new shard copies.
 const ROUNDS: usize = 1_200;
 
 impl CacheModel {
@@ -55,7 +56,8 @@ impl CacheModel {
         })
     }
 
-    /// Sends reads and writes to each shard, which must be answered correctly.
+    /// Sends a read, a write and another read to each shard's primary. Sets `state.failure` if a response is
+    /// wrong or missing.
     fn serve(&self, state: &mut State) {
         for shard in 0..self.profile.shards {
             let Some(primary) = state.map().shards[shard].primary else { continue };

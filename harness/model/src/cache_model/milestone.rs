@@ -21,7 +21,7 @@ pub enum Milestone {
     Expired,
     /// A shard lost its last copy.
     Lost,
-    /// A member took over by force.
+    /// A member of a shard became its primary through a forced takeover.
     Forced,
 }
 
@@ -42,7 +42,7 @@ impl Milestone {
     }
 }
 
-/// The situations that any thread has reached.
+/// A bit set of the milestones reached so far, shared by all search threads.
 #[derive(Debug, Default)]
 pub(super) struct Reached(AtomicU32);
 

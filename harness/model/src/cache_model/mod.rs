@@ -35,7 +35,7 @@ use raft::{Index, NodeId};
 use crate::check::Checked;
 use crate::ops::{Ops, Value};
 use crate::panics;
-/// The name that earlier releases used.
+/// The name of `detect` in earlier releases.
 #[doc(hidden)]
 pub use detect::detect as hunt;
 pub use detect::{Row, detect};
@@ -52,7 +52,7 @@ pub use walk::{Finding, Walks, replay, walk};
 pub enum Failure {
     /// The client history of this shard is not linearizable.
     NotLinearizable(usize, String),
-    /// A process reported a fault, and cannot go on.
+    /// A process halted with a fatal error.
     Fault(NodeId, Fault),
     /// An assertion failed.
     Asserted(NodeId, String),
@@ -91,9 +91,9 @@ impl fmt::Display for Failure {
     }
 }
 
-/// When keys expire, in profiles in which they do.
+/// The expiry time of all keys, if the profile sets `expires`.
 const EXPIRY: Millis = Millis(500);
-/// A key for each shard, for one shard and for two.
+/// A key that hashes to each shard, indexed as `KEYS[shard_count - 1][shard]`.
 const KEYS: [[&str; 2]; 2] = [["a", ""], ["b", "a"]];
 
 /// The cache model for one profile.
@@ -122,7 +122,7 @@ impl CacheModel {
         CacheModel { profile, bugs, reached: Reached::default() }
     }
 
-    /// The bounds.
+    /// Returns the profile, which bounds the search.
     pub fn profile(&self) -> &Profile {
         &self.profile
     }
@@ -132,7 +132,8 @@ impl CacheModel {
         let mut map = Map::new(self.profile.shards);
         for node in 1..=3 {
             let incarnation = Incarnation(u64::from(node));
-            let (founders, address) = (3, String::new());
+            let founders = 3;
+            let address = String::new();
             let proposal =
                 Proposal::Register { node: NodeId(node), incarnation, replaces: None, address, founders };
             map.apply(Index(node.into()), &proposal);
@@ -140,7 +141,7 @@ impl CacheModel {
         let map = Shared::new(map);
         let process = |id: u16| {
             let (id, incarnation) = (NodeId(id), Incarnation(id.into()));
-            // Copies travel in chunks of one key each; the last chunk is empty.
+            // Transfer shard copies in chunks of one key each. The last chunk is empty.
             let node = Node::new(id, incarnation, self.profile.shards, self.bugs).with_pieces_of(1);
             Shared::new(Process { node, version: 0, time: Millis(0), answers: Vec::new() })
         };
@@ -239,7 +240,8 @@ impl CacheModel {
     fn answered(&self, state: &mut State, shard: usize, op: u8, found: Value) {
         self.reached.note(Milestone::Answered);
         let is_possible = state.ops[shard].answered(op.into(), found);
-        // Data may be missing if the shard was reported as lost.
+        // Don't require linearizability once the map reports the shard as lost (a new generation), because
+        // data loss is then expected.
         let first = &state.maps[0].shards[shard];
         let is_lost = state.map().shards[shard].generation != first.generation;
         if !is_possible && !is_lost {
@@ -248,11 +250,12 @@ impl CacheModel {
         }
     }
 
-    /// Clients send one op to each of these shards, all in one pass.
+    /// Executes the client op `asks[shard]` for each shard on node `id`, all in one event loop pass.
     fn ask(&self, state: &mut State, id: NodeId, asks: [Ask; 2]) {
         let mut commands = Vec::new();
         for (shard, ask) in asks.into_iter().enumerate() {
-            let (ops, key) = (&mut state.ops[shard], KEYS[self.profile.shards - 1][shard]);
+            let ops = &mut state.ops[shard];
+            let key = KEYS[self.profile.shards - 1][shard];
             let command = match ask {
                 Ask::Nothing => continue,
                 Ask::Read => {
@@ -291,7 +294,7 @@ impl CacheModel {
     }
 }
 
-/// The value of a reply; 0 for none.
+/// Parses the number in a RESP bulk string reply. Returns 0 for a nil reply.
 fn value(reply: &[u8]) -> Value {
     let text = String::from_utf8_lossy(reply);
     text.lines().nth(1).and_then(|line| line.parse().ok()).unwrap_or(0)

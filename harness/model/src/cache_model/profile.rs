@@ -2,7 +2,7 @@
 
 use super::milestone::Milestone;
 
-/// How often each event may still happen.
+/// The remaining number of times that each kind of event may happen in an execution.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
 pub struct Budget {
     /// Event loop passes in which a process serves clients.
@@ -19,16 +19,16 @@ pub struct Budget {
     pub restarts: u8,
     /// Empty batches, which serve as heartbeats.
     pub beats: u8,
-    /// Nodes on which keys expire.
+    /// Clock jumps that take one node to the keys' expiry time.
     pub expiries: u8,
     /// Proposals that are lost, or committed twice.
     pub repeats: u8,
 }
 
-/// A set of executions: how they begin, and what may happen then.
+/// The bounds of a search: the initial state, and the events that may follow.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Profile {
-    /// Its name on the command line.
+    /// The profile's name on the command line.
     pub name: &'static str,
     /// A one-sentence description of the scenario.
     pub description: &'static str,
@@ -38,7 +38,8 @@ pub struct Profile {
     pub expires: bool,
     /// True if processes may crash at any time. Otherwise, they crash only when every shard has another copy.
     pub ends_any_time: bool,
-    /// Whether members may take over by force, so that fewer than two are left.
+    /// True if a member may take over a shard by force, even though that leaves the shard with fewer than two
+    /// members.
     pub forces: bool,
     /// The steps that run before the search, one per line. See [`Step`](super::Step).
     pub setup: &'static str,

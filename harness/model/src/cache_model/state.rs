@@ -1,4 +1,4 @@
-//! The state of a whole cluster of the cache.
+//! The state of the cache model: processes, messages in flight, shard maps and client histories.
 
 use std::collections::VecDeque;
 use std::hash::{Hash, Hasher};
@@ -67,7 +67,7 @@ pub struct State {
     /// Every version of the shard map.
     pub(super) maps: Vec<Shared<Map>>,
     pub(super) nodes: [Shared<Process>; 3],
-    /// Sorted by sender and receiver; none is empty.
+    /// The messages in flight, as one non-empty stream per sender and receiver, sorted by that pair.
     pub(super) streams: Vec<Stream>,
     /// Proposals that may be committed.
     pub(super) proposals: Vec<Shared<Proposal>>,
@@ -79,11 +79,11 @@ pub struct State {
     pub(super) failure: Option<Arc<Failure>>,
 }
 
-/// A process and its held responses.
+/// A cache process, and the client responses that it can't send yet.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(super) struct Process {
     pub(super) node: Node,
-    /// The index in [`State::maps`] of the map that it knows.
+    /// The index in [`State::maps`] of the latest shard map that this process has received.
     pub(super) version: usize,
     pub(super) time: Millis,
     pub(super) answers: Vec<Answer>,
@@ -93,7 +93,7 @@ pub(super) struct Process {
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(super) struct Answer {
     pub(super) shard: usize,
-    /// The number of the op.
+    /// The op's position in the shard's client history, counted from 1.
     pub(super) op: u8,
     pub(super) found: Value,
     pub(super) wait: Wait,
@@ -110,14 +110,15 @@ pub(super) struct Stream {
 impl State {
     /// The latest map.
     pub(super) fn map(&self) -> &Shared<Map> {
-        self.maps.last().expect("there is a first one")
+        self.maps.last().expect("the initial map always exists")
     }
 
     pub(super) fn process(&self, node: NodeId) -> &Shared<Process> {
         &self.nodes[usize::from(node.0) - 1]
     }
 
-    /// Whether every process is registered, and every shard has two copies or more.
+    /// True if the cluster can tolerate a crash: every process is registered, and every shard has at least
+    /// two copies.
     pub(super) fn can_spare(&self) -> bool {
         let map = self.map();
         let runs = |process: &Shared<Process>| {

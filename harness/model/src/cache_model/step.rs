@@ -6,7 +6,7 @@ use std::str::FromStr;
 
 use raft::NodeId;
 
-/// A step.
+/// A transition of the cache model.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum Step {
     /// A node learns the next version of the map.
@@ -15,21 +15,22 @@ pub enum Step {
     LearnNewest(NodeId),
     /// The oldest message from the first node to the second arrives.
     Arrive(NodeId, NodeId),
-    /// Clients send one op to each shard of a node, in one pass.
+    /// A node executes up to one client op per shard, all in one event loop pass.
     Ask(NodeId, [Ask; 2]),
     /// An idle node sends an empty batch, as a heartbeat.
     Beat(NodeId),
     /// A primary starts to copy a shard to a node.
     Copy(NodeId, usize, NodeId),
-    /// A primary gives up the copy.
+    /// A primary aborts copying a shard.
     GiveUp(NodeId, usize),
-    /// A primary proposes to add the node that has the copy; optionally without one of the old members.
+    /// A primary proposes adding the node that has received a copy of the shard. The fields are the primary,
+    /// the shard, and an optional member to remove in the same change.
     Add(NodeId, usize, Option<NodeId>),
     /// A primary stops serving a shard, to hand it over to another node.
     HandOver(NodeId, usize, NodeId),
-    /// A primary proposes that node as the next primary.
+    /// A primary that is handing over a shard proposes the handover's target as the new primary.
     ProposeHandover(NodeId, usize),
-    /// A node repeats its proposals that are not decided.
+    /// A node resubmits its pending proposals.
     Repeat(NodeId),
     /// The proposal at this index is committed.
     Commit(usize),
@@ -55,9 +56,9 @@ pub enum Step {
 /// An op on a shard.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum Ask {
-    /// None.
+    /// No op.
     Nothing,
-    /// A read of its key.
+    /// A read of the shard's key.
     Read,
     /// A write of a new value.
     Write,
@@ -101,7 +102,7 @@ impl fmt::Display for Step {
     }
 }
 
-/// A line that is not a step.
+/// The error for a line that can't be parsed as a [`Step`].
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("not a step of the cache: `{0}`")]
 pub struct NoStep(String);

@@ -23,7 +23,7 @@ impl Model for CacheModel {
     fn init_states(&self) -> Vec<State> {
         let mut state = self.new_cluster();
         for line in self.profile.setup.lines().map(str::trim).filter(|line| !line.is_empty()) {
-            let step: Step = line.parse().expect("an opening is made of steps");
+            let step: Step = line.parse().expect("each setup line is a valid step");
             self.apply(&mut state, step);
         }
         state.budget = self.profile.budget;
@@ -102,7 +102,8 @@ impl CacheModel {
         }
     }
 
-    /// Steps of a primary: members, copies, handovers.
+    /// Adds the steps that node `id` can take as a primary: heartbeats, proposals, shard copies and
+    /// handovers.
     fn primary_steps(&self, state: &State, id: NodeId, steps: &mut Vec<Step>) {
         let process = state.process(id);
         let node = &process.node;
@@ -160,7 +161,7 @@ impl CacheModel {
         }
     }
 
-    /// Membership changes that nodes other than the primary propose.
+    /// Adds a step for each valid membership change that a node other than the primary could propose.
     fn member_change_steps(&self, state: &State, steps: &mut Vec<Step>) {
         let map = state.map();
         for (shard, known) in map.shards.iter().enumerate() {
@@ -286,7 +287,8 @@ impl CacheModel {
     fn arrive(&self, state: &mut State, from: NodeId, to: NodeId) {
         let Some(place) = state.stream(from, to) else { return };
         let stream = &mut state.streams[place];
-        let (sender, message) = (stream.from.1, stream.messages.pop_front());
+        let sender = stream.from.1;
+        let message = stream.messages.pop_front();
         if stream.messages.is_empty() {
             state.streams.remove(place);
         }
@@ -294,7 +296,8 @@ impl CacheModel {
         self.with(state, to, |process| match process.node.receive_frame(from, sender, (*message).clone()) {
             Ok(()) => Ok(()),
             Err(Refused::Fault(fault)) => Err(fault),
-            // The real server would reconnect, which is not modelled. Without this bug it does not happen.
+            // A gap in the stream only occurs with `IgnoreMapVersion`. Drop the frame: the real server would
+            // reconnect, but connections aren't modeled.
             Err(Refused::Missing(_)) if self.bugs.has(Bug::IgnoreMapVersion) => Ok(()),
             Err(Refused::Missing(missing)) => panic!("streams keep their order: {missing}"),
         });
@@ -340,14 +343,16 @@ impl CacheModel {
         state.maps.push(Shared::new(map));
     }
 
-    /// A membership change that a node other than the primary proposes.
+    /// Builds a proposal, from a node other than the current primary, to give `shard` this primary and these
+    /// members (a bitmask).
     fn change(&self, state: &State, shard: usize, primary: NodeId, members: u8) -> Option<Proposal> {
         let map = state.map();
         let known = map.shards.get(shard)?;
         let members = nodes_of(members);
         let is_forced = self.profile.forces && members.len() < map.min_in_sync;
         let by = if is_forced {
-            // Only a live process can force a takeover. Doing so for a crashed process would lose the shard.
+            // Require the proposer to be the node's live process. Forcing a takeover on behalf of a crashed
+            // process would lose the shard.
             let id = *members.first()?;
             map.incarnation(id).filter(|by| *by == state.process(id).node.incarnation())?
         } else {
@@ -365,7 +370,8 @@ impl CacheModel {
         // Drop the messages to the old process. Messages from the old process can still arrive.
         state.streams.retain(|stream| stream.to != (id, old));
         let node = Node::new(id, incarnation, self.profile.shards, self.bugs).with_pieces_of(1);
-        let (time, first) = (state.process(id).time, state.maps[0].shared());
+        let time = state.process(id).time;
+        let first = state.maps[0].shared();
         state.nodes[usize::from(id.0) - 1] =
             Shared::new(Process { node, version: 0, time, answers: Vec::new() });
         self.with(state, id, |process| process.node.learn(&first));

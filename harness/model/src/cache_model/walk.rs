@@ -22,9 +22,9 @@ use crate::search::Limits;
 pub struct Walks {
     /// The number of paths.
     pub paths: u64,
-    /// The number of steps in all of them.
+    /// The total number of steps in all paths.
     pub steps: u64,
-    /// How long it took.
+    /// The total duration of the walks.
     pub took: Duration,
     /// The failure, if one was found.
     pub found: Option<Finding>,
@@ -143,7 +143,7 @@ fn shorten(bugs: Bugs, finding: Finding) -> Finding {
     best
 }
 
-/// A random stream (xorshift).
+/// A xorshift pseudorandom number generator.
 struct Random(u64);
 
 impl Random {
@@ -160,7 +160,7 @@ impl Random {
     }
 }
 
-/// How often a step of each kind is taken, compared with the others; see [`kind`].
+/// The relative probability of each kind of step, indexed by [`kind`].
 const WEIGHTS: [usize; 8] = [16, 34, 16, 14, 4, 6, 6, 5];
 
 fn kind(step: &Step) -> usize {
@@ -194,7 +194,8 @@ fn one(bugs: Bugs, seed: u64, number: u64) -> (u64, Option<Finding>) {
     let profile =
         Profile { shards: 1 + random.below(2), expires: random.below(3) == 0, forces, budget, ..START };
     let weights = WEIGHTS.map(|weight| weight * [1, 2, 4, 12][random.below(4)]);
-    // In each path, some nodes receive messages or learn maps late.
+    // Pick two bitmasks of slow nodes: those that receive messages late, and those that receive shard maps
+    // late.
     let slow = [0, 1].map(|_| random.below(8) & random.below(8));
     let model = CacheModel::new(profile, bugs);
     let mut state = model.init_states().remove(0);

@@ -31,13 +31,13 @@ impl RaftModel {
             Move::Fetch(node) => {
                 (node, self.offered(&state.nodes, node).expect("only offered snapshots are fetched"))
             }
-            Move::Tick => unreachable!("time passes everywhere"),
+            Move::Tick => unreachable!("a tick affects all nodes"),
         }
     }
 }
 
-/// Numbers below this limit are not message handles. Their lowest byte is one of the codes below, and their
-/// second byte is its argument.
+/// A node input is encoded as a [`Handle`]. Values from `FIRST_HANDLE` up identify messages. In a smaller
+/// value, the low byte is one of the event codes below, and the second byte is the event's argument.
 pub(super) const FIRST_HANDLE: u64 = 1 << 16;
 pub(super) const ELECTION_TIMEOUT: u64 = 1;
 pub(super) const HEARTBEAT_TIMEOUT: u64 = 2;
@@ -53,7 +53,7 @@ pub(super) const SNAPSHOT: u64 = 11;
 pub(super) const FETCH: u64 = 12;
 pub(super) const TICK: u64 = 13;
 
-/// Parses a membership change, written as in scripts.
+/// Parses a membership change in the syntax of [`raft::script`], such as `+voter -3`.
 pub(super) fn changes(words: &str) -> Vec<Change> {
     match format!("change 1 {words}").parse() {
         Ok(Command::Change(_, changes)) => changes,

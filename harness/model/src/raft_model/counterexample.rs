@@ -18,10 +18,10 @@ use stateright::Model as _;
 /// One step of a path.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Step {
-    /// The script command for it, or a comment that begins with `#` if there is none.
+    /// The script command for this step, or a `#` comment if scripts can't express the step.
     pub command: String,
-    /// Its effects: the message that arrived, nodes that changed, messages that were sent, answers to
-    /// clients.
+    /// The step's effects, one per line: the message received, node state changes, messages sent and client
+    /// responses.
     pub effects: Vec<String>,
 }
 
@@ -38,13 +38,13 @@ struct Replay<'a> {
 }
 
 impl RaftModel {
-    /// The nodes when the search begins, one line each.
+    /// Describes each node's state at the start of the search, one line per node.
     pub fn initial_nodes(&self) -> Vec<String> {
         let nodes = self.initial().state.nodes;
         nodes.iter().map(|node| self.nodes.get(*node).core().to_string()).collect()
     }
 
-    /// The steps of a path. A step that is not possible ends it.
+    /// Replays `path` and describes each step. Stops at the first move that has no successor state.
     pub fn steps(&self, path: &[Move]) -> Vec<Step> {
         let Initial { state, in_flight, .. } = self.initial();
         let mut replay =
@@ -99,7 +99,7 @@ impl RaftModel {
         text + "\n"
     }
 
-    /// A step, described without the state in which it happens.
+    /// Describes a move on its own, without details that depend on the cluster state.
     pub(super) fn describe_move(&self, step: Move) -> String {
         match step {
             Move::Deliver(message) => self.messages.get(message.0).to_string(),

@@ -42,12 +42,12 @@ impl Explorer {
         Described { lines: self.0.describe_state(&state), state }
     }
 
-    /// Serves the explorer at that address until the program ends.
+    /// Serves the explorer at `address` until the program ends.
     ///
     /// # Panics
     /// If the address cannot be bound.
     pub fn serve(self, address: std::net::SocketAddr) {
-        // It serves requests, and never returns.
+        // `serve` blocks forever, so the result is never used.
         let _ = self.checker().serve(address).unique_state_count();
     }
 }

@@ -23,18 +23,20 @@ use super::state::{MessageId, State, Traits, place};
 use crate::intern::Handle;
 use crate::ops::Value;
 
-/// A value that no client of a profile writes.
+/// The value that the liveness check writes. Ordinary client ops never write this value.
 const PROBE: Value = Value::MAX;
 
-/// Rounds per node, which is more than any cluster needs: each node may have to learn a term, and then to
-/// lose an election, before one wins.
+/// The number of rounds that the liveness check allows per node. This leaves time for every node to learn the
+/// current term and lose an election before some node wins.
 const ROUNDS: u16 = 6;
 
-/// More messages than a round of any cluster needs.
+/// The delivery limit in `settle`, which guards against endless message exchanges. A correct cluster stays
+/// below it.
 const MAX_MESSAGES: usize = 2_000;
 
 impl RaftModel {
-    /// Whether nothing more can happen within the budget.
+    /// True if the execution has ended: the budget is spent, and no pending step or message can change
+    /// anything.
     pub(super) fn is_over(&self, state: &State) -> bool {
         let idle =
             |handle: &Handle| self.transition(state.nodes[place(MessageId(*handle).to())], *handle).quiet;
@@ -76,7 +78,8 @@ impl RaftModel {
         (!serves).then(|| self.intern_failure(super::Failure::Stuck(phase.to_string())))
     }
 
-    /// Whether `leader` leads, and the members in every log have a quorum without it.
+    /// True if `leader` is a leader, and the other nodes form a quorum under the membership in every node's
+    /// log.
     fn can_spare(&self, nodes: &[Handle], leader: NodeId) -> bool {
         let others = self.ids().filter(|node| *node != leader).collect();
         let decides = |node: &Handle| {
@@ -156,12 +159,12 @@ impl CalmPhase<'_> {
         }
     }
 
-    /// Sends a write to the leader, if all members follow the same one. Returns whether all of them executed
-    /// it.
+    /// Sends a write to the leader, provided that all members agree on the leader. Returns true if all
+    /// members applied the write.
     fn serves(&mut self) -> bool {
         let [leader] = self.leaders()[..] else { return false };
         let members = self.model.nodes.get(self.nodes[place(leader)]).core().log().membership().nodes();
-        // A member that the profile does not run cannot do anything.
+        // Skip the leader that can't receive messages, and members that don't exist in this profile.
         let participates = |node: &NodeId| node.0 <= self.model.profile.nodes && Some(*node) != self.deaf;
         let followers: Vec<usize> = members.into_iter().filter(participates).map(place).collect();
         let core = |at: &usize| self.model.nodes.get(self.nodes[*at]);

@@ -19,7 +19,7 @@ pub enum Milestone {
     /// A leader steps down.
     #[strum(serialize = "a deposed leader")]
     Deposed,
-    /// A client's write was executed by the node that it was sent to, and answered.
+    /// The node that received a client write applied it and responded.
     #[strum(serialize = "an answered write")]
     WriteAnswered,
     /// A read was answered.
@@ -49,13 +49,13 @@ pub enum Milestone {
     /// A message was lost on a FIFO link.
     #[strum(serialize = "a lost message")]
     Lost,
-    /// A node was added to the members, and that is committed.
+    /// The addition of a member was committed.
     #[strum(serialize = "an added member")]
     Added,
-    /// A node was removed from the members, and that is committed.
+    /// The removal of a member was committed.
     #[strum(serialize = "a removed member")]
     Removed,
-    /// A learner became a voter, and that is committed.
+    /// The promotion of a learner to voter was committed.
     #[strum(serialize = "a promoted learner")]
     Promoted,
     /// The end of a joint membership is committed.
@@ -64,7 +64,7 @@ pub enum Milestone {
     /// The beginning of a log was replaced by a snapshot.
     #[strum(serialize = "a compacted log")]
     Compacted,
-    /// A node installed the snapshot of another.
+    /// A node installed a snapshot from another node.
     #[strum(serialize = "an installed snapshot")]
     SnapshotInstalled,
     /// Leadership was transferred, and the old leader knows the new one.
@@ -88,7 +88,7 @@ impl Milestone {
     }
 }
 
-/// A set of situations.
+/// A bit set of milestones.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
 pub(crate) struct Milestones(u32);
 
@@ -106,7 +106,7 @@ impl Milestones {
     }
 }
 
-/// The situations that any thread has reached.
+/// A bit set of the milestones reached so far, shared by all search threads.
 #[derive(Debug, Default)]
 pub(crate) struct Reached(AtomicU32);
 

@@ -3,7 +3,7 @@
 //! A state is a whole cluster: the nodes with their disks, the messages in flight, the ops of clients, the
 //! state of the invariants, and what is left of the budget. A step is one event: a message arrives, a timer
 //! fires, a write finishes, a node crashes, a client sends an op. The core decides its effects; this adapter
-//! looks into no message and no log.
+//! treats messages and logs as opaque.
 //!
 //! **Time doesn't advance**, and the minimum election timeout is zero. Any timer may therefore fire at any
 //! moment. No node ignores candidates because it recently heard from a leader, and no node stays passive
@@ -67,9 +67,10 @@ use state::{Traits, place};
 /// A property violation.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub enum Failure {
-    /// A property of the cluster does not hold.
+    /// A Raft safety invariant was violated.
     Broken(Violation),
-    /// A node fenced itself, though no disk was lost.
+    /// A node halted because its state diverged from the cluster's. That should only happen after disk loss,
+    /// which isn't modeled.
     Halted(NodeId, Diverged),
     /// An assertion of the core failed.
     Asserted(NodeId, String),
@@ -120,9 +121,10 @@ struct Transition {
     responses: SmallVec<[Response; 1]>,
     reached: Milestones,
     failure: Option<Handle>,
-    /// The node did not change, and sent nothing.
+    /// True if the input had no effect: the node didn't change, and sent nothing.
     quiet: bool,
-    /// The node received a message that it will never react to.
+    /// True if the input is a message from an older term, which the node ignores now and should always
+    /// ignore.
     stale: bool,
 }
 
@@ -170,7 +172,7 @@ impl RaftModel {
         }
     }
 
-    /// The bounds.
+    /// Returns the profile, which bounds the search.
     pub fn profile(&self) -> &Profile {
         &self.profile
     }
@@ -190,8 +192,7 @@ impl RaftModel {
         self.reached.so_far().has(milestone)
     }
 
-    /// How many different nodes, messages and states of the invariants there were, and how many transitions
-    /// and checks of the invariants were computed.
+    /// Returns the name and size of the interning pools and memoization caches.
     pub fn counts(&self) -> [(&'static str, usize); 5] {
         [
             ("nodes", self.nodes.len()),
@@ -207,7 +208,8 @@ impl RaftModel {
         self.nodes.intern(node, tag)
     }
 
-    /// Applies `cause` to `node`, both by handle.
+    /// Decodes the handle `cause` into an input, and applies it to `node`. Returns the panic message if an
+    /// assertion fails.
     fn apply(&self, node: Handle, cause: Handle, cluster: &ClusterConfig) -> Result<Effects, String> {
         let node = self.nodes.get(node);
         let envelope;
@@ -267,7 +269,7 @@ impl RaftModel {
                 };
             }
         };
-        // A node of the membership that the profile does not run receives nothing.
+        // Drop messages to members that don't exist in this profile.
         let exists = |sent: &&Envelope| sent.to.0 <= self.profile.nodes;
         let sent = effects.sent().filter(exists);
         let sent: Box<[Handle]> =
@@ -290,12 +292,13 @@ impl RaftModel {
         self.failures.intern(failure, 0)
     }
 
-    /// The state of the invariants after `cause` happened to `node`, or the failure that they report.
+    /// Updates the invariant checker with the effects of input `cause` on `node`. Returns the handle of the
+    /// checker's new state, or of the violation that it found.
     fn check_invariants(&self, invariants: Handle, node: Handle, cause: Handle) -> Result<Handle, Handle> {
         self.invariant_checks.get_or_compute((invariants, node, cause), |_| {
             match self.apply(node, cause, &self.cluster) {
                 Ok(effects) => self.update_invariants(invariants, node, &effects),
-                // The transition reports the failed assertion.
+                // Ignore a failed assertion here, because `compute_transition` already reports it.
                 Err(_) => Ok(invariants),
             }
         })
@@ -327,7 +330,7 @@ impl RaftModel {
         }
     }
 
-    /// The cluster before anything happened.
+    /// Returns a cluster of empty nodes, as it is before the profile's setup runs.
     fn empty_cluster(&self) -> State {
         let mut invariants = Invariants::default();
         let nodes = self.ids().map(|id| {
@@ -347,7 +350,7 @@ impl RaftModel {
         }
     }
 
-    /// All nodes that run, members or not.
+    /// Returns the IDs of all nodes in the profile, including nodes that aren't cluster members.
     fn ids(&self) -> impl Iterator<Item = NodeId> + use<> {
         (1..=self.profile.nodes).map(NodeId)
     }
@@ -357,7 +360,8 @@ impl RaftModel {
         self.profile.candidates.is_empty() || self.profile.candidates.contains(&node.0)
     }
 
-    /// The snapshot that a node was offered, as a cause, if the offering node still has it.
+    /// Returns the input that makes `node` fetch the snapshot it was offered. Returns `None` if there is no
+    /// offer, or if the offering node no longer has that snapshot.
     fn offered(&self, nodes: &[Handle], node: NodeId) -> Option<Handle> {
         let (from, index) = self.nodes.get(nodes[place(node)]).wanted()?;
         let value = self.nodes.get(nodes[place(from)]).saved(index)?;
@@ -380,10 +384,11 @@ impl RaftModel {
             .filter(move |(at, handle)| {
                 let before = at.checked_sub(1).map(|before| state.in_flight[before]);
                 match before {
-                    // Sorted by link, then in the order in which they were sent: the first of each link may
-                    // arrive.
+                    // With FIFO links, messages are sorted by link (the tag) and then by send order. Only the
+                    // first message on each link can arrive.
                     Some(before) if in_order => before.tag() != handle.tag(),
-                    // Sorted by handle: one of several equal messages is enough.
+                    // Messages are sorted by handle, so identical messages are adjacent. Try only the first
+                    // of them.
                     Some(before) => before != **handle,
                     None => true,
                 }
@@ -445,7 +450,7 @@ impl RaftModel {
         Some(next)
     }
 
-    /// Records the responses to clients.
+    /// Adds the responses to the client history, and sets `state.failure` if it is no longer linearizable.
     fn record_responses(&self, state: &mut State, responses: &[Response]) {
         for response in responses {
             if !state.ops.answered(response.number, response.found) && state.failure.is_none() {

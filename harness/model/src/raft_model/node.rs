@@ -1,4 +1,4 @@
-//! One node: its core, its disk, and the clients that wait for it.
+//! Models one node: its Raft core, its disk and its pending client ops.
 //!
 //! This is a minimal version of the `replica` crate. It persists the core's state, holds messages until their
 //! writes are durable, applies committed entries, and responds to clients. The production [`Raft`] makes all
@@ -35,10 +35,10 @@ pub(crate) struct ClusterConfig {
     /// The initial voters. All other nodes wait to be added.
     pub(crate) voters: Voters,
     pub(crate) append_bytes: usize,
-    /// How many entries are kept behind a snapshot.
+    /// The number of log entries before a snapshot that compaction retains. `None` uses the default.
     pub(crate) tail: Option<u64>,
     pub(crate) bugs: Bugs,
-    /// How time passes, if it does.
+    /// The clock settings, or `None` if time doesn't advance.
     pub(crate) clocks: Option<Clocks>,
     /// The membership changes of the profile.
     pub(crate) changes: Vec<Vec<Change>>,
@@ -47,7 +47,8 @@ pub(crate) struct ClusterConfig {
 }
 
 impl ClusterConfig {
-    /// Without clocks, the election timeout is zero, so every timer may fire at any moment.
+    /// Returns the Raft configuration for a node. If the profile has no clocks, the election timeout is zero,
+    /// so timers may fire at any moment.
     fn config(&self, id: NodeId) -> Config {
         let mut config = Config::new(id);
         config.election_min = self.election_min();
@@ -69,14 +70,15 @@ impl ClusterConfig {
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 struct Disk {
     hard: HardState,
-    /// The snapshot point on which the log is based; the genesis if there is no snapshot.
+    /// The checkpoint after which `log` starts. Until the log is compacted, this is the initial (genesis)
+    /// checkpoint.
     base: Checkpoint,
     log: Vec<Entry>,
     /// The latest snapshot.
     snapshot: Option<Saved>,
 }
 
-/// A snapshot of the only register.
+/// A snapshot of the state machine, which is a single register.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 struct Saved {
     checkpoint: Checkpoint,
@@ -84,8 +86,8 @@ struct Saved {
 }
 
 impl Disk {
-    /// The log after the latest snapshot. A log that lacks the snapshot's last entry is older than the
-    /// snapshot, and is discarded.
+    /// Rebuilds the log on startup, compacted up to the latest snapshot. A log that lacks the snapshot's last
+    /// entry is outdated, and is discarded.
     fn recover(&mut self) -> Log {
         let suffix = Suffix::new(self.base.id, self.log.clone()).expect("the log on disk is valid");
         let mut log = Log::new(self.base.clone(), suffix).expect("the log on disk is valid");
@@ -127,28 +129,28 @@ impl Disk {
 /// A pending client op on this node.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 enum Waiting {
-    /// Waits until the entry with this request is executed.
+    /// A write with this op number, waiting for its log entry to be applied.
     Write(u64),
-    /// Waits for the core to provide a read index.
+    /// A read with this op number, waiting for the Raft core to provide a read index.
     Read(u64),
-    /// Waits until this index is executed.
+    /// A read with this op number, waiting for the log to be applied up to this index.
     ReadAt(u64, Index),
 }
 
-/// A node.
+/// A modeled node: the Raft core, its disk, and the register that serves as its state machine.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(crate) struct Node {
     core: Raft,
     disk: Disk,
-    /// Writes in progress.
+    /// Disk writes in progress, oldest first.
     writing: VecDeque<Persist>,
     /// Held messages, each with the write that must be durable before it is sent.
     held: VecDeque<(PersistId, Envelope)>,
-    /// A snapshot that it was offered, and should fetch.
+    /// A snapshot offer that this node has yet to fetch.
     wanted: Option<Offer>,
     /// The node's clock, in milliseconds; always 0 in profiles without clocks.
     clock: u64,
-    /// When its election timer was started.
+    /// The value of `clock` when the election timer was last started.
     armed: u64,
     waiting: Vec<Waiting>,
     executed: Index,
@@ -161,29 +163,29 @@ pub(crate) struct Node {
 pub(crate) enum Cause<'a> {
     /// A message arrives.
     Receive(&'a Envelope),
-    /// Its election timer fires.
+    /// The election timer fires.
     ElectionTimeout,
-    /// Its heartbeat timer fires.
+    /// The heartbeat timer fires.
     HeartbeatTimeout,
-    /// Its oldest write finishes.
+    /// The oldest pending disk write finishes.
     WriteDone,
-    /// It crashes, and restarts from its disk.
+    /// The node crashes, and restarts from its disk.
     Crash,
-    /// It crashes and restarts, after persisting only the term and vote of its oldest pending write.
+    /// The node crashes and restarts, after persisting only the term and vote of its oldest pending write.
     TornCrash,
     /// A client sends a write with this op number.
     Write(u64),
     /// A client sends a read with this op number.
     Read(u64),
-    /// It receives a request for the membership change at this index.
+    /// The node receives a request for the membership change at this index in `ClusterConfig::changes`.
     Change(u64),
-    /// It is asked to transfer leadership to that node.
+    /// The node is asked to transfer leadership to the given node.
     Transfer(NodeId),
-    /// The time limit for a transfer of leadership is over.
+    /// A leadership transfer times out.
     AbandonTransfer,
-    /// It takes a snapshot.
+    /// The node takes a snapshot.
     Snapshot,
-    /// It receives the snapshot that it was offered, with this value.
+    /// The node receives the snapshot that it was offered, which holds this register value.
     Fetch(Value),
     /// Some time passes.
     Tick,
@@ -214,12 +216,13 @@ pub(crate) struct Effects {
     pub(crate) observed: Vec<Observation>,
     pub(crate) responses: Vec<Response>,
     pub(crate) reached: Milestones,
-    /// How many writes finished.
+    /// The number of disk writes that finished.
     pub(crate) written: usize,
     pub(crate) halted: Option<Diverged>,
 }
 
-/// The time stamps of entries have no effect here, so the wall clock stands still.
+/// Converts a node's clock, in milliseconds, to a [`Now`]. The wall clock stays at zero, because entry
+/// timestamps have no effect in the model.
 fn moment(clock: u64) -> Now {
     Now { mono: Mono(0).after(Duration::from_millis(clock)), wall: Wall(0) }
 }
@@ -231,7 +234,7 @@ fn request(number: u64) -> RequestId {
 }
 
 const CLIENTS: SessionId = SessionId(1);
-/// The session of requests for membership changes and transfers of leadership.
+/// The session ID used for membership changes and leadership transfers.
 const OPERATOR: SessionId = SessionId(2);
 
 impl Node {
@@ -250,7 +253,7 @@ impl Node {
     fn start(config: Config, mut disk: Disk, clock: u64) -> Node {
         let restored = Restored { hard: disk.hard, log: disk.recover() };
         let executed = restored.log.base().index();
-        // A start has only one effect, an election timer, which may fire at any time here.
+        // Discard the output. Starting only arms the election timer, which `armed` tracks below.
         let mut core = Raft::restart(config, restored, moment(clock), &mut Output::default());
         core.forget_counts();
         Node {
@@ -285,12 +288,13 @@ impl Node {
         self.core.role() == Role::Leader
     }
 
-    /// Whether a write is in progress.
+    /// True if a disk write is in progress.
     pub(crate) fn writes(&self) -> bool {
         !self.writing.is_empty()
     }
 
-    /// Whether the oldest write in progress can be torn.
+    /// True if a crash can tear the oldest pending disk write, because it holds both the hard state and log
+    /// entries.
     pub(crate) fn can_tear(&self) -> bool {
         self.writing.front().is_some_and(|write| write.hard.is_some() && write.suffix.is_some())
     }
@@ -300,17 +304,18 @@ impl Node {
         moment(self.clock).mono.since(moment(self.armed).mono) >= cluster.election_min()
     }
 
-    /// The node that offered it a snapshot, and the index at which that snapshot ends.
+    /// Returns the pending snapshot offer, as the offering node and the snapshot's last index.
     pub(crate) fn wanted(&self) -> Option<(NodeId, Index)> {
         self.wanted.as_ref().map(|offer| (offer.from, offer.checkpoint.index()))
     }
 
-    /// The value in its snapshot, if that ends at `index`.
+    /// Returns the register value in this node's snapshot, if the snapshot ends at `index`.
     pub(crate) fn saved(&self, index: Index) -> Option<Value> {
         self.disk.snapshot.as_ref().filter(|saved| saved.checkpoint.index() == index).map(|saved| saved.value)
     }
 
-    /// The core in its own notation, and the state around it.
+    /// Describes the node in one line: its Raft state, pending writes, register value, snapshot offer and
+    /// clock.
     pub(crate) fn describe(&self) -> String {
         let mut text = self.core.to_string();
         if self.writes() {
@@ -329,7 +334,7 @@ impl Node {
         text
     }
 
-    /// The effects of `cause`.
+    /// Applies an input to a copy of this node, and returns the new state and the outputs.
     pub(crate) fn apply(self: &Node, cause: Cause<'_>, cluster: &ClusterConfig) -> Effects {
         let mut effects = Effects {
             node: self.clone(),
@@ -371,7 +376,7 @@ impl Node {
 }
 
 impl Effects {
-    /// The messages that it sent.
+    /// Returns the messages that the node sent.
     pub(crate) fn sent(&self) -> impl Iterator<Item = &Envelope> {
         self.observed.iter().filter_map(|observed| match observed {
             Observation::Sent(envelope) => Some(envelope),
@@ -381,8 +386,11 @@ impl Effects {
 
     fn step(&mut self, input: Input) {
         let core = &mut self.node.core;
-        let (role, term, last) = (core.role(), core.term(), core.log().last());
-        let (base, members) = (core.log().base().index(), core.log().checkpoint(core.applied()));
+        let role = core.role();
+        let term = core.term();
+        let last = core.log().last();
+        let base = core.log().base().index();
+        let members = core.log().checkpoint(core.applied());
         let mut out = Output::default();
         core.step(moment(self.node.clock), input, &mut out);
         if core.role() == Role::Leader && (role != Role::Leader || core.term() != term) {
@@ -406,7 +414,8 @@ impl Effects {
         self.perform(out);
     }
 
-    /// Notes the membership changes among the entries that are executed now.
+    /// Records a milestone for each membership change in `executed`. `known` is the membership before those
+    /// entries.
     fn note_member_changes(&mut self, mut known: std::sync::Arc<Membership>, executed: &[Entry]) {
         for now in executed.iter().filter_map(Entry::membership) {
             let (before, after) = (known.nodes(), now.nodes());
@@ -488,8 +497,8 @@ impl Effects {
                     self.reached.add(Milestone::TransferFailed);
                 }
             }
-            // A copy of the op may still be in flight, so its outcome is unknown. Stop waiting for it, but
-            // leave it pending in the history.
+            // A duplicate of the rejected request may still be in flight, so the op's outcome is unknown.
+            // Stop waiting for the op, but leave it pending in the history.
             Answer::Refused { id, .. } => {
                 self.node.waiting.retain(|op| ![Waiting::Write(id.seq), Waiting::Read(id.seq)].contains(op));
             }
@@ -506,7 +515,7 @@ impl Effects {
         }
     }
 
-    /// Answers an op, if its client waits at this node.
+    /// Responds to an op, if it is pending on this node.
     fn finish(&mut self, op: Waiting) {
         let Some(place) = self.node.waiting.iter().position(|waiting| *waiting == op) else { return };
         self.node.waiting.remove(place);
@@ -592,7 +601,7 @@ impl Effects {
         if lost.is_some() {
             self.reached.add(if torn { Milestone::WriteTorn } else { Milestone::WriteLost });
         }
-        if let Some(write) = lost.filter(|_| torn) {
+        if torn && let Some(write) = lost {
             node.disk.write(&Persist { suffix: None, ..write.clone() });
         }
         if node.disk.hard != HardState::default() {

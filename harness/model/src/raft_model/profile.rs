@@ -19,16 +19,16 @@ use super::milestone::Milestone;
 pub use ci::CI;
 pub use deep::DEEP;
 
-/// How often each event may still happen.
+/// The remaining number of times that each kind of event may happen in an execution.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
 pub struct Budget {
     /// Election timeouts, on any node; at a leader, the same timer checks whether a quorum still responds.
     pub elections: u8,
     /// Heartbeat timeouts.
     pub heartbeats: u8,
-    /// Writes of clients.
+    /// Client writes.
     pub writes: u8,
-    /// Reads of clients.
+    /// Client reads.
     pub reads: u8,
     /// Crashes, each with a restart.
     pub crashes: u8,
@@ -36,70 +36,72 @@ pub struct Budget {
     pub duplicates: u8,
     /// Lost messages. Only FIFO links need this, because on other links a message may simply never arrive.
     pub losses: u8,
-    /// Membership changes that leaders are asked for.
+    /// Membership change requests.
     pub changes: u8,
-    /// Transfers of leadership that leaders are asked for.
+    /// Leadership transfer requests.
     pub transfers: u8,
     /// Snapshots that nodes take.
     pub snapshots: u8,
-    /// Steps of time, in profiles with [`Clocks`].
+    /// Clock ticks, in profiles with [`Clocks`].
     pub time: u8,
 }
 
-/// How time passes.
+/// The clock settings of a profile that models time, as lease reads require.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Clocks {
     /// The shortest election timeout, in milliseconds.
     pub election_min: u64,
     /// The maximum assumed clock drift, in thousandths.
     pub drift: u32,
-    /// How many milliseconds a step adds to the clock of n1, and to the clocks of all others.
+    /// The milliseconds that one tick adds to a clock, as (n1, every other node).
     pub rates: (u64, u64),
 }
 
 impl Clocks {
-    /// How many milliseconds a step adds to this node's clock.
+    /// Returns the milliseconds that one tick adds to this node's clock.
     pub(super) fn rate(self, node: NodeId) -> u64 {
         if node == NodeId(1) { self.rates.0 } else { self.rates.1 }
     }
 }
 
-/// A set of executions: how they begin, and what may happen then.
+/// The bounds of a search: the initial state, and the events that may follow.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[expect(clippy::struct_excessive_bools, reason = "each is a choice of its own")]
+#[expect(clippy::struct_excessive_bools, reason = "the options are independent")]
 pub struct Profile {
-    /// Its name on the command line.
+    /// The profile's name on the command line.
     pub name: &'static str,
     /// A one-sentence description of the scenario.
     pub description: &'static str,
     /// The number of nodes.
     pub nodes: u16,
-    /// How many of them are voters at first: those with the lowest numbers. The others wait to be added.
+    /// The number of initial voters, which have the lowest node IDs. The remaining nodes wait to be added.
     pub voters: u16,
-    /// The membership changes that may be asked for, written as in scripts.
+    /// The membership changes that the search may request, in the syntax of [`raft::script`], such as
+    /// `+voter`.
     pub changes: &'static [&'static str],
     /// The number of log entries to retain before a snapshot. Up to twice as many may be kept. `None` uses
     /// the default.
     pub tail: Option<u64>,
-    /// How time passes; `None` if it stands still.
+    /// The clock settings, or `None` if time doesn't advance.
     pub clocks: Option<Clocks>,
     /// True if links are FIFO. Otherwise, messages may be reordered arbitrarily.
     pub in_order: bool,
     /// True if disk writes finish immediately. Otherwise, they can take any time, and a crash loses pending
     /// writes.
     pub instant_writes: bool,
-    /// Clients send ops to any node, which forwards them; otherwise, only to nodes that lead.
+    /// True if clients may send ops to any node, which forwards them. Otherwise, they send ops only to
+    /// leaders.
     pub ask_any_node: bool,
-    /// Each append message carries one entry, so that logs grow in small steps.
+    /// True if each append message carries one entry, so that logs grow in small steps.
     pub small_appends: bool,
-    /// The invariants observe every message, and check acknowledgements and elections against them. The
-    /// messages are then a part of the state, so there are more states.
+    /// True if the invariant checker also sees every message sent, so that it can verify acknowledgements and
+    /// elections. This enlarges the state space.
     pub observe_messages: bool,
     /// True if the liveness check also covers a leader that can send but not receive, provided that the other
     /// nodes have a quorum without it.
     pub with_deaf_leader: bool,
-    /// Pairs of nodes that exchange no messages after the setup, until the final check that the cluster can
-    /// serve. Fewer links mean far fewer states, which profiles with four or five nodes need.
+    /// Pairs of nodes that can't exchange messages between the setup and the liveness check. Removing links
+    /// keeps the state space manageable with four or five nodes.
     pub disconnected: &'static [(u16, u16)],
     /// The nodes whose election timers may fire; empty for all.
     pub candidates: &'static [u16],
@@ -125,7 +127,7 @@ impl Profile {
     }
 }
 
-/// The default of all fields.
+/// The default field values for profiles.
 const PLAIN: Profile = Profile {
     name: "",
     description: "",
@@ -165,7 +167,7 @@ const NONE: Budget = PLAIN.budget;
 /// A named set of profiles.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Bounds {
-    /// Its name on the command line.
+    /// The set's name, as passed to `--bounds`.
     pub name: &'static str,
     /// A short description of the time and memory that the search needs.
     pub description: &'static str,
@@ -174,7 +176,7 @@ pub struct Bounds {
 }
 
 impl Bounds {
-    /// All sets.
+    /// All profile sets.
     pub const ALL: [Bounds; 2] = [
         Bounds { name: "ci", description: "less than a minute on two cores", profiles: CI },
         Bounds {

@@ -28,7 +28,7 @@ use super::node::ClusterConfig;
 use super::state::{MessageId, State, place};
 use crate::intern::Handle;
 
-/// More messages than any setup needs.
+/// The delivery limit for one `deliver` command, which guards against endless message exchanges.
 const MAX_MESSAGES: usize = 10_000;
 
 /// The cluster after the setup, and how it got there.
@@ -36,7 +36,7 @@ pub(super) struct Initial {
     pub(super) state: State,
     /// The messages in flight, the oldest first.
     pub(super) in_flight: Vec<Handle>,
-    /// The same steps as a script.
+    /// The setup's steps, in the syntax of [`raft::script`].
     pub(super) script: String,
 }
 
@@ -69,7 +69,8 @@ impl Setup<'_> {
         let words: Vec<&str> = line.split_whitespace().collect();
         let number = |text: &str| NodeId(text.parse().unwrap_or_else(|_| panic!("`{line}`: not a node")));
         let next = u64::from(self.initial.state.ops.len()) + 1;
-        // With slow disks, a script needs a command for every message and every write.
+        // Record the command in the exported script. If disk writes aren't instant, skip `deliver` here,
+        // because each delivery and each disk write is then recorded separately.
         let settles = self.model.profile.instant_writes;
         match words.as_slice() {
             ["propose", node] => self.write_script(&format!("propose {node} x={next}")),

@@ -15,7 +15,7 @@ use crate::ops::Ops;
 pub struct State {
     /// The nodes, n1 first.
     pub(super) nodes: SmallVec<[Handle; 3]>,
-    /// Messages in flight; sorted by handle, or by link if links keep the order.
+    /// The messages in flight. They are sorted by link if links are FIFO, and by handle otherwise.
     pub(super) in_flight: Box<[Handle]>,
     /// The state of the invariant checker.
     pub(super) invariants: Handle,
@@ -29,7 +29,7 @@ pub struct State {
     pub(super) failure: Option<Handle>,
 }
 
-/// A step.
+/// A transition of the Raft model.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Move {
     /// A message arrives.
@@ -42,7 +42,7 @@ pub enum Move {
     ElectionTimeout(NodeId),
     /// A heartbeat timer fires.
     HeartbeatTimeout(NodeId),
-    /// The oldest write of a node finishes.
+    /// A node's oldest pending disk write finishes.
     WriteDone(NodeId),
     /// A node crashes and restarts.
     Crash(NodeId),
@@ -56,7 +56,7 @@ pub enum Move {
     Change(NodeId, u8),
     /// The first node is asked to transfer leadership to the second.
     Transfer(NodeId, NodeId),
-    /// The time limit for a transfer of leadership is over.
+    /// A leadership transfer times out.
     AbandonTransfer(NodeId),
     /// A node takes a snapshot.
     Snapshot(NodeId),
@@ -124,17 +124,17 @@ impl Traits {
         self.0 & Traits::CAN_TEAR != 0
     }
 
-    /// Whether it was offered a snapshot, and should fetch it.
+    /// True if the node has a snapshot offer that it has yet to fetch.
     pub(super) fn wants_snapshot(self) -> bool {
         self.0 & Traits::WANTS_SNAPSHOT != 0
     }
 
-    /// Whether it leads, and transfers leadership to another node.
+    /// True if the node is a leader that is transferring leadership.
     pub(super) fn is_transferring(self) -> bool {
         self.0 & Traits::TRANSFERS != 0
     }
 
-    /// Whether its election timer may fire.
+    /// True if the node's election timer may fire.
     pub(super) fn may_time_out(self) -> bool {
         self.0 & Traits::MAY_TIME_OUT != 0
     }

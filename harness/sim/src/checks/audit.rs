@@ -19,7 +19,7 @@ pub(crate) struct Timeline {
 }
 
 impl Timeline {
-    /// Notes that a node has executed an entry.
+    /// Records the time at which an entry was applied, unless some node has already applied it.
     pub(crate) fn executed(&mut self, now: u64, entry: &Entry) {
         if self.entries.last().is_none_or(|(_, last)| last.id.index < entry.id.index) {
             self.entries.push((now, entry.clone()));
@@ -32,9 +32,9 @@ impl Timeline {
 pub(crate) struct Findings {
     /// The first violation.
     pub(crate) violation: Option<Failure>,
-    /// The situations that occurred.
+    /// The names of the notable events that occurred, for coverage reporting.
     pub(crate) situations: Vec<&'static str>,
 }
 
-/// Checks the timeline of a cluster whose nodes have these bugs.
+/// A check of a finished run's [`Timeline`]. The second argument is the set of bugs enabled on the nodes.
 pub(crate) type Audit = fn(&Timeline, Bugs) -> Findings;

@@ -11,15 +11,15 @@ use serde::Serialize;
 /// Counts of the situations and faults in one run.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize)]
 pub struct Coverage {
-    /// Events of the simulation.
+    /// The number of simulation events processed.
     pub events: u64,
     /// Terms that had a leader.
     pub elections: u64,
-    /// Nodes that removed entries from the end of their log.
+    /// The number of times that a node truncated the end of its log.
     pub truncations: u64,
     /// Torn writes that a node found and truncated at startup.
     pub torn_tails: u64,
-    /// Nodes that found their disk damaged, and refused to start.
+    /// The number of times that a node failed to start because it detected disk corruption.
     pub refusals: u64,
     /// Nodes that halted themselves.
     pub halts: u64,
@@ -34,12 +34,12 @@ pub struct Coverage {
     pub answered_again: u64,
     /// Snapshots that a node stored, whether it created or received them.
     pub snapshots: u64,
-    /// Nodes that replaced their state by a received snapshot.
+    /// The number of times that a node installed a snapshot from another node.
     pub installs: u64,
     /// Nodes that went down while fetching a snapshot.
     #[serde(rename = "cut_fetches")]
     pub interrupted_fetches: u64,
-    /// Nodes that removed entries from the beginning of their log.
+    /// The number of times that a node compacted its log.
     pub compactions: u64,
     /// Reads that a leader served under its lease, without contacting other nodes.
     pub lease_reads: u64,
@@ -49,7 +49,7 @@ pub struct Coverage {
     pub added: u64,
     /// Learners that became voters.
     pub promoted: u64,
-    /// Joint memberships.
+    /// Membership changes that used joint consensus.
     pub joint: u64,
     /// Leadership transfers.
     pub transfers: u64,
@@ -57,7 +57,7 @@ pub struct Coverage {
     pub joined_by_snapshot: u64,
     /// Event files that a node wrote.
     pub files_stored: u64,
-    /// Event files that a node fetched from another one.
+    /// Event files that a node fetched from a peer.
     pub files_fetched: u64,
     /// By kind: how many faults were injected, and how many of them had an effect.
     #[serde(skip)]
@@ -67,7 +67,7 @@ pub struct Coverage {
     pub special: BTreeMap<&'static str, u64>,
 }
 
-/// The names of the situations that all systems share, except faults.
+/// The names of the coverage counters that all systems share, in the order of [`Coverage::situations`].
 pub const SITUATIONS: [&str; 21] = [
     "leader change",
     "log cut back",
@@ -93,7 +93,7 @@ pub const SITUATIONS: [&str; 21] = [
 ];
 
 impl Coverage {
-    /// How often each shared situation occurred.
+    /// Returns each name in [`SITUATIONS`] with its count in this run.
     pub fn situations(&self) -> [(&'static str, u64); SITUATIONS.len()] {
         let met = [
             self.leader_changes,
@@ -149,12 +149,11 @@ impl Coverage {
 /// The combined coverage of several runs.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct CoverageTable {
-    /// How many runs.
+    /// The number of runs.
     pub runs: u64,
-    /// Events of the simulation, in all runs.
+    /// The total number of simulation events.
     pub events: u64,
-    /// For each fault kind, the numbers of runs in which it had an effect, of injections, and of effective
-    /// injections.
+    /// For each fault kind: (runs in which it had an effect, injections, injections that had an effect).
     pub faults: BTreeMap<Kind, (u64, u64, u64)>,
     /// For each situation, the number of runs in which it occurred, and its total count.
     pub situations: BTreeMap<&'static str, (u64, u64)>,

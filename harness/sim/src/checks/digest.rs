@@ -20,7 +20,7 @@ impl Default for Digest {
 }
 
 impl Digest {
-    /// Adds these numbers.
+    /// Mixes these numbers into the hash.
     pub(crate) fn mix(&mut self, numbers: &[u64]) {
         for number in numbers {
             self.take(*number);
@@ -51,7 +51,7 @@ impl Hasher for Digest {
         let rest = words.remainder();
         let mut last = [0; 8];
         last[..rest.len()].copy_from_slice(rest);
-        // The length distinguishes zeros at the end from padding.
+        // Hash the length too, to distinguish trailing zeros from padding.
         self.mix(&[u64::from_le_bytes(last), bytes.len() as u64]);
     }
 
@@ -79,7 +79,8 @@ impl Hasher for Digest {
         self.take(number.cast_unsigned());
     }
 
-    /// The standard library hashes the discriminants of enums with this.
+    /// Hashes an `isize` as 64 bits on every platform. `derive(Hash)` uses this method for enum
+    /// discriminants.
     fn write_isize(&mut self, number: isize) {
         self.write_i64(number as i64);
     }

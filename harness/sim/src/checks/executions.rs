@@ -33,18 +33,19 @@ pub(crate) const INTERVAL: u64 = 64;
 /// The reference results so far, and each node's progress through the log.
 #[derive(Default)]
 pub(crate) struct Executions {
-    /// The chain after each entry, and the node that executed it first.
+    /// For each log entry, the running hash of all entries and results up to it, and the node that executed
+    /// it first.
     chain_after: Vec<(Digest, NodeId)>,
     states: LiteMap<Index, (u64, NodeId)>,
-    /// The position and the chain of each node.
+    /// Each node's last executed index, and its running hash at that index.
     chains: LiteMap<NodeId, (Index, Digest)>,
     requests: BTreeMap<RequestId, EntryId>,
     attachments: LiteMap<u64, (Attachment, NodeId)>,
 }
 
 impl Executions {
-    /// Resets `node` to resume after index `base`, from a snapshot or the empty state. The chain at `base` is
-    /// known, because some node has executed those entries.
+    /// Resets `node` to resume after index `base`, from a snapshot or the empty state. The running hash at
+    /// `base` is known, because some node has executed those entries.
     pub(crate) fn restarted(&mut self, node: NodeId, base: Index) {
         let place = base.0.checked_sub(1).and_then(|place| usize::try_from(place).ok());
         match place.and_then(|place| self.chain_after.get(place)) {
@@ -64,7 +65,8 @@ impl Executions {
         let (at, chain) = self.chains.entry(node).or_default();
         entry.hash(chain);
         fate.hash(chain);
-        let (place, chain) = (usize::try_from(at.0).expect("the entries are in memory"), *chain);
+        let place = usize::try_from(at.0).expect("the entries are in memory");
+        let chain = *chain;
         *at = at.next();
         match self.chain_after.get(place) {
             None => self.chain_after.push((chain, node)),
@@ -74,7 +76,7 @@ impl Executions {
             }
         }
         let effective = matches!(fate, Fate::Done(_)) || entry.membership().is_some();
-        if let Some(request) = entry.request.filter(|_| effective) {
+        if effective && let Some(request) = entry.request {
             let first = *self.requests.entry(request.id).or_insert(entry.id);
             if first != entry.id {
                 return Err(Breach::ExecutedTwice { node, request: request.id, first, again: entry.id });
@@ -89,7 +91,8 @@ impl Executions {
         if known == state { Ok(()) } else { Err(Breach::DifferentState { node, first, upto }) }
     }
 
-    /// Checks that the attachment that `node` stored as `number` is the same on all nodes.
+    /// Checks that attachment `number`, such as an event file, is the same on `node` as on the node that
+    /// stored it first.
     pub(crate) fn attached(
         &mut self,
         node: NodeId,

@@ -25,7 +25,8 @@ impl Failure {
         }
     }
 
-    /// A violation of a rule of the audit. [`RunOutcome`] is exhaustive and has no better variant for it.
+    /// Creates the failure for a rule that the end-of-run log audit found violated. It uses `Panicked`,
+    /// because adding a variant to the exhaustive [`RunOutcome`] would be a breaking change.
     pub(crate) fn from_audit(rule: &'static str, details: &str) -> Failure {
         Failure { outcome: RunOutcome::Panicked(format!("{details} ({rule})")), reason: Reason::Audit(rule) }
     }

@@ -26,7 +26,7 @@ pub(crate) struct ClusterView {
     pub(crate) executions: Executions,
     /// The inputs to each Raft core, if recording is enabled.
     pub(crate) moves: Option<Vec<Move>>,
-    /// Present if the workload has an audit.
+    /// The timestamped log for the end-of-run audit, or `None` if the workload has no audit.
     pub(crate) timeline: Option<Timeline>,
 }
 
@@ -59,23 +59,23 @@ fn count_lease_reads<R>(asked: &[RequestId], node: &Raft, events: &[Noted<R>]) -
     events.iter().filter(at_once).count() as u64
 }
 
-/// Observes one turn of one node.
+/// Checks one node during one iteration of its event loop, which may consist of several steps.
 pub(crate) struct Observer<'a> {
     view: &'a mut ClusterView,
     coverage: &'a mut Coverage,
     now: u64,
-    /// How many replies of this turn have been checked.
+    /// The number of replies that have already been checked.
     replies: usize,
-    /// The first violation of this turn.
+    /// The first violation that this observer found.
     pub(crate) breach: Option<Breach>,
     /// Fetched snapshots that were discarded, and why.
     pub(crate) discarded: Vec<(EntryId, Discarded)>,
-    /// Event files that were stored, with their numbers.
+    /// The event files that were stored, each as (origin, file number, description).
     pub(crate) attached: Vec<(Source, u64, Attachment)>,
 }
 
 impl<'a> Observer<'a> {
-    /// An observer for one turn.
+    /// Creates an observer for one iteration of a node's event loop.
     pub(crate) fn new(view: &'a mut ClusterView, coverage: &'a mut Coverage, now: u64) -> Observer<'a> {
         Observer {
             view,
@@ -88,7 +88,8 @@ impl<'a> Observer<'a> {
         }
     }
 
-    /// Checks the replica after a step. `effects` holds all effects of the current turn so far.
+    /// Checks the replica after a step. `effects` holds all effects of the current event loop iteration so
+    /// far.
     pub(crate) fn after_step<M: StateMachine<Reply: Hash>>(
         &mut self,
         replica: &mut Replica<M, SimDisk>,
@@ -163,7 +164,8 @@ impl<'a> Observer<'a> {
         }
     }
 
-    /// A read must see everything that was committed when it reached the node (Raft dissertation, §6.4).
+    /// Checks that a completed read saw everything that was committed when it reached the node (Raft
+    /// dissertation, §6.4).
     fn check_read<M: StateMachine>(&mut self, replica: &Replica<M, SimDisk>, call: CallId, done: bool) {
         let Some(needs) = self.view.reads.remove(&call).filter(|_| done) else { return };
         let applied = replica.status().applied;

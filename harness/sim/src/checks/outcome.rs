@@ -17,12 +17,13 @@ pub enum Breach {
     StaleRead {
         /// The node.
         node: NodeId,
-        /// The last entry that it had applied.
+        /// The last index that the node had applied.
         applied: Index,
         /// The last entry that was committed when the read arrived.
         needs: Index,
     },
-    /// A node's result for an entry differs from the first execution, which may be its own before a restart.
+    /// A node got a different result for a log entry than the entry's first execution did. The first
+    /// execution may have been on the same node, before a restart.
     DifferentExecution {
         /// The node.
         node: NodeId,
@@ -35,7 +36,7 @@ pub enum Breach {
     DifferentState {
         /// The node.
         node: NodeId,
-        /// The node that reached this state first.
+        /// The node that reached index `upto` first.
         first: NodeId,
         /// The last executed entry.
         upto: Index,
@@ -55,9 +56,9 @@ pub enum Breach {
         node: NodeId,
         /// The request.
         request: RequestId,
-        /// The entry that executed it first.
+        /// The log entry at which the request was first executed.
         first: EntryId,
-        /// The entry that executed it again.
+        /// The log entry at which the request was executed again.
         again: EntryId,
     },
     /// The event rate exceeds that of any healthy run, for example because of an endless message exchange.
@@ -69,7 +70,7 @@ pub enum Breach {
     Diverged {
         /// The node.
         node: NodeId,
-        /// The reason that it gave.
+        /// The node's reason for halting.
         why: String,
     },
     /// A projection does not match the events that it was computed from.
@@ -86,7 +87,7 @@ pub enum Breach {
         /// What is wrong.
         why: String,
     },
-    /// A node refused to start on a disk that no fault had damaged.
+    /// A node failed to start, although no fault had damaged its disk.
     RefusedToStart {
         /// The node.
         node: NodeId,
@@ -102,7 +103,8 @@ impl fmt::Display for Breach {
             Breach::StaleRead { node, applied, needs } => {
                 write!(f, "{node} served a read at log index {applied} after index {needs} was committed")
             }
-            // After a restart or with a snapshot, a node is compared with itself.
+            // `node` equals `first` if the node disagrees with its own earlier result, after a restart or a
+            // snapshot.
             Breach::DifferentExecution { node, first, entry } if node == first => {
                 write!(f, "{node} got a different result when it applied log entry {} again", entry.index)
             }
@@ -195,17 +197,17 @@ pub enum Missing {
 pub(crate) enum Reason {
     /// This property was violated.
     Property(Property),
-    /// Another violation of this kind was detected.
+    /// A [`Breach`] other than a Raft invariant occurred. Holds the variant's name.
     Breach(&'static str),
     /// The assertion at this source location failed.
     Assertion(String),
-    /// This rule of the audit was violated.
+    /// The end-of-run log audit found this rule violated.
     Audit(&'static str),
     /// A response was not valid for its request.
     InvalidResponse,
-    /// The cluster made no progress, and this was missing.
+    /// The cluster made no progress, for this reason.
     Missing(Missing),
-    /// Any other outcome of this kind.
+    /// Any other outcome, identified only by its kind.
     Kind(OutcomeKind),
 }
 
@@ -242,7 +244,7 @@ pub enum OutcomeKind {
 }
 
 impl RunOutcome {
-    /// The outcome of a run that passed all other checks.
+    /// Converts the history checker's verdict into the outcome of a run that passed all other checks.
     pub(crate) fn from_verdict(verdict: Verdict) -> RunOutcome {
         match verdict {
             Verdict::Valid { .. } => RunOutcome::Passed,
@@ -268,12 +270,13 @@ impl RunOutcome {
         }
     }
 
-    /// The reason, without details.
+    /// Returns the failure reason without run-specific details, so that runs can be compared.
     pub(crate) fn reason(&self) -> Reason {
         match self {
             RunOutcome::Broken(Breach::Invariant(violation)) => Reason::Property(violation.property()),
             RunOutcome::Broken(breach) => Reason::Breach(breach.into()),
-            // Only callers of `group` get here. A run records the location of a panic in its `Failure`.
+            // Extract the source location from "message (file:line)". Only `group` needs this, because a
+            // run's `Failure` stores the location separately.
             RunOutcome::Panicked(message) => {
                 let place = message.rsplit_once(" (").map_or(message.as_str(), |(_, place)| place);
                 Reason::Assertion(place.trim_end_matches(')').to_owned())
@@ -284,7 +287,8 @@ impl RunOutcome {
         }
     }
 
-    /// The reason in a few words, the same for all runs that failed in this way: `invariant: log matching`.
+    /// Returns a short label for grouping runs that failed in the same way, such as
+    /// `invariant: log matching`.
     pub fn group(&self) -> String {
         self.reason().signature(self.kind())
     }

@@ -2,9 +2,11 @@
 
 use super::Clocks;
 
-/// Two steps of time are 270 ms on n1's clock: more than its lease (240 ms), and less than a lease without
-/// the allowance for drift (300 ms). On all other clocks they are 330 ms: more than the 300 ms for which a
-/// node promises not to vote. Each clock is wrong by the most that is allowed, 100 thousandths.
+/// Clocks with the maximum allowed drift of 10%: n1 is slow, and the other nodes are fast.
+///
+/// After two ticks, the fast clocks show 330 ms, so those nodes' 300 ms promise not to vote has expired. n1's
+/// clock shows 270 ms. A correct lease (240 ms) has expired by then, but a lease that ignores drift (300 ms)
+/// has not.
 pub(super) const CLOCKS: Clocks = Clocks { election_min: 300, drift: 100, rates: (135, 165) };
 
 /// n1 leads, and all nodes follow it.
@@ -15,14 +17,14 @@ pub(super) const FORSAKEN: &str =
     "timeout 1\ndeliver 1→2\ndeliver 2→1\ndeliver 1→2\ndeliver 2→1\npropose 1\ndrop 1\ncrash 1";
 
 /// The first half of Figure 8 in the Raft paper: n1 led term 1 and n3 led term 2, each with an entry that no
-/// other node has. n1 is back, and knows term 2.
+/// other node has. n1 has restarted, and has advanced to term 2.
 pub(super) const FIGURE_8: &str = "timeout 1\ndeliver 1→2\ndeliver 2→1\ndeliver 1→2\ndeliver 2→1\ndrop 1\ncrash 1\n\
     timeout 3\ndeliver 3→2\ndeliver 2→3\ndrop 3\n\
     timeout 3\ndeliver 3→2\ndeliver 2→3\ndeliver 3→2\ndeliver 2→3\ndrop 3\n\
     timeout 1\ndeliver 1→2\ndeliver 2→1\ndrop 1";
 
-/// Of four voters, n1 led term 1 and added a fifth, in an entry that only these two have. n1 crashed, and
-/// knows term 2, which n2 leads. The first messages of n2 as leader are in flight to n3, n4 and n5.
+/// The cluster starts with four voters. As leader of term 1, n1 added n5, but only n1 and n5 have that log
+/// entry. n1 then restarted, and n2 won term 2. n2's first messages as leader are in flight to n3, n4 and n5.
 pub(super) const RIVAL_CHANGES: &str = "timeout 1\ndeliver\nchange 1 +voter\ndeliver 1→5\ndeliver 5→1\ndeliver 1→5\n\
     drop 1\ncrash 1\n\
     timeout 2\ndeliver 2→1\ndeliver 2→3\ndeliver 2→4\ndeliver 1→2\ndeliver 3→2\ndeliver 4→2\n\

@@ -2,7 +2,7 @@
 //!
 //! `raft_bugs.txt` holds the steps that show each bug. `harness suite bugs-raft` searches for all of them
 //! without hints, which takes minutes; `docs/learning/bugs-raft.md` has the results.
-#![expect(clippy::unwrap_used, reason = "a test may stop where it stands")]
+#![expect(clippy::unwrap_used, reason = "a panic fails the test")]
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -16,14 +16,14 @@ const FILE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/raft_bugs.txt");
 const SEARCH: &str =
     "UPDATE_GOLDENFILES=1 cargo test --release -p sim-tests model_checker::bugs::search -- --ignored";
 
-/// A bug, the first profile that shows it, and the steps.
+/// A recorded counterexample: a bug, the first profile that reveals it, and the steps that trigger it.
 struct Case {
     bug: Bug,
     profile: Profile,
     steps: Vec<String>,
 }
 
-/// The comment at the top of the file, and its cases.
+/// Parses `raft_bugs.txt` into its header comment and its cases.
 fn recorded() -> (String, Vec<Case>) {
     let text = fs::read_to_string(FILE).unwrap();
     let mut paragraphs = text.trim_end().split("\n\n");
@@ -37,7 +37,7 @@ fn recorded() -> (String, Vec<Case>) {
     (comment, paragraphs.map(case).collect())
 }
 
-/// A step in one line.
+/// Formats a step as a single line.
 fn describe(explorer: &Explorer, step: Move) -> String {
     explorer.format_action(&step).replace('\n', "; ")
 }
@@ -66,12 +66,12 @@ fn recorded_steps_show_each_bug() {
         let bug = case.bug;
         let Some(failure) = replay(&case, Bugs::of([bug])).2 else {
             panic!(
-                "the steps no longer show {bug}. Unless a check has lost its power, this finds new ones:\n{SEARCH}"
+                "the steps no longer show {bug}. Unless a check has been weakened, this finds new ones:\n{SEARCH}"
             );
         };
         let is_assertion = matches!(*failure, Failure::Asserted(..));
-        assert!(!is_assertion, "{bug} only fails an assertion, which is no harm to clients: {failure}");
-        assert_eq!(replay(&case, Bugs::none()).2, None, "the steps of {bug} do harm without it");
+        assert!(!is_assertion, "{bug} only fails an assertion, which clients can't observe: {failure}");
+        assert_eq!(replay(&case, Bugs::none()).2, None, "the steps of {bug} fail without the bug");
     }
 }
 

@@ -1,8 +1,8 @@
 //! The model checker detects each cache bug that it models, and finds no violation without a bug.
 //!
-//! `cache_bugs.txt` holds the steps that show each. [`model::cache_model::hunt`] found them, which takes
-//! minutes.
-#![expect(clippy::unwrap_used, reason = "a test may stop where it stands")]
+//! `cache_bugs.txt` holds the steps that trigger each bug. They are stored because finding them with
+//! [`model::cache_model::detect`] takes minutes.
+#![expect(clippy::unwrap_used, reason = "a panic fails the test")]
 
 use std::collections::BTreeSet;
 
@@ -31,20 +31,20 @@ fn recorded_steps_show_each_bug() {
         let (taken, failure) = replay(profile, Bugs::of([bug]), &steps);
         assert!(
             failure.is_some() && taken == steps,
-            "the steps no longer show {bug}. Unless a check has lost its power, this finds new ones:\n\
+            "the steps no longer show {bug}. Unless a check has been weakened, this finds new ones:\n\
              cargo harness model --system cache --profile {} --bug {bug}",
             profile.name
         );
         let (_, failure) = replay(profile, Bugs::none(), &steps);
-        assert_eq!(failure, None, "the steps of {bug} do harm without it");
+        assert_eq!(failure, None, "the steps of {bug} fail without the bug");
     }
 }
 
 #[test]
 fn bug_list_is_complete() {
     let found: BTreeSet<Bug> = recorded().into_iter().map(|(bug, ..)| bug).collect();
-    // The model has no time, so it has no async mode. It also has no client-side caching, transactions or
-    // scripts. Each shard has one key, so it is copied in a single chunk.
+    // Exclude the bugs in features that the model lacks: async replication (which needs time), client-side
+    // caching, transactions, scripts, and copying a shard with several keys.
     let others = [
         Bug::IgnoreWindow,
         Bug::ReportAgain,

@@ -1,6 +1,6 @@
-//! The model checker itself: it visits all states, finds the shortest path, is deterministic, and its
-//! reductions hide nothing.
-#![expect(clippy::unwrap_used, reason = "a test may stop where it stands")]
+//! Tests that the model checker visits all states, finds a shortest path and is deterministic, and that its
+//! state-space reductions hide no violations.
+#![expect(clippy::unwrap_used, reason = "a panic fails the test")]
 
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
@@ -16,7 +16,7 @@ fn profile(name: &str) -> Profile {
     *CI.iter().chain(DEEP).find(|profile| profile.name == name).unwrap()
 }
 
-/// A profile with a budget that is small enough to be searched in a moment.
+/// Returns the named profile with a smaller budget, so that searching it is fast.
 fn small(name: &str) -> Profile {
     let profile = profile(name);
     let budget = profile.budget;
@@ -94,8 +94,8 @@ fn stopped_search_says_why() {
     }
 }
 
-/// The search of `stateright` visits the same states, by the same number of steps. CI compares the first two
-/// models in the list, and nightly CI compares all of them.
+/// Our search and `stateright`'s search must count the same states and transitions. CI compares the first two
+/// profiles in the list, and nightly CI compares all of them.
 #[test]
 fn stateright_visits_the_same_states() {
     let names = [
@@ -197,8 +197,8 @@ mod with_bugs {
         assert!(hidden > 0, "some messages were removed");
     }
 
-    /// A core that counts old answers reacts to a message that was removed. The check after the search
-    /// detects that.
+    /// With `Bug::CountOldAnswers`, a node reacts to replies from older terms, which the search drops as
+    /// stale. `stale_removal_is_sound` must detect this.
     #[test]
     #[ignore = "night: takes long"]
     fn unsound_removal_of_messages_is_detected() {
@@ -218,10 +218,11 @@ mod with_bugs {
         assert!(!report.stale_removed, "the search was repeated with all messages");
     }
 
-    /// Starting nodes in any order finds no more violations than starting them in name order.
+    /// Symmetry reduction, which makes nodes take their first step in name order, must not hide any
+    /// violation.
     #[test]
     fn start_order_of_nodes_hides_no_violation() {
-        // A no-op setup disables this symmetry reduction.
+        // Any setup disables symmetry reduction, so use a setup that does nothing.
         let after_setup = |profile: Profile| Profile { setup: "drop 1", ..profile };
         for bugs in [
             vec![],

@@ -96,7 +96,7 @@ fn unsharded_option_rejects_the_ring_and_unknown_values() {
     assert_eq!(plan.set_option("unsharded", "maybe"), Err(OptionError::NotBoolean));
 }
 
-/// Asserts that the first seeds are valid, and that this kind of fault occurred.
+/// Asserts that seeds `0..seeds` are valid, and that a fault of this kind occurred.
 fn assert_survives(plan: &AnyPlan, seeds: u64, kind: Kind) {
     let mut swept = sim::SweepResult::default();
     let _ = (0..seeds).try_for_each(|seed| swept.add(seed, plan.run_until(seed, &AtomicBool::new(false))));
@@ -130,7 +130,8 @@ fn reduced_trace(name: &str, value: &str) -> String {
     replayed.trace.unwrap()
 }
 
-/// The log is slow in this run, so a replaced primary takes a long time to count its losses.
+/// A regression test. With seed 191 the Raft log is slow, so a replaced primary takes a long time to report
+/// its lost writes. The simulator's random proposals must not delay it further.
 #[test]
 fn random_proposals_do_not_flood_a_slow_log() {
     let plan = Plan {

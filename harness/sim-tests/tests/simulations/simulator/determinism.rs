@@ -41,8 +41,8 @@ fn digest_differs_between_seeds() {
     assert_eq!(digests.len(), 20);
 }
 
-/// The digests are the same in every build, optimised or not, and on every machine. They change when the
-/// simulator makes other random choices or the systems behave differently; then replace the file.
+/// Run digests must be the same in every build, optimized or not, and on every machine. Update `digests.txt`
+/// when you change the simulator's random choices or a system's behavior.
 #[test]
 fn digest_is_same_in_every_build() {
     let digest = |seed| format!("{:016x}\n", plan(Name::Bank, 5).run(seed).digest);
@@ -61,7 +61,8 @@ fn replay_file_repeats_its_run() {
     assert_eq!(first.history, again.history);
 }
 
-/// If replaying changed a run, reducing would immediately lose rare failures.
+/// Replaying the recorded ops must reproduce a run exactly. Reduction starts from this replay, and would
+/// otherwise lose rare failures.
 #[test]
 fn recorded_ops_repeat_the_same_run() {
     let plan = plan(Name::Register, 10);

@@ -7,7 +7,7 @@ use sim::{Breach, Plan, RunOutcome};
 
 use crate::simulator::stored_seeds::replay;
 
-/// The violation in a failed run with this bug, under all faults.
+/// Replays a stored failing seed with this bug and all fault kinds, and returns the violation.
 fn violation(bug: Bug) -> Breach {
     let plan = Plan { kinds: Kinds::of(Kind::SIMULATED), bugs: Bugs::of([bug]), ..Plan::default() };
     let failure = |seed| Some(plan.run(seed).outcome).filter(RunOutcome::is_failure);

@@ -1,7 +1,7 @@
-//! Each known bug fails one stored run, which passes without the bug.
+//! Checks that each planted bug makes a stored seed fail, and that the seed passes without the bug.
 //!
-//! The plans are those of `harness suite`, which searches for all bugs at night. The bugs of watches and
-//! leases are in [`watches`](crate::simulator::watches).
+//! The runs use the same plans as `harness suite`, which searches for all bugs in nightly CI. Watch and lease
+//! bugs are tested in [`watches`](crate::simulator::watches).
 
 use std::collections::BTreeSet;
 
@@ -11,13 +11,16 @@ use sim::{Plan, System};
 
 use crate::simulator::stored_seeds::replay;
 
-/// The bugs of Raft that the simulator does not find. The model checker's tests replay steps for them.
+/// The Raft bugs that the simulator doesn't find. The model checker's tests cover them instead.
 const NOT_FOUND_IN_RAFT: [&str; 4] =
     ["trust-clocks", "reuse-read-round", "change-before-own-commit", "skip-quorum-check"];
 
-/// The bugs of the cache without a stored seed. The model checker's tests replay steps for the first five. A
-/// recorded history shows `split-transaction`, and a real run `repeat-script`. A test of the map shows
-/// `report-again`.
+/// The cache bugs that have no stored seed, and are tested elsewhere:
+///
+/// - The first five are covered by the model checker's tests.
+/// - `split-transaction` is covered by a recorded history.
+/// - `repeat-script` is covered by a run with real processes.
+/// - `report-again` is covered by a test of the cluster map.
 const NOT_FOUND_IN_CACHE: [&str; 8] = [
     "ignore-since",
     "skip-takeover",

@@ -1,11 +1,11 @@
-//! Runs with limits that are low enough to be reached.
+//! Tests the limits on sessions and uncommitted data, with values low enough for a run to reach them.
 
 use std::time::Duration;
 
 use nemesis::{Kind, Kinds};
 use sim::{Limits, Plan, RunOptions};
 
-/// How many lines in the traces of six runs contain `text`. None of the runs may fail.
+/// Runs six seeds with these limits, and counts the trace lines that contain `text`. Panics if a run fails.
 fn outcomes(limits: Option<Limits>, text: &str) -> usize {
     let plan = Plan {
         kinds: Kinds::of([Kind::Kill, Kind::Partition]),

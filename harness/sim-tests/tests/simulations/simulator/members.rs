@@ -43,7 +43,8 @@ fn membership_changes_are_safe_under_all_faults() {
     assert!(replaced > 2 * seeds, "{replaced} of the replacements had an effect");
 }
 
-/// Without an operator, the node would stay down for good.
+/// A node with a corrupt disk can't start, so the simulated operator must remove it and add it back as a new
+/// member.
 #[test]
 fn node_with_damaged_disk_returns_as_new_member() {
     let plan = Plan { kinds: Kinds::of([Kind::BitFlip]), nodes: 3, ..Plan::default() };
@@ -70,7 +71,8 @@ fn orderly_restart_loses_nothing() {
     for seed in 0..seeds {
         let run = run(&plan, seed, |settings| settings.operator_interval = None);
         assert_eq!(run.outcome, RunOutcome::Passed, "seed {seed}");
-        // Entries that were cut off and only partly overwritten look like a torn write.
+        // A clean restart can't tear a write. Allow torn tails only after a log truncation, because truncated
+        // entries that were partly overwritten look like a torn write.
         let met = &run.coverage;
         assert!(met.torn_tails == 0 || met.truncations > 0, "seed {seed}: {met:?}");
         restarts += run.coverage.faults.get(&Kind::Restart).map_or(0, |(_, effective)| *effective);

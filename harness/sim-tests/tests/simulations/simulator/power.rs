@@ -15,7 +15,7 @@ fn plan() -> Plan {
     Plan { nodes: 3, concurrency: 3, rate: 40.0, time_limit: Duration::from_secs(2), ..Plan::default() }
 }
 
-/// A run in which the power of this node fails at this disk call.
+/// Runs a simulation in which `node` loses power after `calls` disk calls.
 fn cut(plan: &Plan, settings: &Settings, seed: u64, node: u16, calls: u64) -> RunResult {
     let mut config = plan.config(seed);
     config.settings = settings.clone();
@@ -23,7 +23,7 @@ fn cut(plan: &Plan, settings: &Settings, seed: u64, node: u16, calls: u64) -> Ru
     plan.run_with(&config, RunOptions::none())
 }
 
-/// Small segments, so that several are used.
+/// Returns settings with small log segments, so that a short run fills several of them.
 fn settings(zeros_ahead: u64) -> Settings {
     Settings { segment_size: 1024, zeros_ahead, ..Settings::plain() }
 }
@@ -33,7 +33,7 @@ fn settings(zeros_ahead: u64) -> Settings {
 #[test]
 fn power_cut_during_disk_call_is_survived() {
     let plan = plan();
-    // What a cut leaves of unsynced data depends on the seed: nothing, everything, or parts.
+    // Vary the seed, because it determines how much unsynced data survives a power cut.
     for (seed, zeros_ahead) in (7..7 + crate::simulator::seeds(4)).flat_map(|seed| [(seed, 0), (seed, 512)]) {
         let settings = settings(zeros_ahead);
         let mut config = plan.config(seed);
@@ -58,7 +58,7 @@ fn power_cut_during_disk_call_is_survived() {
     }
 }
 
-/// With power cuts that are repeated while the node recovers from the first one.
+/// A node must survive a second power cut while it is recovering from the first.
 #[test]
 fn power_cut_during_recovery_is_survived() {
     let plan = Plan { kinds: Kinds::of([Kind::Power, Kind::SlowDisk]), nodes: 3, ..Plan::default() };
@@ -75,14 +75,14 @@ fn power_cut_during_recovery_is_survived() {
     assert!(repeated_power_cuts > seeds, "{coverage:?}");
 }
 
-/// The same cuts detect a log that loses acknowledged data.
+/// Checks that the power-cut tests can fail, by enabling bugs that lose acknowledged data.
 #[test]
 fn power_cuts_detect_bugs_of_the_log() {
     use raft::Bug;
 
     for bug in [Bug::AckBeforeSync, Bug::ForgetVote, Bug::SkipFolderSync] {
         let plan = Plan { bugs: Bugs::of([bug]), ..plan() };
-        // The stored number selects the node and the call.
+        // The stored "seed" encodes the node and the disk call at which to cut the power.
         crate::simulator::stored_seeds::replay(&format!("power cut, {bug}"), |number| {
             let node = u16::try_from(number % 3).ok()? + 1;
             cut(&plan, &settings(0), 7, node, number / 3).outcome.is_failure().then_some(())

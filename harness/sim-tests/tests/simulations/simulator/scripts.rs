@@ -35,7 +35,8 @@ fn stored_failure_is_reproduced_by_script() {
     assert_eq!(played.violation.map(|broken| broken.property()), Some(violation.property()));
 }
 
-/// One of three failures may depend on what a restarted node found on its disk, which no script can express.
+/// Only two of the three failures per bug must be reproduced, because a failure may depend on a restarted
+/// node's disk contents, which scripts can't express.
 #[test]
 #[ignore = "night: a search"]
 fn bugs_of_the_core_are_reproduced_by_scripts() {

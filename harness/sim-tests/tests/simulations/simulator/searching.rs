@@ -1,4 +1,4 @@
-//! The search for known bugs, and its control without a bug.
+//! Tests that the search finds planted bugs, and that control runs without a bug raise no false alarm.
 
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;

@@ -41,7 +41,8 @@ fn clients_without_sessions_do_not_repeat_writes() {
     }
 }
 
-/// Links that duplicate messages show the bug as well, but rarely.
+/// Client retries should expose `Bug::IgnoreSessions` in most runs. Without client sessions, only duplicated
+/// network messages expose it, which is rare.
 #[test]
 fn sessions_detect_requests_that_are_executed_twice() {
     let bad = |sessions| {

@@ -9,7 +9,7 @@ use sim::{Plan, ReplayFile, RunOptions, Shrunk};
 
 use crate::simulator::stored_seeds::replay;
 
-/// Half a minute under all faults that a cluster must survive, with this bug.
+/// Returns a 30-second plan with this bug, and with every fault kind except disk wipes.
 fn all_faults(bug: Bug) -> Plan {
     let kinds = Kinds::of(nemesis::Kind::ALL.into_iter().filter(|kind| *kind != nemesis::Kind::Wipe));
     let time_limit = Duration::from_secs(30);
@@ -42,7 +42,8 @@ fn minimized_case_does_not_depend_on_threads() {
     assert_eq!(alone, with(3));
 }
 
-/// The last case would keep four faults if reducing didn't remove the start of the run first.
+/// The `CountUnsynced` case also tests that reduction removes the start of the run first. Without that step,
+/// four faults would remain.
 #[test]
 #[ignore = "night: takes long"]
 fn minimized_case_has_few_ops_and_faults() {

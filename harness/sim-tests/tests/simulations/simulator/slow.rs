@@ -1,4 +1,4 @@
-//! A node that catches up slowly is not stuck.
+//! Tests that a node that catches up slowly isn't reported as stuck.
 
 use std::time::Duration;
 
@@ -19,8 +19,8 @@ fn slow_catch_up_is_not_a_failure() {
     assert!(run.lasted > 85_000_000_000, "n3 was too fast to show anything: {} ns", run.lasted);
 }
 
-/// As above. In addition, n2, which has the whole log, is lost, and n1 has forgotten in a power cut how much
-/// of it was committed. So nothing can be committed or executed before n3 has the last entry.
+/// n3 is partitioned for a minute, and then catches up slowly. Meanwhile, disk corruption takes n2 down, and
+/// n1 loses its commit index in a power cut. Nothing can be committed or applied until n3 has the whole log.
 #[test]
 fn slow_catch_up_before_any_commit_is_not_a_failure() {
     let nodes: Nodes = [1, 2, 3].map(NodeId).into_iter().collect();

@@ -7,7 +7,8 @@ use sim::{Coverage, Plan, PowerCut, RunOptions, RunOutcome, RunResult, Settings}
 
 use crate::simulator::stored_seeds::replay;
 
-/// Frequent snapshots, and a log so short that a node that was away for a moment needs one.
+/// Settings for frequent snapshots and a short log, so that a node needs a snapshot after even a brief
+/// outage. See `Settings::snapshots` for the fields.
 const OFTEN: Option<(u64, u64, u64, usize)> = Some((25, 5, 20, 400));
 
 fn run(plan: &Plan, seed: u64, adjust: impl FnOnce(&mut Settings), cut: Option<PowerCut>) -> RunResult {

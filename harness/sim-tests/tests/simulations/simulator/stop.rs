@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use sim::{Plan, RunOutcome, sweep};
 
-/// A run that would take far too long.
+/// Returns a plan for a year-long run, which in practice only ends when it is stopped.
 fn long() -> Plan {
     Plan { time_limit: Duration::from_hours(24 * 365), ..Plan::default() }
 }
@@ -18,7 +18,6 @@ fn run_and_sweep_end_when_stopped_before() {
     assert!(swept.stopped && swept.table.runs == 0 && swept.failed.is_none());
 }
 
-/// `stop` is set by another thread.
 #[test]
 fn run_in_progress_is_stopped() {
     let stop = AtomicBool::new(false);

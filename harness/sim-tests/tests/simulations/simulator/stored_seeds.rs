@@ -1,8 +1,8 @@
-//! Seeds that a search has found once, so that tests only replay them. They are in `tests/seeds.txt`.
+//! Stores seeds that trigger specific failures in `tests/seeds.txt`, so that tests can replay them instead of
+//! searching.
 //!
-//! A seed means another run when the simulator makes other random choices, or a system behaves differently.
-//! With the variable `UPDATE_GOLDENFILES`, the tests search again for those seeds that no longer work, and
-//! store them.
+//! A seed can stop triggering its failure when the simulator's random choices or a system's behavior change.
+//! Set `UPDATE_GOLDENFILES` to make the tests find and store replacement seeds.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -10,13 +10,15 @@ use std::sync::Mutex;
 use std::{env, fs, thread};
 
 const FILE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/seeds.txt");
-/// The rarest case needs about a tenth of this.
+/// The number of seeds to try when searching for a replacement. The rarest failure needs about a tenth as
+/// many.
 const SEARCHED: u64 = 5_000;
 
-/// Tests run side by side, and may all change the file.
+/// Serializes access to the seed file, because tests run in parallel and may all update it.
 static FILE_LOCK: Mutex<()> = Mutex::new(());
 
-/// Calls `shows` with the seed that is stored for `what`, and returns what it has shown.
+/// Calls `shows` with the seed stored under the name `what`, and returns its result. If that is `None`,
+/// panics, or searches for a new seed if `UPDATE_GOLDENFILES` is set.
 #[track_caller]
 pub(crate) fn replay<T>(what: &str, shows: impl Fn(u64) -> Option<T>) -> T {
     let stored = stored_seed(what);
@@ -28,7 +30,7 @@ pub(crate) fn replay<T>(what: &str, shows: impl Fn(u64) -> Option<T>) -> T {
         let cause =
             stored.map_or("no seed is stored for".to_owned(), |seed| format!("seed {seed} no longer shows"));
         panic!(
-            "{cause} `{what}`. Unless a check has lost its power, this finds a new seed:\n\
+            "{cause} `{what}`. Unless a check has been weakened, this finds a new seed:\n\
              UPDATE_GOLDENFILES=1 cargo test --release -p sim-tests {test}"
         );
     }
@@ -53,7 +55,7 @@ fn store_seed(what: &str, seed: u64) {
     fs::write(FILE, text + "\n").expect("the file can be written");
 }
 
-/// The comment in the first line of the file, and the seeds.
+/// Reads the seed file. Returns its header comment, and the seeds by name.
 fn read() -> (String, BTreeMap<String, u64>) {
     let text = fs::read_to_string(FILE).expect("the file exists");
     let mut lines = text.lines();

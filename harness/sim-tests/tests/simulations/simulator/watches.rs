@@ -14,7 +14,7 @@ use crate::simulator::stored_seeds::replay;
 
 #[test]
 fn watches_and_leases_are_valid_under_all_faults() {
-    // A renewal rarely beats an expiry, so locks need more seeds.
+    // The lock workload needs more seeds, because a lease renewal rarely wins a race with the lease's expiry.
     for (workload, seeds, own_situations) in [(Name::Watch, 32, 5), (Name::Lock, 160, 6)] {
         let seeds = crate::simulator::seeds(seeds);
         let swept = swept(workload, Bugs::none(), 0..seeds);
@@ -60,7 +60,7 @@ fn each_situation_shows_its_bug() {
     }
 }
 
-/// Asserts that a run shows the bug, and describes it with these words.
+/// Asserts that the stored seed for `bug` fails with a message that contains `expected`.
 fn assert_found(bug: &str, workload: Name, visibility: Visibility, expected: &str) {
     let kinds = Kinds::of(Kind::SIMULATED);
     let time_limit = Duration::from_secs(30);

@@ -8,7 +8,7 @@ use workload::Name;
 
 use crate::simulator::stored_seeds::replay;
 
-/// Asserts that clients see this bug in a stored run.
+/// Asserts that the stored seed for `bug` produces an invalid client history.
 fn assert_detected(system: System, workload: Name, bug: &str, faults: &[Kind]) {
     let plan = Plan {
         system: Some(system),
@@ -19,7 +19,8 @@ fn assert_detected(system: System, workload: Name, bug: &str, faults: &[Kind]) {
         time_limit: Duration::from_secs(20),
         ..Plan::default()
     };
-    // Other failures, such as a node that halts, do not show that the workload's checker works.
+    // Accept only an invalid history. Other failures, such as a halted node, don't show that the workload's
+    // checker works.
     let outcome = |seed| plan.run_with(&plan.config(seed), RunOptions::none().black_box()).outcome;
     let is_detected = |seed| matches!(outcome(seed), RunOutcome::Invalid(_)).then_some(());
     replay(&format!("clients of {workload}, {bug}"), is_detected);
@@ -39,7 +40,8 @@ fn stale_reads_are_detected() {
     }
 }
 
-/// Executing a write or an add to a set twice has no effect. Only a counter shows it.
+/// Register writes and set additions are idempotent, so this test uses a counter to detect duplicate
+/// execution.
 #[test]
 fn repeated_execution_is_detected_in_a_counter() {
     assert_detected(System::Raft, Name::Counter, "execute-twice", &[Kind::Kill]);

@@ -13,7 +13,8 @@ pub(super) struct Blocked {
     pub(super) deadline: Duration,
 }
 
-/// Returns the definition and the words of a command that has these flags.
+/// Returns a command's table entry and its words (name and arguments), or `None` if the command lacks these
+/// flags.
 fn with_flags(command: &Command, flags: u16) -> Option<(&'static Spec, Vec<&[u8]>)> {
     let Command::Other { words, .. } = command else { return None };
     let spec = table::named(&words[0]).filter(|spec| spec.has(flags))?;

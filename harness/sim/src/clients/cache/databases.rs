@@ -1,4 +1,5 @@
-//! Writes strings and streams to the other databases of an unsharded cache, because no workload does.
+//! Writes strings and streams to databases 1 and 2 of an unsharded cache, because the workloads only use
+//! database 0.
 //!
 //! The writes reuse the workload's keys, so its checker notices a write that ends up in database 0. The final
 //! comparison of all copies notices a replica that has missed a write or generated its own stream ID.
@@ -10,7 +11,7 @@ use cache::reply::{Counted, Counts};
 use cache::store::{Context, Packing};
 use cache::watches::Watches;
 
-/// Executes the write that is due in this pass, if any.
+/// Executes one of several writes, or none, depending on the event loop's iteration count `pass`.
 pub(super) fn write(node: &mut Node, key: &[u8], pass: u64, now: Millis) {
     let (database, words): (usize, &[&[u8]]) = match pass % 16 {
         0..=2 => (1, &[b"SET", key, b"other"]),

@@ -1,6 +1,7 @@
 //! A simulated client that uses client-side caching: it caches values until its server invalidates them.
 //!
-//! The connection has no latency, so after each pass, every cached value must match the server's value.
+//! The connection has no latency, so after each iteration of the server's event loop, every cached value must
+//! match the server's value.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -38,7 +39,8 @@ pub(super) struct Keeper {
 struct Kept {
     answer: Vec<u8>,
     shard: usize,
-    /// The primary term in which the value was read.
+    /// The shard primary's term when the value was read, identified by the log index at which that term
+    /// began.
     since: Index,
 }
 
@@ -59,7 +61,8 @@ impl Keeper {
         }
     }
 
-    /// Invalidates the client's whole cache, because other nodes may have replaced this process.
+    /// Invalidates the client's whole cache. Called when the server suspects that other nodes have taken over
+    /// its shards.
     pub(super) fn doubts(&mut self) {
         self.tracking.clear();
         self.tell();
@@ -105,7 +108,8 @@ impl Keeper {
         self.next = now.0 + Duration::from_millis(self.rng.random_range(PAUSE));
         let Some(key) = self.known.iter().choose(&mut self.rng).cloned() else { return };
         let Ok(command) = Command::parse(&[Bytes::from_static(b"GET"), key.clone()], now.1) else { return };
-        let (shard, mut answer) = (node.shard_of(&key), Vec::new());
+        let shard = node.shard_of(&key);
+        let mut answer = Vec::new();
         let outcome = node.execute(command.clone(), now.1, &mut answer);
         let (Outcome::Replied(Some(wait)), Some(since)) = (outcome, node.term(shard)) else { return };
         self.changed(node);

@@ -15,7 +15,7 @@ use crate::checks::digest::Digest;
 use crate::run::settings::Settings;
 use crate::system::{Machine, Removal};
 
-/// The map, and the first change that broke a rule.
+/// The cluster map's state machine, wrapped to record the first change that violates a map invariant.
 #[derive(Clone)]
 pub(crate) struct Cluster {
     machine: map::Machine,
@@ -25,7 +25,7 @@ pub(crate) struct Cluster {
 /// A query to a cache node.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub(crate) enum Query {
-    /// A client's command, for the second core.
+    /// A client command. [`CacheProcess`] executes it without going through Raft.
     Command(Asked),
     /// `CACHE STATUS`.
     Status,
@@ -40,8 +40,8 @@ pub(crate) enum Reply {
     Closed,
     /// Whether a proposal changed the map.
     Changed(bool),
-    /// The node would relay the command to this primary. Relays aren't simulated, so the client sends it
-    /// there.
+    /// The real node would relay the command to this primary. Relaying isn't simulated, so the client resends
+    /// the command to the primary instead.
     Relay(NodeId),
 }
 
@@ -51,7 +51,7 @@ impl Cluster {
         self.machine.map()
     }
 
-    /// The first change that broke a rule.
+    /// Describes the first map change that violated an invariant, if any.
     pub(super) fn violation(&self) -> Option<&str> {
         self.violation.as_deref()
     }
@@ -78,7 +78,7 @@ impl StateMachine for Cluster {
 
     fn query(&self, query: &Query) -> Reply {
         match query {
-            // The second core handles commands, so they don't reach the state machine.
+            // `CacheProcess` intercepts client commands, so they don't reach the state machine.
             Query::Command(_) => Reply::Closed,
             Query::Status => {
                 let mode = &self.map().async_mode;
@@ -130,19 +130,22 @@ impl Machine for Cluster {
         digest.finish()
     }
 
-    /// An invalid proposal, which changes nothing.
+    /// Returns a write that goes through the log but changes nothing, because its bytes aren't a valid
+    /// proposal.
     fn probe_write(length: usize) -> Call<Query> {
         Call::Write { request: None, command: vec![0; length].into() }
     }
 
     /// Writes a key with a short TTL.
     fn other_write(length: usize) -> Call<Query> {
-        let (key, time) = (format!("expires-{}", length % 20), (length * 7).to_string());
+        let key = format!("expires-{}", length % 20);
+        let time = (length * 7).to_string();
         let words = ["SET", &key, "x", "PX", &time].map(|word| Bytes::copy_from_slice(word.as_bytes()));
         Call::Read(Query::Command(Asked { words: words.into(), changes: true }))
     }
 
-    /// A node must hand over its shards and leave the map before it is removed from Raft.
+    /// Returns the next step in removing `member`. A node must hand over its shards and leave the cluster map
+    /// before it is removed from Raft.
     fn removal(&self, member: NodeId, is_lost: bool) -> Removal<Query> {
         if self.map().forgotten.contains(&member) {
             Removal::Due

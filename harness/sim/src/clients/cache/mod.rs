@@ -1,7 +1,7 @@
 //! Simulated clients of `cache-server`.
 //!
 //! A client sends a Redis command to a node, which executes it, rejects it, or redirects the client to the
-//! node that serves the key. The data lives in the [second core](process) of each process. The replicated log
+//! node that serves the key. The data lives outside Raft, in each [cache process](process). The Raft log
 //! contains only the cluster map.
 
 mod collections;

@@ -1,4 +1,4 @@
-//! Checks the cache after every pass of a process, and at the end of a run.
+//! Checks the cache after every event loop iteration (pass) of a process, and at the end of a run.
 //!
 //! * Once the primary of a later term has responded, no earlier primary responds to a command that it
 //!   executes afterwards.
@@ -31,7 +31,7 @@ const MAX_STALENESS: u64 = 2_000_000_000;
 pub(crate) struct Observer {
     /// The time of the first response for each shard and primary term.
     first: LiteMap<(usize, Index), u64>,
-    /// The start time of every pass, by process.
+    /// The start time of every event loop iteration, by process.
     passes: LiteMap<(NodeId, Incarnation), Vec<u64>>,
 }
 
@@ -85,7 +85,7 @@ impl Observer {
 fn check_replicated(nodes: &[Node<Cluster>], map: &Map, answer: &Answered) -> Result<(), String> {
     let Answered { shard, record, .. } = *answer;
     for node in nodes.iter().filter(|node| map.shards[shard].members.contains(&node.id)) {
-        // A restarted process is not a member, even if the map doesn't reflect that yet.
+        // Skip a process that has restarted. It is no longer a member, even if the map still lists its node.
         let Some(process) = process(node).filter(|process| is_registered(process, map)) else { continue };
         let held = process.node.held(shard);
         if held.is_none_or(|held| held < record) {
@@ -117,7 +117,7 @@ fn is_registered(process: &CacheProcess, map: &Map) -> bool {
 fn is_safe(node: &Node<Cluster>, map: &Map) -> bool {
     // After a disk request fails, the process is about to halt.
     let will_halt = node.has_disk_trouble || node.disk.refused() > node.refused_at_start;
-    // A node that is being removed may lose its copies at any time.
+    // A node that is being removed may drop its shard copies at any time.
     let leaves = node.is_leaving || map.leaving.contains(&node.id);
     !will_halt && !leaves && process(node).is_some_and(|process| is_registered(process, map))
 }
@@ -130,7 +130,8 @@ pub(super) fn can_end(nodes: &[Node<Cluster>], index: usize) -> bool {
         *id == nodes[index].id || nodes.iter().any(|node| node.id == *id && is_safe(node, &map))
     };
     let has_copies = |shard: &Shard| shard.members.len() >= 2 && shard.members.iter().all(is_safe);
-    // Check non-members too, because a change that adds them to a shard may be in flight.
+    // Check every node, not only current shard members, because a change that adds a node to a shard may be
+    // in flight.
     nodes.iter().all(|node| is_safe(&node.id)) && map.shards.iter().all(has_copies)
 }
 
@@ -174,7 +175,7 @@ pub(super) fn missing(nodes: &[Node<Cluster>]) -> Option<String> {
     })
 }
 
-/// Compares the data of all members.
+/// Checks that no shard was lost, and that all members of each shard have the same data.
 pub(super) fn compare(nodes: &[Node<Cluster>]) -> Result<(), String> {
     let map = newest(nodes);
     if map.losses > 0 {

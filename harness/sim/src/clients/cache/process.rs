@@ -1,8 +1,8 @@
 //! A `cache-server` process without sockets: shard replication, policy, clients and peer streams.
 //!
-//! This mirrors `cluster.rs`, `turn.rs` and `connection.rs` in `cache-server`. A pass adopts the latest map,
-//! handles messages from peers, and executes client commands. It then sends one message to each peer, and
-//! sends the responses that are ready.
+//! This mirrors `cluster.rs`, `turn.rs` and `connection.rs` in `cache-server`. Each event loop iteration (a
+//! pass) adopts the latest map, handles messages from peers, and executes client commands. It then sends one
+//! message to each peer, and sends the responses that are ready.
 
 use std::mem;
 use std::sync::Arc;
@@ -32,11 +32,12 @@ use crate::cluster::node::Node;
 use crate::cluster::second_core::{Input, Output, Process, SecondCore};
 use crate::run::variant::Placement;
 
-/// How long a command waits for the handover of its shard.
+/// The maximum time that a command waits for a shard handover, or for collections to be enabled, before it
+/// fails.
 const PARKED: Duration = Duration::from_secs(5);
 /// A client's connection is closed once its response has been held for this long.
 const HOLD_TIMEOUT: Duration = Duration::from_secs(5);
-/// The pause between two proposals to select the placement, or to enable collections.
+/// The retry interval for proposals that select the shard placement or enable collections.
 const SELECT_INTERVAL: Duration = Duration::from_millis(200);
 
 /// A process of the cache.
@@ -44,7 +45,8 @@ pub(crate) struct CacheProcess {
     pub(super) node: replication::Node,
     policy: Policy,
     timers: Timers,
-    /// The placement that this process was started with, if any.
+    /// The shard placement strategy that this process was configured with. `None` for nodes that joined
+    /// later.
     placement: Option<Placement>,
     /// When this process may next propose its placement.
     selects_at: Duration,
@@ -58,7 +60,7 @@ pub(crate) struct CacheProcess {
     parked: Vec<(CallId, Command, Duration)>,
     /// The blocking commands that wait for an element, oldest first.
     blocked: Vec<Blocked>,
-    /// The responses that were sent in the last pass.
+    /// The responses sent in the last event loop iteration, for the invariant checks.
     pub(super) answered: Vec<Answered>,
     pass: u64,
     proposals: Option<RandomProposals>,
@@ -82,11 +84,13 @@ struct Held {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Answered {
     pub(super) shard: usize,
-    /// The primary term in which the command was executed.
+    /// The shard primary's term when the command was executed, identified by the log index at which that term
+    /// began.
     pub(super) since: Index,
-    /// The shard's last record at the end of the pass that executed the command.
+    /// The sequence number of the shard's last replication record, at the end of the event loop iteration
+    /// `pass`.
     pub(super) record: u64,
-    /// The pass in which the command was executed.
+    /// The event loop iteration in which the command was executed.
     pub(super) pass: u64,
 }
 
@@ -169,7 +173,8 @@ impl CacheProcess {
         self.execute_until(call, command, deadline, (now, time), out);
     }
 
-    /// Executes a command. If it has a deadline and finds nothing to pop before that, it blocks.
+    /// Executes a command. A blocking command that finds nothing to pop is added to `self.blocked`, unless
+    /// its `deadline` has passed.
     fn execute_until(
         &mut self,
         call: CallId,
@@ -195,7 +200,8 @@ impl CacheProcess {
                 if let Some(wait) = wait {
                     self.held.push(Held { call, wait, answer, since: now, of });
                 } else {
-                    // An error response doesn't depend on any data.
+                    // Record the response for the invariant checks, unless it is an error, which depends on
+                    // no data.
                     self.answered.extend(since.filter(|_| !answer.starts_with(b"-")).map(|_| of));
                     out.reply.push((call, replica::Outcome::Done(Reply::Answer(answer))));
                 }
@@ -232,7 +238,8 @@ impl CacheProcess {
         }
     }
 
-    /// Sends the held responses that are ready. Closes the connection if a response is void or timed out.
+    /// Sends the held responses that are ready. Closes the connection if a response can never be sent, or has
+    /// been held too long.
     fn release(&mut self, now: Duration, out: &mut Output<Cluster>) {
         for held in mem::take(&mut self.held) {
             let reply = match self.node.release(&held.wait, now) {
@@ -250,7 +257,8 @@ impl CacheProcess {
         }
     }
 
-    /// Returns the log entry that selects the placement, if it is time to propose it.
+    /// Returns the Raft command that switches the map to the configured shard placement. Returns `None` if no
+    /// switch is needed, or if it was proposed recently.
     fn select_placement(&mut self, now: Duration) -> Option<Bytes> {
         if now < self.selects_at {
             return None;
@@ -264,7 +272,7 @@ impl CacheProcess {
         Some(entry)
     }
 
-    /// Opens connections that are due.
+    /// Connects to each disconnected peer whose retry interval has passed.
     fn dial(&mut self, now: Duration, out: &mut Output<Cluster>) {
         let own = (self.node.id(), self.node.incarnation());
         for (peer, stream) in self.outgoing.iter_mut() {
@@ -354,7 +362,8 @@ impl CacheProcess {
             keeper.read(&mut self.node, now);
         }
         let mut sent = self.timers.finish_pass(&mut self.node, &mut self.policy, now.0, now.1);
-        // The records of this pass only have sequence numbers after `finish_pass`.
+        // Store the last replication record that each new response depends on. Records only get their
+        // sequence numbers in `finish_pass`.
         for held in self.held.iter_mut().filter(|held| held.of.pass == self.pass) {
             held.of.record = self.node.held(held.of.shard).unwrap_or_default();
         }

@@ -17,8 +17,8 @@ use super::situations::Situations;
 
 /// The time between two random proposals of a process, in milliseconds.
 const PAUSE: std::ops::Range<u64> = 300..6_000;
-/// The probability per pass of proposing another failover for a shard before the losses of its previous
-/// failover are counted.
+/// The probability, per event loop iteration, of proposing another failover for a shard whose previous
+/// failover hasn't reported its lost writes yet.
 const AGAIN: f64 = 0.3;
 /// The delay of a late proposal, in milliseconds.
 const LATE: std::ops::Range<u64> = 10..5_000;
@@ -29,8 +29,9 @@ pub(super) struct RandomProposals {
     next: Duration,
     /// Delayed proposals and their arrival times, or `None` if this run doesn't delay proposals.
     late: Option<Vec<(Duration, Proposal)>>,
-    /// For each shard, the epoch of the last proposal. Only one proposal for an epoch can succeed. Each
-    /// causes passes at all nodes, so repeating it in each pass would flood a slow log.
+    /// For each shard, the epoch of the last proposal, used to avoid proposing a failover twice. Only one
+    /// proposal per epoch can succeed, and repeating it in every event loop iteration would flood a slow Raft
+    /// log.
     proposed: BTreeMap<usize, Index>,
 }
 
@@ -74,7 +75,7 @@ impl RandomProposals {
     }
 
     /// Returns a random proposal if one is due. It picks a primary and a subset of the members for one shard.
-    /// In async mode, it often targets a shard whose last failover still has uncounted losses.
+    /// In async mode, it often targets a shard whose last failover hasn't reported its lost writes yet.
     fn next(&mut self, node: &Node, now: Duration) -> Option<Proposal> {
         if !node.is_registered() {
             return None;
@@ -96,8 +97,9 @@ impl RandomProposals {
         let mut members: BTreeSet<_> = all.into_iter().filter(|_| self.rng.random_bool(0.7)).collect();
         members.insert(primary);
         if known.primary == Some(node.id()) && primary != node.id() {
-            // To remain a member, this primary would have to pause the shard first (D7). In async mode it
-            // must always pause, because the map assumes that a voluntary handover loses no writes.
+            // This node is proposing to replace itself as primary. It hasn't paused the shard, so it must
+            // also leave the members. In async mode, skip the proposal, because the map would assume a
+            // voluntary handover that loses no writes.
             if node.map().async_mode.window.is_some() {
                 return None;
             }

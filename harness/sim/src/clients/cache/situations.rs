@@ -5,11 +5,12 @@ use cache::replication::{Action, Frame, Parcel, Update};
 use litemap::LiteMap;
 use raft::NodeId;
 
-/// A shard was copied in several pieces, with confirmed writes between them, and the copy serves clients.
+/// A node became primary of a shard that it had received in several chunks, with confirmed writes between the
+/// chunks.
 const COPIED_DURING_WRITES: &str = "copied during writes";
 /// A primary's proposal to add a node arrives after the shard has changed or the node has restarted.
 const LATE_ADDITION: &str = "late addition";
-/// In async mode, a shard fails over again before the losses of the previous failover are counted.
+/// In async mode, a shard fails over again before the writes lost in the previous failover are counted.
 const REPLACED_TWICE: &str = "replaced twice";
 
 /// A key expired while a client was caching its value.
@@ -24,22 +25,22 @@ pub(super) fn all(is_async: bool) -> &'static [&'static str] {
     }
 }
 
-/// Detects the situations that one process encounters.
+/// Detects rare scenarios in one cache process, for coverage reporting.
 #[derive(Debug, Default)]
 pub(super) struct Situations {
     /// The last copy of each shard that this process received.
     copies: LiteMap<usize, Copy>,
-    /// The situations that have occurred during the current pass.
+    /// The situations that occurred in the current event loop iteration.
     pub(super) occurred: Vec<&'static str>,
 }
 
 #[derive(Debug)]
 struct Copy {
     from: NodeId,
-    /// The batch of the first record after the first piece.
+    /// The batch number of the first write record that arrived after the copy's first chunk.
     record: Option<u64>,
     is_record_confirmed: bool,
-    /// Whether a piece followed after that record was confirmed.
+    /// True if another chunk arrived after the batch in `record` was confirmed.
     during_writes: bool,
 }
 

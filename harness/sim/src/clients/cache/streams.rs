@@ -25,7 +25,7 @@ pub(crate) enum Said {
 }
 
 impl fmt::Display for Said {
-    /// One line for traces.
+    /// Formats the message as one line of a trace.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Said::Hello(hello) => write!(f, "Hello map={} received={}", hello.map, hello.taken),
@@ -134,7 +134,8 @@ impl Outgoing {
 
     /// Opens a connection. Returns the messages to send: `Hello`, then every unacknowledged batch.
     pub(super) fn dial(&mut self, connection: u64, hello: Hello, now: Duration) -> Vec<Said> {
-        (self.connection, self.dialled) = (Some(connection), Some(now));
+        self.connection = Some(connection);
+        self.dialled = Some(now);
         let batches = self.batches.iter().map(|(_, batch)| Said::Message(batch.clone()));
         std::iter::once(Said::Hello(hello)).chain(batches).collect()
     }
@@ -150,7 +151,8 @@ pub(super) struct Stream {
     pub(super) connection: u64,
     /// The sender's incarnation, from its `Hello`.
     pub(super) from: Incarnation,
-    /// Messages that were not processed yet: the first may have to wait for a newer map (D1).
+    /// Unprocessed messages, oldest first. The first may be waiting for this node to receive a newer cluster
+    /// map.
     pub(super) waiting: VecDeque<Frame>,
 }
 

@@ -1,5 +1,5 @@
-//! The consumer group of a simulated node: the dispatcher of `event-store`, without its task and its
-//! connections.
+//! Runs a consumer group on a simulated node, using the production dispatcher without `event-store`'s async
+//! task and sockets.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -20,19 +20,21 @@ use crate::cluster::disk::SimDisk;
 
 /// The connection of a client that makes no call for this long counts as broken.
 const KEEPALIVE: Duration = Duration::from_millis(1500);
-/// How many events a consumer can have, at most.
+/// The maximum number of unacknowledged events per consumer.
 const MAX_BUFFER: usize = 4;
 /// The maximum number of short-lived consumers that come and go in a row. It exceeds the group's retry limit.
 const MAX_VISITORS: usize = 5;
-/// The first delivery of a link times out if its revision is a multiple of this. These links are not parked,
-/// since a replay would make the next delivery a first one: a message must not stay hidden for so long that
-/// it counts as lost.
+/// Clients let the first delivery of an event time out if its revision is a multiple of this number.
+///
+/// They never park these events. Replaying a parked event resets its retry count, so it would time out again,
+/// and could be delayed long enough to be reported as lost.
 const TIMED_OUT: u64 = 16;
 
-/// What a process knows of the group.
+/// One server process's state for the consumer group.
 pub(super) struct Consumers {
     pub(super) rng: ChaCha8Rng,
-    /// The time, the leader, and the term in which this node leads, as of the last [`work`](Consumers::work).
+    /// The time of the last call to [`work`](Consumers::work). That call also updates `leader`, and
+    /// `leadership`, which is this node's term if it is the leader.
     now: Now,
     pub(super) leader: Option<NodeId>,
     leadership: Option<Term>,
@@ -41,24 +43,24 @@ pub(super) struct Consumers {
     running: Option<Running>,
 }
 
-/// The group on its leader.
+/// The running consumer group, which only exists on the leader.
 struct Running {
     dispatcher: Dispatcher,
     archive: Archive<OnDisk>,
     connections: BTreeMap<Process, Connection>,
-    /// Commands for the log.
+    /// Commands from the dispatcher that have yet to be proposed to the Raft log.
     commands: Vec<Bytes>,
     has_work: bool,
     budget: RetryBudget,
 }
 
-/// A consumer's connection, with the client's end of it.
+/// A consumer's connection, including the client-side state.
 struct Connection {
     id: ConsumerId,
     last_call: Mono,
-    /// The events that have arrived, and that the client has not looked at.
+    /// Delivered events that the client hasn't read yet.
     arrived: VecDeque<Delivery>,
-    /// The id by which to acknowledge each message that it has taken.
+    /// Maps each message that the client is processing to the event ID needed to acknowledge it.
     taken: BTreeMap<u64, EventId>,
 }
 
@@ -114,22 +116,25 @@ impl Consumers {
         self.leadership.is_some()
     }
 
-    /// The view for a client's call. A slow disk delays replies, so the dispatcher may have seen more than
-    /// `replied` has.
+    /// Returns the newer of `replied` and the dispatcher's last view of the store. The dispatcher's view can
+    /// be newer, because a slow disk delays replies.
     pub(super) fn latest_view(&mut self, replied: &View) -> View {
         let seen = self.view.take().filter(|seen| seen.position() > replied.position());
         self.view.insert(seen.unwrap_or_else(|| replied.clone())).clone()
     }
 
-    /// Ends the group with the leadership, and otherwise takes a step. Returns what the group has for the
-    /// log.
+    /// Advances the dispatcher, or stops it if this node's leadership has changed. Returns the writes that
+    /// the dispatcher wants to append to the log.
     pub(super) fn work(&mut self, replica: &Replica<Store, SimDisk>, now: Now) -> Vec<Call<()>> {
         let status = replica.status();
         let leadership = (status.role == Role::Leader).then_some(status.term);
         if leadership != self.leadership {
-            (self.running, self.view) = (None, None);
+            self.running = None;
+            self.view = None;
         }
-        (self.now, self.leader, self.leadership) = (now, status.leader, leadership);
+        self.now = now;
+        self.leader = status.leader;
+        self.leadership = leadership;
         let Some(running) = &mut self.running else { return Vec::new() };
 
         let silent: Vec<_> = running
@@ -140,7 +145,7 @@ impl Consumers {
             running.disconnect(connection.id, now.mono);
         }
         let view = self.view.insert(replica.machine().view());
-        // The next dequeue meets the damage, too, and reports it.
+        // Ignore a corrupt event file here. The next dequeue hits the same error and reports it.
         let _ = running.step(view, now);
         running.commands.drain(..).map(|command| Call::Write { request: None, command }).collect()
     }
@@ -149,8 +154,10 @@ impl Consumers {
         self.running.as_ref().is_none_or(|running| !running.has_work && running.commands.is_empty())
     }
 
-    /// The next event that a client takes, if one has arrived. The client connects first, if need be. It
-    /// parks some events, and lets some time out. Sometimes, short-lived consumers come and go before it.
+    /// Returns the next event for a client, if one is available. Connects the client first if needed.
+    ///
+    /// To exercise redelivery, the client parks some events and lets others time out. Occasionally,
+    /// short-lived consumers first take events and disconnect.
     pub(super) fn receive(
         &mut self,
         process: Process,
@@ -205,7 +212,7 @@ impl Consumers {
         running.budget.check(running.dispatcher.statistics().parked_after_retries)
     }
 
-    /// Notes that a client works on a message.
+    /// Records that a client is processing `message`, so that it can acknowledge the message later.
     pub(super) fn hold(&mut self, process: Process, message: u64, id: EventId) {
         if let Some(connection) =
             self.running.as_mut().and_then(|running| running.connections.get_mut(&process))
@@ -214,7 +221,8 @@ impl Consumers {
         }
     }
 
-    /// Acknowledges a message. None if the client's connection is not the one that has delivered it.
+    /// Acknowledges a message. Returns `None` if the message wasn't delivered on the client's current
+    /// connection.
     pub(super) fn acknowledge(&mut self, process: Process, message: u64) -> Option<()> {
         let running = self.running.as_mut()?;
         let connection = running.connections.get_mut(&process)?;

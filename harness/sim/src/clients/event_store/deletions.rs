@@ -9,11 +9,12 @@ use replica::Call;
 
 use super::{condition, id};
 
-/// A deleted stream is written again.
+/// Coverage label: a deleted stream is written again.
 const WRITTEN_AGAIN: &str = "stream written again";
-/// An append from before a deletion is repeated after it.
+/// Coverage label: an append from before a stream's deletion is retried after the deletion.
 const REPEATED: &str = "old append repeated";
-/// A read of a whole stream begins after its first event.
+/// Coverage label: a read of a whole stream starts after revision 0, because earlier events were deleted or
+/// truncated.
 const HIDDEN: &str = "events hidden";
 
 /// The situations that this module detects.

@@ -36,7 +36,7 @@ pub(crate) use self::queue::OnGroup;
 use self::server::Server;
 pub use self::settings::EventStoreSettings;
 
-/// A projection skips an event after its rule has changed something.
+/// Coverage label: a projection skips an event that its rule had already partly applied.
 const SKIPPED: &str = "event skipped";
 
 impl Machine for Store {
@@ -52,7 +52,7 @@ impl Machine for Store {
         }
     }
 
-    /// Runs with frequent snapshots also use small event files.
+    /// Creates an empty store. If the run takes frequent snapshots, the store also uses small event files.
     fn initial(settings: &Settings, bugs: raft::Bugs) -> Store {
         let limits = settings.snapshots.map(|(events, ..)| Limits { events, bytes: settings.segment_size });
         limits.map_or_else(Store::new, Store::with).with_bugs(Bugs(bugs))
@@ -65,7 +65,8 @@ impl Machine for Store {
         digest.finish()
     }
 
-    /// A query can also create, pause or replace a projection.
+    /// Describes a write that creates, pauses or replaces a projection, which a client may make as a side
+    /// effect of a query. Returns `None` for other calls.
     fn side_effect(call: &Call<()>) -> Option<String> {
         let Call::Write { command, .. } = call else { return None };
         let Ok(Command::Append(append)) = Command::decode(command.clone()) else { return None };
@@ -134,9 +135,11 @@ fn appended(key: Option<&Key>, expected: Expected, events: &[u64]) -> Append {
     Append { writes: vec![write], checks: Vec::new() }
 }
 
-/// An event as clients of this workload see it.
+/// Converts a stored event to its form in the history. Includes the stream name if `is_of_all` is set, for
+/// reads of all streams.
 fn seen(event: &Event, is_of_all: bool) -> Result<Seen, InvalidResponse> {
-    let (number, stream) = (u128::from_be_bytes(event.sent.id.0), String::from_utf8_lossy(&event.stream));
+    let number = u128::from_be_bytes(event.sent.id.0);
+    let stream = String::from_utf8_lossy(&event.stream);
     let number = match u64::try_from(number) {
         Ok(number) => number,
         // The store wrote this metadata event itself when a deleted stream was recreated.
@@ -156,7 +159,7 @@ fn is_known(stream: &[u8]) -> bool {
     !stream.starts_with(b"$") || stream.starts_with(b"$$")
 }
 
-/// Reads all pages.
+/// Reads a whole stream page by page, or only its newest `last` events, backwards.
 fn read(
     view: &View,
     archive: &Archive<OnDisk>,
@@ -170,12 +173,14 @@ fn read(
     let Ok(mut cursor) = Cursor::read(view, source, begin, last.is_some(), most, None) else {
         return Ok(Vec::new());
     };
-    let (mut found, mut next) = (Vec::new(), 1);
+    let mut found = Vec::new();
+    let mut next = 1;
     let now = view.last_time().unwrap_or_default();
     loop {
         let page = cursor.page(view, archive, now)?;
         for event in &page.events {
-            // Positions in the stream of all events are consecutive, including events of the store itself.
+            // Check for gaps. Positions in the stream of all events are consecutive, as long as system events
+            // are counted.
             if is_of_all && event.position != next {
                 let why =
                     format!("a read of all events with position {} where {next} was due", event.position);
@@ -314,7 +319,8 @@ impl Simulated for Events {
         };
         Ok(Next::Over(match ret.map_err(|trouble| trouble.outcome(archive.files())) {
             Ok(ret) => Outcome::Ok(ret),
-            // As above: the outcome of the append is unknown.
+            // The read that checks whether a rejected append had already been applied failed, so the append's
+            // outcome is unknown.
             Err(Ok(Outcome::Fail(why))) if is_look => Outcome::Info(why),
             Err(outcome) => outcome?,
         }))

@@ -1,4 +1,4 @@
-//! Drives a single disk: completes each change when it is due.
+//! Test helpers that drive one simulated disk, completing each I/O operation at its scheduled time.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -7,7 +7,7 @@ use bytes::Bytes;
 use sim::disk::SimDisk;
 use wal::{Disk, FileId, Ticket};
 
-/// The time, and the changes that have begun.
+/// The virtual time, and the disk operations in progress with their completion times.
 #[derive(Default)]
 pub(crate) struct Clock {
     pub(crate) now: u64,
@@ -15,7 +15,7 @@ pub(crate) struct Clock {
 }
 
 impl Clock {
-    /// Begins all waiting changes, and completes the one that is due first.
+    /// Starts all queued disk operations, and completes the operation that is due first.
     pub(crate) fn one(&mut self, disk: &SimDisk) -> Option<(Ticket, io::Result<()>)> {
         self.begin(disk);
         let (at, ticket) = self.due.pop_first()?;
@@ -23,7 +23,8 @@ impl Clock {
         Some((ticket, disk.finish(ticket)))
     }
 
-    /// Completes all changes that can complete, and returns them in that order with their results.
+    /// Completes all disk operations that aren't stalled, and returns their tickets and results in completion
+    /// order.
     pub(crate) fn all(&mut self, disk: &SimDisk) -> Vec<(Ticket, io::Result<()>)> {
         std::iter::from_fn(|| self.one(disk)).collect()
     }
@@ -37,7 +38,7 @@ impl Clock {
     }
 }
 
-/// Completes everything, and expects no error.
+/// Completes all pending disk operations, and panics if any of them fails.
 pub(crate) fn settle(disk: &SimDisk) {
     for (ticket, result) in Clock::default().all(disk) {
         result.unwrap_or_else(|error| panic!("{ticket:?}: {error}"));
@@ -54,7 +55,7 @@ pub(crate) fn put(disk: &mut SimDisk, name: &str, bytes: &[u8]) -> FileId {
     file
 }
 
-/// The content of a file as a process sees it; `None` if there is none.
+/// Returns a file's contents, including unsynced data, or `None` if the file doesn't exist.
 pub(crate) fn read(disk: &SimDisk, name: &str) -> Option<Vec<u8>> {
     disk.image().remove(name)
 }

@@ -1,4 +1,4 @@
-//! Kills and power cuts.
+//! Tests which data on the simulated disk survives a process kill or a power cut.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,5 @@
-//! A log on the simulated disk, with power cuts at every call, and with flipped bits.
+//! Tests the write-ahead log on the simulated disk, with a power cut at every disk call, and with flipped
+//! bits.
 
 use bytes::Bytes;
 use raft::{Entry, EntryId, HardState, NodeId, Payload, Persist, PersistId, Suffix, Term, Wall};
@@ -8,7 +9,7 @@ use wal::{Completion, Group, Identity, OpenError, Options, Recovered, Wal};
 
 use super::clock::{Clock, put};
 
-/// The groups to write, as (preceding index, term, entry count, entry size).
+/// The groups (batches of log entries) to write, each as (preceding index, term, entry count, entry size).
 type Plan = [(u64, u64, usize, usize)];
 
 const GROUPS: [(u64, u64, usize, usize); 7] = [
@@ -21,15 +22,15 @@ const GROUPS: [(u64, u64, usize, usize); 7] = [
     (9, 5, 1, 10),
 ];
 
-/// Truncated entries leave stale bytes after the second group. The third group doesn't fit there, so they are
-/// erased.
+/// Groups that make the log erase stale bytes. The second group truncates entries, whose bytes stay in the
+/// segment. The third group doesn't fit in that segment, so the log erases those bytes.
 const SWEPT: [(u64, u64, usize, usize); 3] = [(0, 1, 3, 400), (1, 2, 1, 600), (2, 2, 1, 900)];
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Acknowledge {
     /// Acknowledges a group when the log reports it durable.
     WhenDurable,
-    /// Acknowledges it as soon as it is written.
+    /// Acknowledges a group immediately, before it is synced. This is a deliberate bug.
     AtOnce,
 }
 
@@ -80,7 +81,7 @@ impl Expected {
     }
 }
 
-/// Writes everything, unless the power fails.
+/// Writes all of `GROUPS`, stopping early if the power fails.
 fn write_all(disk: &SimDisk, acknowledge: Acknowledge) -> Expected {
     write_until(disk, &GROUPS, acknowledge, u64::MAX, |_| false)
 }
@@ -180,7 +181,7 @@ fn log_keeps_acknowledged_data_at_any_power_cut() {
     }
 }
 
-/// The test above can fail: acknowledging before the sync is detected.
+/// Checks that the power-cut test can fail, by acknowledging groups before they are synced.
 #[test]
 fn acknowledging_before_sync_is_detected() {
     for seed in 0..5 {
@@ -192,11 +193,11 @@ fn acknowledging_before_sync_is_detected() {
 /// Counts the outcomes of opening logs with flipped bits.
 #[derive(Debug, Default)]
 struct Rotten {
-    /// Opened, with acknowledged data missing.
+    /// Logs that opened with acknowledged data missing.
     broken: u64,
-    /// Not opened.
+    /// Logs that failed to open, because the corruption was detected.
     noticed: u64,
-    /// Opened, with nothing missing.
+    /// Logs that opened with no data missing.
     harmless: u64,
 }
 
@@ -204,7 +205,8 @@ struct Rotten {
 /// alternating between a kill and a power cut, and sometimes syncs another file. Then flips `bits` bits and
 /// reopens the log.
 ///
-/// `spares` selects the data to protect, given the number of bits flipped so far.
+/// `spares` takes the disk and the number of bits flipped so far, and returns a predicate for the bytes that
+/// must not be flipped.
 fn rot_everywhere<F: Fn(&str, usize) -> bool>(
     groups: &Plan,
     calls: impl Fn(u64) -> u64,
@@ -246,8 +248,8 @@ fn flipped_bit_loses_nothing_unless_undetectable() {
     assert!(any.broken > 50, "without protected bits, data is lost: {any:?}");
 }
 
-/// The mark must be written before a segment's stale bytes are erased. Otherwise a sync in between would make
-/// a group look old before anything proves that it was durable.
+/// The log must persist its sync position (the mark) before it erases a segment's stale bytes. Otherwise,
+/// after a crash in between, recovery would mistake a flipped bit in the preceding group for a torn write.
 #[test]
 fn group_before_erased_remains_may_rot() {
     let swept =
@@ -255,7 +257,8 @@ fn group_before_erased_remains_may_rot() {
     assert_eq!(swept.broken, 0);
 }
 
-/// Only the mark proves damage to the last group, and there is a single copy of it.
+/// Corruption in the last group can only be detected with the persisted sync position (the mark), which is
+/// stored once. Two flipped bits must not lose data unless the second bit hits the mark.
 #[test]
 fn second_flipped_bit_loses_nothing_except_the_mark() {
     let two = rot_everywhere(&GROUPS, |_| u64::MAX, 2, |disk, before| rot::is_protected(disk, before > 0));

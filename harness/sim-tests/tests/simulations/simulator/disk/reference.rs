@@ -83,7 +83,7 @@ impl Reference {
         Ok(())
     }
 
-    /// Continues from what the power cut left.
+    /// Resets the reference to the files that survived a power cut.
     fn adopt(&mut self, left: BTreeMap<String, Vec<u8>>) {
         *self = Reference::default();
         for (name, bytes) in left {
@@ -94,13 +94,14 @@ impl Reference {
     }
 }
 
-/// The files without zeros at their ends, which do not count as lost.
+/// Returns the files without their trailing zeros, because losing those doesn't count as data loss.
 fn without_zeros(image: &BTreeMap<String, Vec<u8>>) -> BTreeMap<&String, &[u8]> {
     let data = |bytes: &Vec<u8>| bytes.iter().rposition(|&byte| byte != 0).map_or(0, |last| last + 1);
     image.iter().map(|(name, bytes)| (name, &bytes[..data(bytes)])).collect()
 }
 
-/// One random sequence of changes. With `forgetful`, the disk is never synced, which must be detected.
+/// Applies the same random operations to the disk and the reference, and returns an error if they disagree.
+/// `forgetful` plants a bug, by skipping the disk's file syncs.
 fn run(seed: u64, forgetful: bool) -> Result<(), String> {
     let mut rng = ChaCha8Rng::seed_from_u64(seed);
     let mut disk = SimDisk::new(seed);
@@ -176,7 +177,7 @@ fn disk_behaves_like_reference() {
     }
 }
 
-/// The test above can fail: a disk that ignores syncs is detected.
+/// Checks that the comparison with the reference can fail.
 #[test]
 fn disk_that_ignores_syncs_is_detected() {
     let caught = (0..50).filter(|&seed| run(seed, true).is_err()).count();

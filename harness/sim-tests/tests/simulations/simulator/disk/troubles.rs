@@ -23,10 +23,10 @@ fn full_disk_refuses_writes_until_there_is_room() {
             length += if result.is_ok() { 100 } else { 0 };
             result.err()
         });
-        let error = refused.expect("a full disk refuses");
+        let error = refused.expect("a full disk rejects a write");
         assert_eq!(error.kind(), ErrorKind::StorageFull);
-        assert!(length <= 8192 + 4096, "it refuses writes soon");
-        assert_eq!(disk.len(file).unwrap(), length, "a refused write changes nothing");
+        assert!(length <= 8192 + 4096, "writes fail within 4 KiB");
+        assert_eq!(disk.len(file).unwrap(), length, "a rejected write changes nothing");
         disk.kill();
         let over = disk.write_at(file, 0, Bytes::from(vec![3; 4096]));
         overwriting[usize::from(disk.wait(over).is_ok())] += 1;
@@ -39,7 +39,7 @@ fn full_disk_refuses_writes_until_there_is_room() {
     assert!(overwriting[0] > 5 && overwriting[1] > 5, "some disks copy on write: {overwriting:?}");
 }
 
-/// A log segment is created with its full size, and takes no room until it is written.
+/// Log segments are sparse files: they are created at full size, but take no space until they are written.
 #[test]
 fn full_disk_refuses_writes_into_sparse_file() {
     let mut disk = SimDisk::new(1);
@@ -201,7 +201,8 @@ fn flipped_bit_is_durable_and_not_protected() {
     assert_eq!(files.len(), 3);
 }
 
-/// Creating, renaming and removing a file, and syncing the directory.
+/// An injected directory error fails the next create, rename, remove or directory sync. File syncs are
+/// unaffected.
 #[test]
 fn folder_error_affects_one_name_change_and_no_file() {
     let folder = |failing: &mut dyn FnMut(&mut SimDisk) -> std::io::Result<()>| {

@@ -24,7 +24,7 @@ struct Node {
     replica: Replica<AuthStore, MemoryDisk>,
     disk: MemoryDisk,
     timers: BTreeMap<Timer, Mono>,
-    /// The index at which the state was last compared with that of the other replicas.
+    /// The applied index at which this replica's state was last compared with the other replicas.
     compared: Option<Index>,
 }
 
@@ -127,10 +127,12 @@ impl Cluster {
         let identity =
             Identity { cluster: "test".into(), name: id.to_string(), node: id, members: Vec::new() };
         let mut config = Config::new(identity, Membership::of(NODES), SessionId(self.starts << 32));
-        // With a short log, a restarted or isolated node gets its users from a snapshot.
+        // Keep the log short, so that a restarted or isolated node must restore the user accounts from a
+        // snapshot.
         config.snapshots.entries = 20;
         config.tail = raft::Tail { usual: 2, most: 5 };
-        // `MemoryDisk` has no sparse files, so it would spend most of the test zeroing full-size segments.
+        // Use small segments. `MemoryDisk` has no sparse files, so zeroing full-size segments would dominate
+        // the test's run time.
         config.log.segment_size = 64 << 10;
         let mut effects = Effects::default();
         let replica =

@@ -1,4 +1,4 @@
-//! Revocations in the event store, under partitions, leader changes and restarts.
+//! Tests access revocation in the event store, under partitions, leader changes and restarts.
 //!
 //! An admin gives one new user after another access to a stream, and then revokes it in one of several ways.
 //! Meanwhile, clients keep using the recent users. As in the server, a client logs in against the state of
@@ -21,7 +21,7 @@ use replica::{Call, CallId, Outcome};
 use self::cluster::Cluster;
 
 const TICKS: usize = 2000;
-/// The admin gives up on a call after this time, because a restarted node never responds.
+/// The timeout for an admin call. It is needed because a node that restarts never responds to earlier calls.
 const TIMEOUT: Duration = Duration::from_secs(2);
 /// The time for which a user has access.
 const GRANT_DURATION: Duration = Duration::from_millis(200);
@@ -50,8 +50,8 @@ fn encode(change: &Change) -> Bytes {
     change.encode().expect("the names are valid")
 }
 
-/// Returns the commands that give a user access, followed by the command that revokes it. Grant 0 is the
-/// access that anonymous clients have until authentication is on.
+/// Returns the commands that give user number `grant` access, followed by the command that revokes it. Grant
+/// 0 is anonymous access, which is revoked by enabling authentication.
 fn commands(grant: usize) -> VecDeque<Bytes> {
     if grant == 0 {
         let settings =
@@ -93,7 +93,8 @@ struct Attempt {
 struct Coverage {
     allowed: u64,
     revocations: u64,
-    /// Requests after a revocation that only the authoritative check could reject.
+    /// Writes (and reads, below) that started after a revocation, but that the node's lagging local state
+    /// would still have allowed.
     stale_writes: u64,
     stale_reads: u64,
     terms: u64,
@@ -109,7 +110,8 @@ struct Run<'a> {
     admin_call: Option<CallId>,
     /// The time at which the admin's call times out, or at which the next call starts.
     admin_due: Mono,
-    /// Callers from earlier logins, as a long-lived call would keep them.
+    /// The credentials from the last login, by grant. Clients keep using them after a revocation, as a
+    /// long-lived connection would.
     logins: BTreeMap<usize, Caller>,
     attempts: BTreeMap<CallId, Attempt>,
 }
@@ -147,14 +149,16 @@ impl Run<'_> {
         self.admin_call = None;
         self.admin_due = self.cluster.now.mono;
         match (succeeded, self.commands.len()) {
-            // Nothing else can work until authentication is on, so repeat that command.
+            // Grant 0 enables authentication, which all later grants need, so retry its command.
             (false, _) if grant == 0 => return,
-            // The command may still take effect at any time, so this user is never checked.
+            // The command may still take effect at any time, so move on to the next user without marking this
+            // user as revoked.
             (false, _) => {}
             (true, 1) => {
                 self.revoked[grant] = true;
                 self.coverage.revocations += 1;
-                // This is the moment at which other nodes are most likely to lag.
+                // Send requests right after the acknowledgement, when other nodes are least likely to have
+                // applied the revocation.
                 for _ in 0..4 {
                     self.start_attempt(grant);
                 }

@@ -1,7 +1,7 @@
-//! A small deterministic cluster of `raft-node`'s state machine with users.
+//! A small deterministic cluster that runs `raft-node`'s key-value store with authentication.
 //!
-//! The workloads of `sim` have no callers, so this module drives the production replicas itself. It uses the
-//! simulator's disks, and advances time in fixed steps.
+//! The workloads in `sim` don't authenticate, so this module drives the production replicas itself. It uses
+//! the simulator's disks, and advances time in fixed steps.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -36,7 +36,7 @@ pub(super) struct Cluster {
     nodes: Vec<Node>,
     /// The links that lose all messages, as sender and receiver.
     cut_links: BTreeSet<(usize, usize)>,
-    /// The first state that any node had at each index of the log.
+    /// The reference state for each log index, taken from the first node that was observed at that index.
     states: BTreeMap<Index, AuthStore>,
     pub(super) terms_with_leader: BTreeSet<Term>,
     pub(super) has_fetched_snapshot: bool,
@@ -72,7 +72,7 @@ impl Cluster {
         let members = Membership::of((0..NODES).map(node_id));
         let mut config = Config::new(identity, members, SessionId(self.random.random()));
         config.bugs = self.bugs;
-        // A node that was cut off should have to catch up from a snapshot.
+        // Keep the log short, so that a partitioned node must catch up from a snapshot.
         config.snapshots.entries = 20;
         config.tail.usual = 5;
         config.tail.most = 10;
@@ -118,7 +118,8 @@ impl Cluster {
             0 => self.cut_links.extend(outgoing.chain(incoming)),
             1 => self.cut_links.extend(outgoing),
             2 => self.cut_links.extend(incoming),
-            // A paused leader still believes that it leads when it resumes.
+            // Pause the node and drop messages to it, so that a paused leader still believes it is the leader
+            // when it resumes.
             3 => {
                 self.nodes[victim].is_paused = true;
                 self.cut_links.extend(incoming);
@@ -161,7 +162,7 @@ impl Cluster {
             replica.step(now, Event::Disk(ticket, disk.finish(ticket)), &mut effects);
         }
 
-        // A message may just have restarted a timer that would otherwise fire now.
+        // Drop the old deadlines of the timers that the steps above restarted, so that they don't fire now.
         timers.retain(|timer, _| !effects.arm.contains_key(timer));
         for (timer, _) in timers.extract_if(.., |_, deadline| *deadline <= now.mono) {
             replica.step(now, Event::Timer(timer), &mut effects);

@@ -1,4 +1,4 @@
-//! Revocations under partitions, pauses, restarts and leader changes.
+//! Tests access revocation in the key-value store, under partitions, pauses, restarts and leader changes.
 //!
 //! An admin creates one user after another, lets each of them work for a while, and then revokes their access
 //! for good. Meanwhile, the recent users keep reading and writing at all nodes. No request that starts after
@@ -24,8 +24,8 @@ const RUN_LENGTH: u64 = 2000;
 const FAULT_LENGTH: u64 = 150;
 const ADMIN_RETRY_INTERVAL: u64 = 12;
 
-/// The number of changes that turn authentication on, and the number for each user. A user's last change
-/// revokes them.
+/// The number of admin changes that enable authentication, and the number of changes per user. The last
+/// change for a user revokes their access.
 const SETUP_CHANGES: usize = 3;
 const CHANGES_PER_USER: usize = 6;
 
@@ -35,7 +35,8 @@ fn token(user: usize) -> TokenDigest {
     (user as u128).to_be_bytes()
 }
 
-/// Returns the admin's change with this number.
+/// Returns the change at position `number` in the admin's sequence: first the setup, then the changes for
+/// each user.
 fn admin_change(number: usize) -> Change {
     let root = || "root".to_owned();
     let Some(number) = number.checked_sub(SETUP_CHANGES) else {
@@ -60,7 +61,7 @@ fn admin_change(number: usize) -> Change {
 }
 
 enum Pending {
-    /// The admin's change with this number.
+    /// An admin change, identified by its argument to `admin_change`.
     Change(usize),
     Request {
         starts_after_revocation: bool,
@@ -155,7 +156,8 @@ impl Run {
                     assert_eq!(reply, AuthReply::Changed, "{:?}", admin_change(number));
                     if number == self.acknowledged_changes {
                         self.acknowledged_changes += 1;
-                        // A user's revocation waits for the next retry, which leaves the user time to work.
+                        // The change after a login is the revocation. Leave it to the periodic retry, so that
+                        // the user has time to send requests.
                         let is_login = matches!(admin_change(number), Change::Login(..));
                         if !is_login {
                             self.send_change();
@@ -183,7 +185,8 @@ fn no_request_succeeds_after_a_revocation_and_replicas_agree() {
         println!("seed {seed}: {} revocations, {leaders} leaders, {:?}", run.revoked_users(), run.counts);
         assert_eq!(allowed_after_revocation, 0, "seed {seed}");
 
-        // A run proves nothing unless all of these things have happened.
+        // Check that the run covered enough revocations, leader changes, requests and snapshots to be
+        // meaningful.
         assert!(run.revoked_users() >= 5 && leaders >= 3, "seed {seed}");
         assert!(allowed >= 20 && denied_after_revocation >= 100, "seed {seed}");
         assert!(run.cluster.has_fetched_snapshot, "seed {seed}");
