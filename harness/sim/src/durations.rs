@@ -1,9 +1,8 @@
-//! Durations in a replay file, written as in schedules: `"200us"`, `"50ms"`, `"2.5s"`.
+//! Serde adapters that write durations in a replay file as strings, such as `"200us"`, `"50ms"` or `"2.5s"`.
 //!
-//! The simulator counts in nanoseconds or uses [`std::time::Duration`]. Each module here serves one such type
-//! through serde's `with`.
+//! There is one module per field type, for use with `#[serde(with = "…")]`.
 
-/// A number of nanoseconds.
+/// The serde adapter for a `u64` number of nanoseconds.
 pub(crate) mod nanoseconds {
     use nemesis::Span;
     use serde::{Deserialize, Deserializer, Serialize, Serializer};
@@ -18,7 +17,7 @@ pub(crate) mod nanoseconds {
     }
 }
 
-/// A duration.
+/// The serde adapter for a `Duration`.
 pub(crate) mod duration {
     use std::time::Duration;
 
@@ -35,7 +34,7 @@ pub(crate) mod duration {
     }
 }
 
-/// A shortest and a longest duration: `["300ms", "600ms"]`.
+/// The serde adapter for a minimum and a maximum duration, such as `["300ms", "600ms"]`.
 pub(crate) mod pair {
     use std::time::Duration;
 

@@ -28,7 +28,7 @@ mod checks;
 mod clients;
 mod cluster;
 mod durations;
-// The model checker has the same module, and neither crate depends on the other.
+// Share the model checker's source file by path, because neither crate depends on the other.
 #[path = "../../model/src/panics.rs"]
 mod panics;
 mod random;

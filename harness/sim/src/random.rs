@@ -17,7 +17,7 @@ pub(crate) enum RandomStream {
     Wall,
     /// Which in-flight messages still arrive when a process exits.
     ProcessExits,
-    /// The order in which a resumed node looks at timers and messages, repeated power cuts, which disk call
+    /// Infrequent choices, such as a resumed node's event order, repeated power cuts, and which disk call
     /// fails.
     Misc,
     /// The choice and timing of the operator's requests.
@@ -34,11 +34,11 @@ pub(crate) enum RandomStream {
     PowerCuts,
     /// The timing of background work.
     Work,
-    /// How long messages between second cores take.
+    /// The latency of the cache's replication messages.
     Frames,
-    /// Which messages between second cores still arrive when a process ends.
+    /// Which of the cache's replication messages still arrive when a process exits.
     FrameExits,
-    /// The seeds, stalls and notification delays of second cores.
+    /// The seeds, stalls and notification delays of the cache's data plane.
     SecondCores,
     /// Settings that are specific to the cache.
     Cache,
@@ -50,7 +50,7 @@ pub(crate) enum RandomStream {
 }
 
 impl RandomStream {
-    /// The stream for this purpose.
+    /// Returns the random number generator for this purpose, derived from the run's seed.
     pub(crate) fn rng(self, seed: u64) -> ChaCha8Rng {
         let stream = match self {
             RandomStream::Settings => 1,

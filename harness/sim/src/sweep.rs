@@ -28,7 +28,7 @@ pub struct SweepResult {
     pub lasted: u128,
     /// The smallest seed whose run failed, and that run. Larger seeds are not counted.
     pub failed: Option<(u64, RunResult)>,
-    /// Why some runs have no verdict: the first few reasons.
+    /// The first few distinct reasons for unknown verdicts.
     pub no_verdicts: Vec<NoVerdict>,
     /// How many runs have no verdict.
     pub without_verdict: u64,
@@ -42,12 +42,12 @@ pub struct SweepResult {
     pub stopped: bool,
 }
 
-/// A reason for which runs have no verdict.
+/// A group of runs whose verdict is unknown for the same reason.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct NoVerdict {
     /// The reason, in words.
     pub why: String,
-    /// How many runs it applies to.
+    /// The number of runs with this reason.
     pub runs: u64,
     /// The first few seeds of those runs.
     pub seeds: Vec<u64>,
@@ -91,7 +91,8 @@ impl SweepResult {
         Duration::from_nanos_u128(self.lasted)
     }
 
-    /// Adds the run of the next seed. Breaks if it has failed or was stopped.
+    /// Adds a run's result, which must be the next in seed order. Returns `Break` if the run failed or was
+    /// stopped.
     pub fn add(&mut self, seed: u64, result: RunResult) -> ControlFlow<()> {
         if result.outcome == RunOutcome::Stopped {
             self.stopped = true;

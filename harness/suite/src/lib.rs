@@ -132,7 +132,7 @@ impl Method {
         self.into()
     }
 
-    /// The name in files and in JSON, where it was called a world.
+    /// Returns the method's older name, which result file names and the JSON key `world` still use.
     fn file_name(self) -> &'static str {
         match self {
             Method::ModelChecker => "model",
@@ -142,7 +142,7 @@ impl Method {
         }
     }
 
-    /// The bugs that it can find.
+    /// Returns the Raft bugs that this method can find.
     fn detectable(self) -> Vec<Bug> {
         match self {
             Method::ModelChecker => model::within(),
@@ -152,11 +152,11 @@ impl Method {
     }
 }
 
-/// The longest search for a bug in the simulator, unless given.
+/// The default limit for each bug's search in the simulator, in virtual time.
 const BUDGET: Duration = Duration::from_mins(1_000);
-/// How many times the longest successful search the control lasts, unless given.
+/// The default length of the control test (no bug enabled), as a multiple of the longest successful search.
 const CONTROL: u32 = 20;
-/// The longest search, in virtual time: thirty years.
+/// The maximum value of `--budget`: thirty years.
 const LONGEST: Duration = Duration::from_hours(30 * 365 * 24);
 
 /// Runs the suite, and prints the results.
@@ -196,15 +196,16 @@ pub fn suite(args: &SuiteArgs) -> Result<Exit, Refusal> {
     args.output.report(&args.name, cases, result)
 }
 
-/// What one method has found.
+/// The results of one search method, in every output format.
 struct Findings {
     tally: Tally,
-    /// A row for each bug.
+    /// The text table, with a row for each bug.
     table: String,
     /// The text for `--verbose`.
     details: String,
     object: Value,
-    /// One for each bug, which fails if the bug was not found, and one for the code without a bug.
+    /// The test cases for CI reports: one per bug, which fails if the bug wasn't found, and one for the
+    /// control test.
     cases: Vec<TestCase>,
 }
 
@@ -220,7 +221,8 @@ impl Findings {
     }
 }
 
-/// The verdict on a suite: its control must not fail, and a bug that was not found is a doubt.
+/// Returns a suite's verdict: invalid if a run failed with no bug enabled, and otherwise unknown if the
+/// results are incomplete, for example because a bug wasn't found.
 fn verdict_of(has_false_alarm: bool, has_doubts: bool) -> Verdict {
     match (has_false_alarm, has_doubts) {
         (true, _) => Verdict::Invalid,
@@ -229,14 +231,14 @@ fn verdict_of(has_false_alarm: bool, has_doubts: bool) -> Verdict {
     }
 }
 
-/// The test case of a search for a bug.
+/// Builds the CI report entry for one bug's search, which passes if the bug was found.
 fn case_of_bug(name: &str, is_found: bool, result: &str, took: Duration) -> TestCase {
     let mut case = TestCase::new(name, if is_found { Verdict::Valid } else { Verdict::Invalid }, result);
     case.took = took;
     case
 }
 
-/// The test case of the control.
+/// Builds the CI report entry for the control test (no bug enabled), which fails on a false alarm.
 fn case_of_control(false_alarm: Option<&str>, took: Duration) -> TestCase {
     case_of_bug("without a bug", false_alarm.is_none(), false_alarm.unwrap_or_default(), took)
 }
@@ -287,7 +289,8 @@ fn prepare(args: &SuiteArgs) -> Result<(), Refusal> {
     threads::use_threads(args.threads)
 }
 
-/// The bugs that were chosen by name, if the method can find them.
+/// Returns the bugs given with `--only`. Fails if the method is the model checker and a bug is outside the
+/// Raft core.
 fn select(method: Method, only: &[Bug]) -> Result<Vec<Bug>, Refusal> {
     match only.iter().find(|bug| method == Method::ModelChecker && !model::shows(**bug)) {
         Some(bug) => Err(Refusal::wrong(format_args!(
@@ -298,7 +301,7 @@ fn select(method: Method, only: &[Bug]) -> Result<Vec<Bug>, Refusal> {
     }
 }
 
-/// The search for bugs of raft in the simulator.
+/// Builds the settings for searching for these Raft bugs in the simulator.
 fn of_raft(bugs: &[Bug], visibility: Visibility, budget: Option<Duration>, args: &SuiteArgs) -> Search {
     let mutant = |bug: Bug| Mutant {
         name: bug.name(),
@@ -332,7 +335,8 @@ fn in_simulator(search: Search, args: &SuiteArgs) -> Findings {
 
 fn with_processes(bugs: &[Bug], budget: Option<Duration>, args: &SuiteArgs) -> Result<Findings, Refusal> {
     let out = args.out.clone().unwrap_or_else(|| PathBuf::from("histories/runs"));
-    let (budget, rounds) = (budget.unwrap_or(real::BUDGET), args.control.unwrap_or(real::ROUNDS));
+    let budget = budget.unwrap_or(real::BUDGET);
+    let rounds = args.control.unwrap_or(real::ROUNDS);
     let all = args.only.is_empty() && !args.control_only;
     real::suite(&real::Search { bugs, budget, rounds, threads: args.threads, out: &out, all })
 }

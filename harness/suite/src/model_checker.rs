@@ -18,10 +18,10 @@ use super::report::shortened;
 use super::summary::Tally;
 use super::{Findings, case_of_bug, case_of_control, verdict_of};
 
-/// The results.
+/// The model checker's results for each bug, and for the control test with no bug enabled.
 pub(super) struct Outcome {
     rows: Vec<Row>,
-    /// The profiles that failed without a bug, and the number of profiles.
+    /// The control test's result, as (profiles that weren't valid, number of profiles checked).
     control: (Vec<&'static str>, usize),
     took: Duration,
     all: bool,
@@ -59,7 +59,7 @@ fn undetectable() -> impl Iterator<Item = (Bug, String)> {
     })
 }
 
-/// The kind of a failure.
+/// Returns the short label for a failure in the results table.
 fn kind(end: &End) -> &'static str {
     match end {
         End::Broken(_) => "invariant",
@@ -80,7 +80,8 @@ impl Outcome {
     }
 
     fn verdict(&self) -> engine::Verdict {
-        // A control that was interrupted has not failed.
+        // An interrupt makes the control test's remaining profiles look failed, so don't count them as a
+        // false alarm.
         verdict_of(!self.stopped && !self.control.0.is_empty(), self.stopped || !self.missed().is_empty())
     }
 
@@ -140,7 +141,8 @@ impl Outcome {
             verdict,
             found: self.found_count(),
             searched: self.rows.len(),
-            // An interrupt makes the remaining profiles fail.
+            // Count only the profiles that passed. After an interrupt, the unfinished profiles are listed in
+            // `failed`.
             control: (*profiles > failed.len()).then(|| count((profiles - failed.len()) as u64, "profile")),
             command: false_alarm.as_ref().map(|_| format!("{} model --profile {}", program(), failed[0])),
             false_alarm,

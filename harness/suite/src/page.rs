@@ -16,10 +16,10 @@ use frontend::flags::count;
 use raft::Bug;
 use serde_json::Value;
 
-/// Where the repository has the scripts that demonstrate bugs.
+/// The directory of the Raft test scripts, relative to the repository root.
 const SCRIPTS: &str = "systems/raft/tests/scripts";
 
-/// The methods with a column: their file names and headings.
+/// The table's method columns, as (result file stem, heading).
 const METHODS: [(&str, &str); 4] = [
     ("model", "model checker"),
     ("sim", "simulator"),
@@ -30,10 +30,10 @@ const METHODS: [(&str, &str); 4] = [
 const BEGIN: &str = "<!-- made by harness suite bugs-raft --table: begin -->\n";
 const END: &str = "<!-- made by harness suite bugs-raft --table: end -->\n";
 
-/// Fields that belong to a single run of a suite, and are not kept.
+/// The JSON fields that aren't saved, because they describe one invocation and saved results merge several.
 const OF_ONE_RUN: [&str; 4] = ["verdict", "doubts", "median_seconds", "median_virtual_seconds"];
 
-/// A page with the table, and the files beside it.
+/// A Markdown file that contains the results table. The saved results are in a directory next to it.
 pub(super) struct Page {
     path: PathBuf,
 }
@@ -77,7 +77,7 @@ impl Page {
         let path = self.beside(method);
         let before = self.read(method)?.unwrap_or_default();
         let (old, new) = (rows(&before), rows(found));
-        // A stopped search has no result.
+        // Skip interrupted searches, so that they don't overwrite earlier results.
         let new: BTreeMap<_, _> = new.into_iter().filter(|(_, row)| row["stopped"] != true).collect();
         let row = |bug: Bug| new.get(bug.name()).or_else(|| old.get(bug.name())).map(|row| (*row).clone());
         let all: Vec<Value> = Bug::ALL.into_iter().filter_map(row).collect();
@@ -171,7 +171,8 @@ impl Page {
             for (count, method) in by_method.iter_mut().zip(&methods) {
                 let cell = cell(method.as_ref(), bug);
                 if let Cell::Found { .. } = cell {
-                    (*count, found) = (*count + 1, true);
+                    *count += 1;
+                    found = true;
                 }
                 let _ = write!(out, " | {}", cell.text());
             }
@@ -192,8 +193,8 @@ impl Page {
     }
 }
 
-/// Whether a control is long enough for these results: it was not stopped, and took at least as much virtual
-/// time as the longest successful search. The model checker has no virtual time.
+/// True if the control test wasn't interrupted, and covered at least as much virtual time as the longest
+/// successful search in `whole`. The length check is skipped for methods without virtual time.
 fn is_long_enough(control: &Value, whole: &Value) -> bool {
     let lasted = |row: &Value| row["virtual_seconds"].as_f64();
     let found = rows(whole).into_values().filter(|row| !row["found"].is_null());

@@ -1,8 +1,8 @@
-//! `harness suite bugs-raft --method processes`.
+//! Implements `harness suite bugs-raft --method processes`.
 //!
-//! Each bug gets what a user would try: `harness search --system raft --bug NAME --fail-fast`, in a process
-//! of its own. The control is the same search without a bug. If it has a finding, the detections mean
-//! nothing.
+//! For each bug, it runs `harness search --system raft --bug NAME --fail-fast` in a child process, as a user
+//! would. The control test runs the same search with no bug enabled. If that search finds a violation, the
+//! detections can't be trusted.
 
 use std::ffi::OsString;
 use std::fmt::Write as _;
@@ -26,7 +26,7 @@ use super::report::shortened;
 use super::summary::Tally;
 use super::{Findings, case_of_bug, case_of_control, verdict_of};
 
-/// Bugs that clients of real processes cannot show, and why.
+/// The bugs that tests with real processes can't detect, each with the reason.
 pub(super) const UNDETECTABLE: [(Bug, &str); 7] = [
     (Bug::CutOnStaleAppend, "appends come over one connection, which keeps their order"),
     (Bug::IgnoreSessions, "neither clients of etcd's API nor nodes repeat a request under the same ID"),
@@ -38,8 +38,8 @@ pub(super) const UNDETECTABLE: [(Bug, &str); 7] = [
 ];
 
 /// Bugs that affect clients only by a rare coincidence: the black-box simulator does not find them in 2,000
-/// s, as [a test](../../cli/tests/cli/commands/levels.rs) checks. They are searched for like all others, and
-/// counted separately.
+/// s, as [a test](../../cli/tests/cli/commands/levels.rs) checks. The suite still searches for these bugs,
+/// but counts them separately.
 const RARE: [Bug; 9] = [
     Bug::ForgetVote,
     Bug::ForgetTerm,
@@ -54,7 +54,7 @@ const RARE: [Bug; 9] = [
 
 /// The default time limit for each bug's search.
 pub(super) const BUDGET: Duration = Duration::from_mins(2);
-/// The default number of rounds in the control test.
+/// The default length of the control test (no bug enabled), in rounds of `RUNS_PER_ROUND` runs.
 pub(super) const ROUNDS: u32 = 1;
 const RUNS_PER_ROUND: u64 = 32;
 /// How long an interrupted search may take to end its runs.
@@ -73,7 +73,7 @@ struct Row {
     runs: u64,
     took: Duration,
     found: Option<Example>,
-    /// Why some runs may hide a finding, or why none could have shown one.
+    /// The reasons for unknown verdicts, plus an explanation if no run tested enough to reveal a violation.
     inconclusive: Vec<String>,
 }
 
@@ -87,7 +87,7 @@ pub(super) struct Search<'a> {
     pub(super) all: bool,
 }
 
-/// The bugs that processes can show.
+/// Returns the bugs that tests with real processes can detect.
 pub(super) fn detectable() -> Vec<Bug> {
     Bug::ALL
         .into_iter()
@@ -95,7 +95,7 @@ pub(super) fn detectable() -> Vec<Bug> {
         .collect()
 }
 
-/// Searches for the bugs, and then runs the control.
+/// Searches for each bug, and then runs the control test with no bug enabled.
 pub(super) fn suite(search: &Search<'_>) -> Result<Findings, Refusal> {
     let board = Board::new();
     let mut rows = Vec::new();
@@ -103,7 +103,8 @@ pub(super) fn suite(search: &Search<'_>) -> Result<Findings, Refusal> {
         let limit = [format!("--for={}", search.budget.as_secs_f64()), format!("--bug={bug}")];
         let row = search.row(Some(*bug), &limit)?;
         board.line(&line(&row));
-        // A search that was cut short says nothing about its bug.
+        // Omit a search that was interrupted before it found anything, so that its bug isn't reported as
+        // missed.
         if row.found.is_some() || !is_interrupted() {
             rows.push(row);
         }
@@ -147,13 +148,13 @@ impl Search<'_> {
     }
 }
 
-/// Runs this program with these arguments, and passes an interrupt on to it.
+/// Runs the current executable as a child process, and parses its JSON output. Stops the child on Ctrl-C.
 fn run_harness(arguments: Vec<OsString>) -> Result<Printed, Refusal> {
     let folder = tempfile::tempdir().map_err(Refusal::broken)?;
     let (stdout, stderr) = (folder.path().join("stdout"), folder.path().join("stderr"));
     let launch = Launch {
         program: PathBuf::from("/proc/self/exe"),
-        // The commands that it prints begin with this name.
+        // Pass on our `argv[0]`, because the child uses it in the repeat commands that it prints.
         name: std::env::args_os().next(),
         arguments,
         stdout: stdout.clone(),

@@ -14,7 +14,7 @@ use super::simulated;
 use super::simulator::{Control, Mutant, Outcome, Row};
 use super::summary::Tally;
 
-/// Longer sentences are cut to this many characters.
+/// The maximum length of a finding's description in the table, in characters.
 const SENTENCE: usize = 72;
 
 /// The result of a search, in a few words.
@@ -27,7 +27,7 @@ pub(super) fn describe_result(result: &SearchResult) -> String {
     }
 }
 
-/// Returns a row for each bug.
+/// Formats the results table, with a row for each bug.
 pub(super) fn table(outcome: &Outcome) -> String {
     let mut out = String::new();
     if !outcome.rows.is_empty() {
@@ -107,7 +107,7 @@ fn line(Row { bug, result, took, .. }: &Row) -> String {
     row.trim_end().to_owned()
 }
 
-/// How many failures were reduced to a handful of ops and faults, and the size of each.
+/// Formats the reduction results: how many failures were reduced to a small case, and the size of each case.
 fn shrunk_summary(outcome: &Outcome) -> String {
     let tried: Vec<(&str, &Result<ShrunkCase, NotShrunk>)> =
         outcome.rows.iter().filter_map(|row| Some((row.bug.name, row.shrunk.as_ref()?))).collect();
@@ -129,7 +129,8 @@ fn shrunk_summary(outcome: &Outcome) -> String {
     out
 }
 
-/// The command that repeats a failure. Without white-box checks, only the same search shows it.
+/// Returns the command that reproduces a failure. For a black-box failure, the command reruns the search,
+/// because `harness sim` would also apply the white-box checks.
 fn repeat_command(found: &Found, outcome: &Outcome) -> String {
     if let (Visibility::BlackBox, Some(bug)) = (outcome.search.visibility, found.plan.bug_names().first()) {
         return format!(
@@ -143,9 +144,10 @@ fn repeat_command(found: &Found, outcome: &Outcome) -> String {
     simulated::command(&found.plan, None, simulated::only(found.seed)) + &outcome.out
 }
 
-/// The command that searches for one bug, for twice as long.
+/// Returns the command that searches for one bug with twice the budget.
 fn for_longer(bug: &str, outcome: &Outcome) -> String {
-    let (Outcome { search, out, .. }, method) = (outcome, outcome.method().name());
+    let Outcome { search, out, .. } = outcome;
+    let method = outcome.method().name();
     format!(
         "{} suite {} --method {method} --only {bug} --budget {}{out}",
         program(),

@@ -18,7 +18,7 @@ use super::{Method, SuiteArgs};
 const BUDGET: Duration = Duration::from_hours(5);
 /// The default length of the control test, as a multiple of the longest successful search.
 const CONTROL: u32 = 5;
-/// The first seed of the control.
+/// The first seed of the control test, chosen so that it doesn't reuse the seeds of the bug searches.
 const FIRST: u64 = 1_000_000;
 
 /// Bugs of the cache that this suite cannot find or has not found, and why. Other tests find them.
@@ -40,12 +40,11 @@ const NOT_SIMULATED: [(&str, &str); 9] = [
     ),
 ];
 
-/// The hint for bugs that need the `queue` workload, which isn't in the fixed list that a suite's plans can
-/// use.
+/// The hint for bugs that only the `queue` workload finds. Suites can't run that workload.
 const NEEDS_QUEUE: &str =
     "it is found by `harness sim --system event-store --workload queue --nemesis all --bug NAME`";
 
-/// The search that the arguments ask for; `None` if their suite is not about one of these servers.
+/// Builds the search for `bugs-kv`, `bugs-event-store` or `bugs-cache`. Returns `None` for any other suite.
 pub(super) fn search(args: &SuiteArgs, budget: Option<Duration>) -> Result<Option<Search>, Refusal> {
     let (suite, system) = match &args.name[..] {
         STORE => (STORE, System::Raft),

@@ -21,7 +21,7 @@ pub(super) const FAULTS: usize = 3;
 pub(super) struct ShrunkCase {
     pub(super) ops: usize,
     pub(super) faults: usize,
-    /// Whether the run from the file fails in the same way.
+    /// True if replaying the serialized case produces the same kind of failure.
     pub(super) repeats: bool,
 }
 

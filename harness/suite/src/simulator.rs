@@ -21,13 +21,13 @@ use super::{Method, SuiteArgs, case_of_bug, case_of_control, report, verdict_of}
 #[derive(Clone, Copy)]
 pub(super) struct Mutant {
     pub(super) name: &'static str,
-    /// Its number, if it has one.
+    /// The bug's number in `harness list bugs`, if it has one.
     pub(super) number: Option<&'static str>,
     /// A description of the faulty behavior.
     pub(super) description: &'static str,
     /// The expected symptom.
     pub(super) expected: &'static str,
-    /// The set with this bug only.
+    /// A bug set that contains only this bug.
     pub(super) bugs: Bugs,
 }
 
@@ -39,9 +39,9 @@ pub(super) struct Search {
     /// The plans for all bugs and for the control.
     pub(super) plans: Vec<Plan>,
     pub(super) bugs: Vec<Mutant>,
-    /// Bugs that no run of these plans can show, and why; empty if only some bugs are searched for.
+    /// The bugs that these plans can't detect, each with the reason.
     pub(super) undetectable: Vec<(Mutant, &'static str)>,
-    /// Whether all other bugs are searched for.
+    /// True if the suite searches for every detectable bug, rather than a selection.
     pub(super) all: bool,
     /// The limit for each bug's search, in virtual time.
     pub(super) budget: Duration,
@@ -59,23 +59,23 @@ pub(super) struct Row {
     pub(super) shrunk: Option<Result<ShrunkCase, NotShrunk>>,
 }
 
-/// The test of the code without a bug.
+/// The result of the control test, which runs with no bug enabled to check for false alarms.
 pub(super) struct Control {
     pub(super) swept: SweepResult,
     pub(super) false_alarm: Option<Found>,
     pub(super) took: Duration,
 }
 
-/// All results.
+/// The results of a suite in the simulator.
 pub(super) struct Outcome {
     pub(super) search: Search,
     pub(super) rows: Vec<Row>,
     pub(super) control: Control,
-    /// An argument that is added to the printed commands.
+    /// The ` --out DIR` suffix for printed commands, or an empty string.
     pub(super) out: String,
 }
 
-/// Searches for all bugs, several at a time.
+/// Searches for the bugs in parallel, and then runs the control test with no bug enabled.
 pub(super) fn run(search: Search, args: &SuiteArgs) -> Outcome {
     let Search { visibility, budget, bugs, plans, control: (times, first), .. } = &search;
     let board = Board::new();

@@ -1,4 +1,4 @@
-//! The summary that follows the table of a suite, whichever method has searched for the bugs.
+//! The summary printed after a suite's results table. All search methods share it.
 
 use engine::Verdict;
 use frontend::TerminalSummary;

@@ -15,7 +15,7 @@ use crate::files::CommandLine;
 use crate::http::HttpApi;
 use crate::placeholders::Placeholders;
 
-/// The name of the protocol in which each op is an [`HttpRequest`](crate::HttpRequest), or a few of them.
+/// The name of the protocol in which each op consists of one or more [`HttpRequest`](crate::HttpRequest)s.
 pub const HTTP: &str = "http";
 
 /// The tables `[op.NAME]` and `[[invariant]]` of a system file.
@@ -65,30 +65,31 @@ pub enum Rule {
     /// A program that models the application, and validates one step at a time.
     #[non_exhaustive]
     Model {
-        /// Starts the program.
+        /// The command that starts the model program.
         command: CommandLine,
-        /// The ops that it checks.
+        /// The ops that the model checks.
         scope: Scope,
     },
     /// Acknowledged writes must survive.
     Durability(Durability),
 }
 
-/// The rule that a value of each acknowledged op must appear in a listing at the end of the run.
+/// A durability check: each acknowledged write must appear in a listing at the end of the run. For example,
+/// the ID of every confirmed booking must be in the final list of bookings.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Durability {
     /// The value that identifies a write.
     pub acknowledged: OpField,
-    /// The values that have survived.
+    /// The query or op that lists the stored values at the end of the run.
     pub listing: Listing,
-    /// The values that other ops remove on purpose.
+    /// The op fields that name deliberately deleted values, which may be missing from the listing.
     pub unless: Vec<OpField>,
     /// Whether a value must not appear twice.
     pub exactly_once: bool,
 }
 
-/// A list of the values that have survived.
+/// The source of the final list of stored values, for a durability check.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub enum Listing {
@@ -127,7 +128,7 @@ impl fmt::Display for OpField {
 pub struct Scope {
     /// The names of the ops.
     pub ops: Vec<String>,
-    /// Ops with different values of this argument are independent.
+    /// The argument that partitions the history. Ops with different values for it are checked independently.
     pub key: Option<String>,
 }
 

@@ -16,7 +16,8 @@ use crate::templates::Template;
 use crate::timeouts::Timeouts;
 use crate::variation::Variation;
 
-/// The faults that the file system of the harness can cause, on any node that survives a kill.
+/// The faults that the harness's file system can inject. They apply to any node that keeps its data across a
+/// kill.
 pub const DISK_FAULTS: &[Kind] =
     &[Kind::Power, Kind::SlowDisk, Kind::FullDisk, Kind::FailedSync, Kind::BitFlip];
 
@@ -58,15 +59,15 @@ pub struct Description {
     pub defaults: BTreeMap<String, String>,
     /// The settings that a search varies.
     pub variations: Vec<Variation>,
-    /// Exits with 0 if the nodes hold the same data.
+    /// A command that exits with 0 if all nodes hold the same data.
     pub agree: Option<CommandLine>,
-    /// Prints the version of the system.
+    /// A command that prints the system's version.
     pub version: Option<CommandLine>,
     /// The dependencies that must be installed.
     pub needs: Vec<Need>,
     /// Extra directories to search for programs. Each may contain one `*`.
     pub path: Vec<String>,
-    /// The Compose files whose services are its nodes, if it has any.
+    /// The Compose project whose services are the system's nodes, if any.
     pub compose: Option<ComposeSource>,
     /// The files next to the system file.
     pub files: Files,
@@ -81,7 +82,7 @@ impl Description {
         self.roles.iter().find(|role| role.name == last.role).expect("the file was checked")
     }
 
-    /// The command of its client program, if it has one.
+    /// Returns the command of the system's client program, or `None` if it uses a built-in protocol.
     pub fn client_program(&self) -> Option<CommandLine> {
         let Speaks::Command(words) = &self.protocol else { return None };
         Some(CommandLine::new(words.clone(), self.files.clone()))
@@ -104,19 +105,20 @@ impl Description {
 pub struct ComposeSource {
     /// The Compose files. Later files override earlier ones.
     pub files: Vec<PathBuf>,
-    /// True if only the main file is named, so that its usual override file applies too.
+    /// True if the default override file, such as `compose.override.yaml`, also applies. That is the case
+    /// when `compose` is a single path rather than a list.
     pub includes_override: bool,
     /// The profiles to enable.
     pub profiles: Vec<String>,
     /// The services that run once before the clients start.
     pub one_shot: Vec<String>,
-    /// The overridden bind mounts, as `SERVICE:TARGET`. Each has true if it is copied, and false if it starts
-    /// empty.
+    /// Overrides for bind mounts, keyed by `SERVICE:TARGET`. The value is true to copy the mount's contents,
+    /// or false to start empty.
     pub mounts: BTreeMap<String, bool>,
 }
 
 impl ComposeSource {
-    /// The project with this main file.
+    /// Creates a project from one Compose file and its default override file.
     pub fn from_file(file: PathBuf) -> ComposeSource {
         ComposeSource {
             files: vec![file],
@@ -139,7 +141,8 @@ pub enum Speaks {
 }
 
 impl Speaks {
-    /// The name of its built-in client. Only such a client can ask nodes for their leader and version.
+    /// Returns the name of the built-in client, or `None` for HTTP and client programs. Only built-in clients
+    /// can query nodes for their leader and version.
     pub fn built_in(&self) -> Option<&'static str> {
         match self {
             Speaks::Known(HTTP) | Speaks::Command(_) => None,
@@ -185,7 +188,7 @@ pub struct RoleSpec {
     pub join: Vec<String>,
     /// The signal for a graceful shutdown, such as `SIGINT`.
     pub stop_signal: Option<String>,
-    /// Whether its program refuses to run as root.
+    /// True if the role's program won't run as root.
     pub refuses_root: bool,
     /// Whether a killed node leaves shared memory behind.
     pub leaves_shared_memory: bool,
@@ -195,17 +198,17 @@ pub struct RoleSpec {
     pub node_limits: NodeLimits,
     /// The faults that `all` selects. `None` only if they are inherited from an included system.
     pub faults: Option<Vec<Kind>>,
-    /// Faults that are not part of `all`.
+    /// Faults that are only injected when requested by name, and not by `--nemesis all`.
     pub faults_by_name: Vec<Kind>,
     /// An option, and the value that it must have for the role to exist.
     pub only_if: Option<(String, String)>,
-    /// The protocol in which its nodes are probed.
+    /// The protocol used to probe the role's nodes.
     pub protocol: Option<&'static str>,
     /// The account for logging in to the nodes, if their Compose services define one.
     pub login: Option<Account>,
-    /// Runs on each node before its first start.
+    /// A command that runs on each node before its first start.
     pub prepare: Option<CommandLine>,
-    /// Runs on the first node, once all of the role's nodes accept connections.
+    /// A command that runs on the first node, once all of the role's nodes accept connections.
     pub setup: Option<CommandLine>,
     /// The commands that the fault `maintenance` runs for a node, by name.
     pub maintenance: BTreeMap<String, CommandLine>,
@@ -217,9 +220,9 @@ pub struct RoleSpec {
     pub output: OutputPatterns,
     /// The configuration files of each node.
     pub templates: Vec<Template>,
-    /// How a node is written in `{members}` and `{peers}`.
+    /// The template for one node's entry in the `{members}` and `{peers}` lists. The default is `{address}`.
     pub member: String,
-    /// Whether its nodes accept connections. A worker does not.
+    /// True if the role's nodes accept connections. False for a background worker, for example.
     pub listens: bool,
     /// Whether a node is restarted when it exits unexpectedly.
     pub is_supervised: bool,
@@ -247,7 +250,7 @@ impl RoleSpec {
         if let Runs::Already(running) = &self.runs { Some(running) } else { None }
     }
 
-    /// The Compose services that its nodes run. Empty if they are not containers.
+    /// Returns the Compose services that the role's nodes run. Empty if the nodes aren't containers.
     pub fn services(&self) -> &[String] {
         if let Runs::Services(services) = &self.runs { services } else { &[] }
     }
@@ -271,7 +274,7 @@ impl RoleSpec {
         commands
     }
 
-    /// The names of all placeholders in its commands, environment and templates.
+    /// Returns the names of all placeholders in the role's commands, environment and templates.
     pub fn placeholders(&self) -> impl Iterator<Item = &str> {
         let words = self.commands().into_iter().flat_map(|(_, command)| &command.words);
         let templates = self.templates.iter().map(|template| &template.text);
@@ -320,13 +323,13 @@ pub struct FaultCommands<C> {
 }
 
 impl<C> FaultCommands<C> {
-    /// Each command with its key.
+    /// Returns each command with its key in the system file, such as `begin`.
     pub fn with_keys(&self) -> impl Iterator<Item = (&'static str, &C)> {
         let effect = self.effect.as_ref().map(|effect| ("effect", effect));
         [("begin", &self.begin), ("heal", &self.heal)].into_iter().chain(effect)
     }
 
-    /// Converts each command. `convert` also gets its key.
+    /// Converts each command. `convert` receives the command's key, such as `begin`, and the command.
     pub fn map<D>(&self, convert: impl Fn(&str, &C) -> D) -> FaultCommands<D> {
         FaultCommands {
             begin: convert("begin", &self.begin),

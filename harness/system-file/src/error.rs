@@ -1,4 +1,4 @@
-//! Why a system file is refused.
+//! The error type for an invalid system file.
 
 use std::fmt::Display;
 
@@ -11,7 +11,7 @@ pub struct ParseError {
 }
 
 impl ParseError {
-    /// Lines are counted from 1.
+    /// Creates an error for `line`, which is counted from 1.
     pub(crate) fn new(line: usize, message: impl Display) -> ParseError {
         ParseError { line, message: message.to_string() }
     }

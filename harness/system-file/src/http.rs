@@ -134,7 +134,7 @@ impl HttpHeader {
         [AUTHORIZATION, COOKIE, PROXY_AUTHORIZATION].contains(&self.name)
     }
 
-    /// The names of its placeholders.
+    /// Returns the names of the placeholders in the header's value.
     pub fn placeholders(&self) -> impl Iterator<Item = &str> {
         crate::placeholders::names_in_op(&self.text)
     }

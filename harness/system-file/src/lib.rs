@@ -1,7 +1,7 @@
 //! Parses and validates system files. `docs/testing/system-files.md` describes the format.
 //!
 //! ```text
-//! text ─ parse ─▶ Description ─ the addresses of a cluster ─▶ Placeholders ─▶ commands and configuration files
+//! text ─ parse ─▶ Description ─ node addresses ─▶ Placeholders ─▶ commands and config files
 //! ```
 //!
 //! [`parse()`] reports the errors that can be detected without running the system, each with its line number.

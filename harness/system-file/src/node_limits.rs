@@ -5,7 +5,7 @@ use std::ops::RangeInclusive;
 /// The maximum number of nodes. The limit is low because n nodes need n·(n-1) proxies.
 pub const MAX_NODES: u16 = 15;
 
-/// The key `node-limits`.
+/// The node counts that a role allows, from the `node-limits` key.
 #[derive(Clone, Debug)]
 pub struct NodeLimits {
     allowed: Vec<RangeInclusive<u16>>,

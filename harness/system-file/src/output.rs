@@ -1,4 +1,4 @@
-//! The lines of a node's output that a system file wants reported.
+//! Patterns for the lines of a node's output that the harness should report.
 
 use regex_lite::Regex;
 
@@ -10,22 +10,23 @@ pub struct OutputPatterns {
 }
 
 impl OutputPatterns {
-    /// Whether no line can match.
+    /// True if there are no patterns.
     pub fn is_empty(&self) -> bool {
         self.findings.is_empty() && self.notes.is_empty()
     }
 
-    /// Whether any line can make a run invalid.
+    /// True if there are any `findings` patterns, whose matches make a run invalid.
     pub fn has_findings(&self) -> bool {
         !self.findings.is_empty()
     }
 
-    /// The first pattern by which this line makes a run invalid.
+    /// Returns the first `findings` pattern that matches this line. A match makes the run invalid.
     pub fn finding(&self, line: &str) -> Option<&str> {
         first_match(&self.findings, line)
     }
 
-    /// The first pattern by which this line is worth a note.
+    /// Returns the first `notes` pattern that matches this line. A match is reported, but doesn't affect the
+    /// verdict.
     pub fn note(&self, line: &str) -> Option<&str> {
         first_match(&self.notes, line)
     }

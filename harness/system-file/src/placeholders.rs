@@ -10,13 +10,15 @@ use itertools::Itertools as _;
 use nemesis::NodeId;
 use system_url::Host;
 
-/// The placeholders that need only a node and an address. `member` can have these.
+/// The placeholders that depend only on a node's identity and address. Only these are allowed in the `member`
+/// template.
 const OF_ADDRESS: [&str; 6] = ["address", "host", "index", "node", "number", "port"];
 /// The placeholders for the address that a node advertises to its peers.
 const ADVERTISED: [&str; 4] =
     ["advertised-address", "advertised-host", "advertised-port", ADVERTISED_SECOND_PORT];
 pub(crate) const ADVERTISED_SECOND_PORT: &str = "advertised-second-port";
-/// The remaining placeholders of a node, apart from `{n1}`, `{n2}` and so on.
+/// The per-node placeholders that aren't in `OF_ADDRESS` or `ADVERTISED`, apart from `{n1}`, `{n2}` and so
+/// on.
 const OF_NODE: [&str; 15] = [
     "addresses",
     "clients",
@@ -120,7 +122,7 @@ pub(crate) enum BadName {
     EachOfSeveralRoles,
     #[error("unknown role in `{{{placeholder}}}` (known: {known})")]
     UnknownRole { placeholder: String, known: String },
-    /// `hint` suggests the nearest match, or lists the known placeholders.
+    /// An unknown placeholder. `hint` suggests the nearest match, or lists the known placeholders.
     #[error("unknown placeholder `{{{placeholder}}}`{hint}")]
     UnknownPlaceholder { placeholder: String, hint: String },
 }
@@ -209,7 +211,8 @@ impl Known {
                 true if OF_ROLE.contains(&field) => Ok(()),
                 true => Err(unknown_placeholder(field, &format!("{role}."), &OF_ROLE)),
                 false if !self.roles.is_empty() && OF_ROLE.contains(&field) => Err(self.unknown_role(name)),
-                // This is probably another language's syntax, such as `{self.name}` in Python.
+                // Accept any other dotted name, because it is probably another language's syntax, such as
+                // `{self.name}` in Python.
                 false => Ok(()),
             };
         }
@@ -246,7 +249,8 @@ fn unknown_placeholder(name: &str, prefix: &str, known: &[&str]) -> BadName {
     BadName::UnknownPlaceholder { placeholder: format!("{prefix}{name}"), hint }
 }
 
-/// The role and the field of `db.each.host`. The role is empty for `each.host`.
+/// Splits a placeholder such as `db.each.host` into its role and field. The role is empty for `each.host`.
+/// Returns `None` if there is no `each`.
 pub(crate) fn each_role(name: &str) -> Option<(&str, &str)> {
     match name.strip_prefix("each.") {
         Some(field) => Some(("", field)),
@@ -283,7 +287,7 @@ fn is_of_name(letter: char) -> bool {
     letter.is_ascii_lowercase() || letter.is_ascii_digit() || "-_.".contains(letter)
 }
 
-/// The first placeholder, with the text before and after it.
+/// Finds the first placeholder, and returns (text before, name, text after).
 fn next(text: &str) -> Option<(&str, &str, &str)> {
     let mut from = 0;
     loop {

@@ -2,15 +2,16 @@
 
 use std::collections::BTreeMap;
 
-/// Settings that belong together. A case of a search has all of them, each with one of its values, or none.
+/// A group of settings that a search varies together. Each generated case either picks a value for every
+/// setting in the group, or applies none of them.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Variation(pub(crate) BTreeMap<String, Vec<String>>);
 
 impl Variation {
-    /// These names stand for flags of `harness run`. All others are those of `--set`.
+    /// The setting names that map to flags of `harness run`. All other names are passed to `--set`.
     pub const FLAGS: [&str; 4] = ["nodes", "workload", "disk", "isolation"];
 
-    /// The variation with these names and values.
+    /// Creates a variation from each setting's name and possible values.
     pub fn of(settings: &[(&str, &[&str])]) -> Variation {
         let owned = |values: &[&str]| values.iter().map(ToString::to_string).collect();
         Variation(settings.iter().map(|(name, values)| ((*name).to_owned(), owned(values))).collect())

@@ -1,4 +1,4 @@
-//! What a system's own client would read beside the URL.
+//! The process environment from which database clients fill in the parts that a URL omits.
 
 use std::collections::BTreeMap;
 use std::ffi::{OsStr, OsString};
@@ -6,16 +6,16 @@ use std::path::{Path, PathBuf};
 
 use crate::error::{BadValue, Problem};
 
-/// The variables, the user and the folders of a process. The default is empty.
+/// A process's environment variables, user name and directories. The default is empty.
 ///
-/// It has passwords, so it cannot be printed.
+/// It doesn't implement `Debug`, because the variables may contain passwords.
 #[derive(Clone, Default)]
 pub struct Environment {
     pub(crate) variables: BTreeMap<OsString, OsString>,
-    /// The user for a SQL database, if no setting names one.
+    /// The OS user name, which is the default user for SQL databases.
     pub(crate) user: Option<String>,
     pub(crate) home: Option<PathBuf>,
-    /// The folder above `etc` and `var`.
+    /// The file system root, under which `etc` and `var` are looked up.
     pub(crate) root: Option<PathBuf>,
 }
 
@@ -29,7 +29,7 @@ impl Environment {
         Environment { variables, user, home, root: Some("/".into()) }
     }
 
-    /// An empty variable counts as none.
+    /// Returns an environment variable, or `None` if it is unset or empty. Fails if it isn't UTF-8.
     pub(crate) fn variable(&self, name: &'static str) -> Result<Option<String>, Problem> {
         let Some(value) = self.raw_variable(name).filter(|value| !value.is_empty()) else { return Ok(None) };
         let value = value.to_str().ok_or(Problem::Variable { name, why: BadValue::NotUtf8 })?;

@@ -1,4 +1,5 @@
-//! Why a URL is refused. No variant has a part of the URL's text, since that could be the password.
+//! The errors for a rejected URL. They never include text from the URL, because any part could be the
+//! password.
 
 use std::io;
 use std::path::PathBuf;
@@ -10,13 +11,13 @@ pub struct UrlError(#[from] Problem);
 
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Problem {
-    // The value of `--system`.
+    // Errors in the value of `--system`.
     #[error("this URL cannot be used: {0}")]
     Unusable(Box<UrlError>),
     #[error("the system is neither an existing file nor a URL such as postgres://USER@HOST/DATABASE")]
     NeitherFileNorUrl,
 
-    // The syntax.
+    // Syntax errors.
     #[error("expected a URL such as postgres://USER@HOST/DATABASE")]
     NotAUrl,
     #[error("its scheme is unknown (known: {known})")]
@@ -42,7 +43,7 @@ pub(crate) enum Problem {
     #[error("it must name a user")]
     NoUser,
 
-    // Hosts.
+    // Errors in hosts, ports and sockets.
     #[error("the client `{protocol}` does not support external clusters")]
     NoScheme { protocol: String },
     #[error("a list can contain only HOST:PORT; for other settings, use one URL with all hosts")]
@@ -64,7 +65,7 @@ pub(crate) enum Problem {
     #[error("a Unix socket cannot be mixed with TCP or TLS")]
     MixedSockets,
 
-    // Parameters, variables and option files.
+    // Errors in parameters, environment variables and option files.
     #[error("its parameter number {number} is unknown; did you mean `{meant}=`?")]
     MisspeltParameter { number: usize, meant: String },
     #[error("its parameter number {number} is unknown; in a password, write `&` as %26")]
@@ -90,7 +91,7 @@ pub(crate) enum Problem {
     #[error("~/.mylogin.cnf is encrypted, so the URL must have the user, the host and the port")]
     EncryptedLoginFile,
 
-    // TLS.
+    // Errors in TLS settings.
     #[error("it names certificates, but TLS is off; use rediss, etcds or https to enable TLS")]
     CertificatesWithoutTls,
     #[error("the TLS mode contradicts the scheme; rediss, etcds and https mean TLS")]
@@ -109,7 +110,7 @@ pub(crate) enum Problem {
     RevocationList { file: PathBuf },
 }
 
-/// Why a parameter cannot have its value. The message continues a sentence that begins with the parameter's
+/// Why a parameter's value is rejected. The message continues a sentence that begins with the parameter's
 /// name.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum BadValue {

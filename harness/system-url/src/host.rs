@@ -15,7 +15,8 @@ const MAX_HOSTS: usize = 15;
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub struct Host {
-    /// For a Unix socket, the path that the system's own client would be given.
+    /// The host name or IP address. For a Unix socket, this is the socket's path, or its directory for
+    /// PostgreSQL.
     pub name: String,
     /// The TCP port.
     pub port: u16,
@@ -43,13 +44,14 @@ impl Host {
         if !is_name(name) || (is_socket && scheme.is_service()) {
             return Err(Problem::NotAnAddress);
         }
-        // Only PostgreSQL has the port in the name of its socket.
+        // Ignore the port for a Unix socket, except with PostgreSQL, where it is part of the socket's file
+        // name.
         let port = if is_socket && scheme.protocol != "postgres" { "" } else { port };
         let port = match port {
             "" => scheme.port.ok_or(Problem::NotAnAddress)?,
             _ => parse_port(port).ok_or(Problem::BadPort)?,
         };
-        // PostgreSQL's clients are given the directory of the socket.
+        // For PostgreSQL, `name` is the socket's directory, so append the file name.
         let socket = match scheme.protocol {
             "postgres" => Path::new(name).join(format!(".s.PGSQL.{port}")),
             _ => PathBuf::from(name),

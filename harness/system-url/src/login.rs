@@ -1,8 +1,8 @@
-//! The parts of a login.
+//! Types for login credentials and connection startup parameters.
 
 use std::fmt;
 
-/// A user with a password, and the database that its clients use. An empty part is not sent.
+/// The user, password and database with which clients log in. Empty fields aren't sent.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 #[non_exhaustive]
 pub struct Account {
@@ -21,7 +21,7 @@ impl Account {
     }
 }
 
-/// The parts of a login that a system file or a flag gives.
+/// The login settings that a system file or a flag sets explicitly.
 #[derive(Clone, Debug, Default)]
 pub struct GivenLogin {
     pub(crate) user: Option<String>,
@@ -35,7 +35,7 @@ impl GivenLogin {
         GivenLogin { user, password, database }
     }
 
-    /// Whether it names a database.
+    /// True if a database is set.
     pub fn has_database(&self) -> bool {
         self.database.is_some()
     }

@@ -48,7 +48,7 @@ impl Scheme {
     pub(crate) fn named(name: &str) -> Result<&'static Scheme, Problem> {
         let name = if Scheme::has_socket_as_path(name) { "redis" } else { name };
         let found = SCHEMES.iter().find(|scheme| {
-            // SQLAlchemy adds the name of a driver, as in `postgresql+psycopg`.
+            // Strip a SQLAlchemy driver suffix, as in `postgresql+psycopg`.
             let name = name.split_once('+').filter(|_| scheme.is_sql()).map_or(name, |(name, _)| name);
             scheme.name.eq_ignore_ascii_case(name)
         });

@@ -1,4 +1,4 @@
-//! The settings of a connection, and the parameters, variables and options that give them.
+//! Connection settings, and how URL parameters, environment variables and file options map to them.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -9,19 +9,19 @@ use crate::login::{GivenLogin, Password};
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) enum Key {
-    /// Names with commas between them. The same holds for `Port`.
+    /// A comma-separated list of hosts. `Port` is a comma-separated list too.
     Host,
     Port,
-    /// libpq connects to this address, whatever the host is.
+    /// libpq's `hostaddr`: the IP address to connect to, regardless of `Host`.
     HostAddress,
-    /// MySQL's socket, and whether `localhost` means that socket.
+    /// The path of MySQL's Unix socket. `Protocol` can force either the socket or TCP.
     Socket,
     Protocol,
     User,
     Password,
     PasswordFile,
     Database,
-    /// `disable`, `verify-ca` or `verify-full`.
+    /// The TLS mode: `disable`, `verify-ca` or `verify-full`.
     Mode,
     Ca,
     Certificate,
@@ -34,22 +34,23 @@ pub(crate) enum Key {
 
 const CERTIFICATES: [Key; 3] = [Key::Ca, Key::Certificate, Key::CertificateSecret];
 
-/// What a parameter does.
+/// The effect of a connection parameter.
 #[derive(Clone, Copy)]
 pub(crate) enum Meaning {
     Sets(Key),
-    /// It has a fixed list of values, each with the setting that it stands for.
+    /// The parameter accepts a fixed list of values. Each pair maps an accepted value to the value stored for
+    /// the key.
     Chooses(Key, &'static [(&'static str, &'static str)]),
-    /// It chooses neither a server, a database, a user nor trust.
+    /// The parameter is ignored, because it doesn't affect the server, database, user or TLS verification.
     Harmless,
-    /// The harness behaves as these values ask, and refuses all others.
+    /// The parameter is accepted only with these values, which match what the harness does anyway.
     Only(&'static [&'static str]),
     Unsupported,
 }
 
-/// A parameter of a URL or an option in a file, with the variable that means the same.
+/// A URL parameter or file option, and its equivalent environment variable, if any.
 pub(crate) struct Parameter {
-    /// With spaces between them. `-` and `_` are the same, and so are upper and lower case.
+    /// The parameter's aliases, separated by spaces. Matching ignores case, and treats `-` and `_` as equal.
     pub(crate) names: &'static str,
     pub(crate) variable: Option<&'static str>,
     pub(crate) meaning: Meaning,
@@ -63,7 +64,8 @@ pub(crate) const fn variable(names: &'static str, variable: &'static str, meanin
     Parameter { names, variable: Some(variable), meaning }
 }
 
-/// The mode of TLS. It is verified or off: `require` verifies, too.
+/// The values of a TLS mode parameter such as `sslmode`. Unverified TLS isn't supported, so `require` means
+/// `verify-full`.
 pub(crate) const MODE: Meaning = Meaning::Chooses(
     Key::Mode,
     &[
@@ -77,7 +79,7 @@ pub(crate) const MODE: Meaning = Meaning::Chooses(
     ],
 );
 
-/// A switch for TLS.
+/// The values of a boolean TLS parameter such as `ssl=true`.
 pub(crate) const SWITCH: Meaning = Meaning::Chooses(
     Key::Mode,
     &[("true", "verify-full"), ("false", "disable"), ("1", "verify-full"), ("0", "disable")],
@@ -88,12 +90,12 @@ pub(crate) fn is_same_word(one: &str, other: &str) -> bool {
     one.replace('_', "-").eq_ignore_ascii_case(&other.replace('_', "-"))
 }
 
-/// The settings from one source, or from several.
+/// Connection settings from a URL, the environment or option files, or merged from several of these sources.
 #[derive(Clone, Default)]
 pub(crate) struct Settings {
     values: BTreeMap<Key, String>,
     pub(crate) password: Option<Password>,
-    /// True if a source says explicitly that it has no password. That hides the passwords of later sources.
+    /// True if the password was explicitly cleared, so that lower-priority sources can't supply one.
     has_empty_password: bool,
 }
 
@@ -104,7 +106,7 @@ impl Settings {
         Settings { values, password: given.password.clone(), has_empty_password: false }
     }
 
-    /// The settings that the variables of these parameters give.
+    /// Reads settings from the environment variables of these parameters.
     pub(crate) fn of_variables(
         parameters: &[Parameter],
         environment: &Environment,
@@ -120,17 +122,19 @@ impl Settings {
         Ok(settings)
     }
 
-    /// An empty value counts as none, but still hides the values of later sources.
+    /// Returns a setting, or `None` if it is unset or empty. An empty value still overrides lower-priority
+    /// sources.
     pub(crate) fn get(&self, key: Key) -> Option<&str> {
         self.values.get(&key).map(String::as_str).filter(|value| !value.is_empty())
     }
 
-    /// The parts between commas. There is at least one, which may be empty.
+    /// Splits a comma-separated setting. Always returns at least one item, which may be empty.
     pub(crate) fn list(&self, key: Key) -> Vec<&str> {
         self.get(key).unwrap_or_default().split(',').collect()
     }
 
-    /// The path of a file. `ca=system` means the authorities of the machine.
+    /// Returns a setting as a path. Returns `None` for `ca=system`, which selects the system's CA
+    /// certificates.
     pub(crate) fn file(&self, key: Key) -> Option<&Path> {
         self.get(key).filter(|value| key != Key::Ca || *value != "system").map(Path::new)
     }
@@ -164,7 +168,7 @@ impl Settings {
         }
     }
 
-    /// Gives the empty parts of a list this value.
+    /// Replaces each empty item of a comma-separated setting with `value`.
     pub(crate) fn fill_list(&mut self, key: Key, value: &str) {
         let parts = self.list(key).into_iter().map(|part| if part.is_empty() { value } else { part });
         self.set(key, &itertools::join(parts, ","));
@@ -189,7 +193,7 @@ impl Settings {
         }
     }
 
-    /// Takes the value of a parameter with this meaning.
+    /// Validates a parameter's value, and updates the setting that `meaning` refers to, if any.
     pub(crate) fn apply(&mut self, meaning: Meaning, value: &str) -> Result<(), BadValue> {
         match meaning {
             Meaning::Sets(key) => self.set(key, value),
@@ -202,7 +206,8 @@ impl Settings {
                         BadValue::Choice { choices }
                     });
                 };
-                // A value that chooses no mode, such as `ssl-verify-server-cert=0`, must not switch TLS off.
+                // Keep the current TLS mode if the value doesn't select one. For example,
+                // `ssl-verify-server-cert=0` must not turn TLS off.
                 if key != Key::Mode || !setting.is_empty() {
                     self.set(key, setting);
                 }
@@ -218,8 +223,8 @@ impl Settings {
         Ok(())
     }
 
-    /// The same for a variable or a file. These may leave the choice of TLS to the client, as its default
-    /// does.
+    /// Like [`Settings::apply`], but for a value from an environment variable or a file. Ignores the optional
+    /// TLS modes, such as `prefer`, instead of rejecting them.
     pub(crate) fn apply_default(&mut self, meaning: Meaning, value: &str) -> Result<(), BadValue> {
         let is_open = ["allow", "prefer", "preferred"].iter().any(|mode| is_same_word(mode, value));
         if is_open && matches!(meaning, Meaning::Chooses(Key::Mode, _)) {

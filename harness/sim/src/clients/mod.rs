@@ -2,9 +2,9 @@
 //!
 //! As in real runs, [`ClientSlots`] decides when each client acts and which node it talks to.
 //!
-//! A call to a paused node waits in the node's queue. A call to a node without a process is refused, and
-//! certainly has no effect. When a process ends, its clients notice it a moment later, after the replies in
-//! flight have arrived.
+//! A call to a paused node waits in the node's queue. A call to a node without a process fails to connect,
+//! and definitely has no effect. When a process ends, its clients notice it a moment later, after the replies
+//! in flight have arrived.
 //!
 //! In some runs, clients have sessions, and repeat requests with an unknown outcome, see [`request`]. Only
 //! the reply to the last attempt counts, as for a client that has closed the connection to the previous node.
@@ -58,7 +58,7 @@ pub(crate) struct ClientProgress {
     pub(crate) open: u64,
     /// The number of ops in progress on the given nodes.
     pub(crate) open_on_nodes: u64,
-    /// How many ops to these nodes ended with an unknown outcome.
+    /// The number of ops on the given nodes that ended with an unknown outcome.
     pub(crate) lost_on_nodes: u64,
 }
 
@@ -69,7 +69,7 @@ struct Open<Q> {
     number: u64,
     /// The current call and its attempts.
     request: Request<Q>,
-    /// The last attempt, and the node that it was sent to.
+    /// The call ID of the latest attempt, which was sent to `node`.
     call: CallId,
     node: NodeId,
     /// The server process that the last attempt was sent to, as a node ID and boot count.
@@ -79,7 +79,7 @@ struct Open<Q> {
 /// All clients of a run, and their history.
 pub(crate) struct Clients<M: Machine> {
     pub(crate) ops: Box<dyn Ops<M>>,
-    /// The open op of each client.
+    /// Each client's op in progress, if any.
     open: Vec<Option<Open<M::Query>>>,
     /// The session of each client, in runs with sessions.
     sessions: Option<Vec<Session>>,
@@ -99,7 +99,7 @@ pub(crate) struct Clients<M: Machine> {
 /// The result of [`Clients::issue_ops`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Issued {
-    /// The phase is over.
+    /// The generator has no more ops for the current phase of the run.
     Done,
     /// No client can act now. Call again at this time, or earlier if an op ends.
     Until(Option<u64>),
@@ -155,7 +155,8 @@ impl<M: Machine> Clients<M> {
         self.attempt(cluster, Open { process, number, request, call, node, at });
     }
 
-    /// The client that a process belongs to.
+    /// Returns the index of the client behind a history process. A client gets a new process ID after each
+    /// `info` outcome.
     fn client(&self, process: Process) -> usize {
         usize::try_from(process.0 % self.open.len() as u64).expect("there are few clients")
     }
@@ -198,7 +199,7 @@ impl<M: Machine> Clients<M> {
             cluster.trace_line(|| {
                 format!("process {} receives {response:?} from {node}, and will retry", open.process.0)
             });
-            // Later responses to this attempt are ignored.
+            // Assign a new call ID, so that later responses to this attempt are ignored.
             self.last_call += 1;
             open.call = CallId(self.last_call);
             cluster.wake_at(cluster.now + RETRY_PAUSE, Alarm::Retry(open.call));
@@ -281,7 +282,7 @@ impl<M: Machine> Clients<M> {
         }
     }
 
-    /// Ends an op without a result.
+    /// Ends an op with a `fail` or `info` outcome.
     fn end(&mut self, cluster: &mut SimCluster<M>, open: &Open<M::Query>, outcome: Outcome<Infallible>) {
         self.ops.history_mut().end(cluster.now - self.start, open.process, outcome);
         self.ended(cluster, open);
@@ -330,9 +331,9 @@ impl<M: Machine> Clients<M> {
 /// A timer event in a run.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Alarm {
-    /// Check whether there is something to do.
+    /// Wakes the run's main loop, so that it can issue due ops and faults, or recheck a condition.
     Check,
-    /// The timeout of an op expires.
+    /// The op with this number times out.
     Timeout(u64),
     /// An attempt has timed out without a reply.
     NoReply(CallId),
@@ -340,8 +341,8 @@ pub(crate) enum Alarm {
     Retry(CallId),
     /// Clients of this node lose their connections.
     Disconnected(NodeId),
-    /// The operator acts.
+    /// The simulated operator checks the cluster, and may request a membership change or leadership transfer.
     Operator,
-    /// The next large value is due to be written.
+    /// The next background write of a large value is due.
     Value,
 }

@@ -301,7 +301,7 @@ impl<O: Operation<Ret: Debug> + Debug + 'static> ClientHistory for HistoryOf<O> 
 
     fn digest(&self, digest: &mut Digest) {
         for line in &self.lines {
-            write!(digest, "{line:?}").expect("a hash takes any text");
+            write!(digest, "{line:?}").expect("hashing never fails");
         }
     }
 

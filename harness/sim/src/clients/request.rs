@@ -25,13 +25,13 @@ use history::Process;
 use raft::{RequestId, SessionId};
 use replica::{Call, Outcome, Unknown};
 
-/// How long a client with a session waits for a response before it asks the next node, in nanoseconds. Slow
-/// nodes on slow links may take longer: then two attempts are under way, which sessions must handle.
+/// How long a client with a session waits before it retries at the next node, in nanoseconds. The first
+/// attempt may still be in progress by then, which tests that sessions deduplicate concurrent attempts.
 pub(crate) const REPLY_TIMEOUT: u64 = 250_000_000;
 /// The delay before a retry, in nanoseconds.
 pub(crate) const RETRY_PAUSE: u64 = 20_000_000;
 
-/// The session of one process, and the next request ID.
+/// A client's session ID, and the sequence number of its next write.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Session {
     id: SessionId,
@@ -39,13 +39,13 @@ pub(crate) struct Session {
 }
 
 impl Session {
-    /// Each process has one session, with the number of the process. Sessions of nodes have random numbers,
-    /// which are never that small.
+    /// Creates the session of a client process, using the process number as its ID. The nodes' own sessions
+    /// have random 64-bit IDs, so a collision is very unlikely.
     pub(crate) fn of(process: Process) -> Session {
         Session { id: SessionId(process.0), seq: 1 }
     }
 
-    /// Whether this is the session of that process.
+    /// True if this is the session of `process`.
     pub(crate) fn belongs_to(&self, process: Process) -> bool {
         self.id == SessionId(process.0)
     }

@@ -8,7 +8,7 @@ use raft::{Mono, Now, Wall};
 /// The clocks of one node.
 #[derive(Clone, Debug)]
 pub(crate) struct Clock {
-    /// The true time at which the monotonic clock showed `mono`.
+    /// The true (simulator) time at which the monotonic clock read `self.mono`.
     since: u64,
     mono: u64,
     /// How much faster than true time the monotonic clock runs, in percent. `usual_drift` is the value when
@@ -29,7 +29,7 @@ pub(crate) struct Clock {
 const EPOCH: u64 = 1_700_000_000_000_000_000;
 
 impl Clock {
-    /// A clock that starts now, with this offset of the wall clock.
+    /// Creates clocks that start at true time `now`, with the wall clock `offset` nanoseconds ahead.
     pub(crate) fn starting(now: u64, offset: i64) -> Clock {
         Clock { since: now, mono: 0, drift: 0, usual_drift: 0, offset, usual: offset, jumps: 0, began: now }
     }
@@ -87,7 +87,7 @@ impl Clock {
     }
 
     fn rate(&self) -> u64 {
-        u64::try_from(100 + i64::from(self.drift.max(-90))).expect("time goes on")
+        u64::try_from(100 + i64::from(self.drift.max(-90))).expect("the rate is positive")
     }
 }
 

@@ -1,8 +1,7 @@
-//! Future events, in order of their times.
+//! The simulator's queue of future events, ordered by time.
 //!
-//! Virtual time stands still during an event and then jumps to the next one, so idle time costs nothing.
-//! Events at the same nanosecond happen in the order in which they were added: the order depends only on the
-//! run so far.
+//! Virtual time stands still during an event and then jumps to the next event, so idle time costs nothing.
+//! Events with the same time run in insertion order, which keeps runs deterministic.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
@@ -45,7 +44,7 @@ impl<H> EventQueue<H> {
         self.heap.push(Reverse((time, order, slot)));
     }
 
-    /// The next event, if it happens by `limit`.
+    /// Removes and returns the earliest event and its time, unless that time is after `limit`.
     pub(crate) fn pop(&mut self, limit: u64) -> Option<(u64, H)> {
         let Reverse((time, _, slot)) = *self.heap.peek()?;
         if time > limit {

@@ -82,8 +82,10 @@ impl<M: Machine> SimCluster<M> {
         for id in nodes {
             let before = self.offsets(*id);
             let node = self.node(*id);
-            let (jumps, since) = (node.clock.jumps, node.clock_use);
-            let (stamps, timers) = (node.stamped_entries - since.0, node.expired_timers - since.1);
+            let jumps = node.clock.jumps;
+            let since = node.clock_use;
+            let stamps = node.stamped_entries - since.0;
+            let timers = node.expired_timers - since.1;
             change(self, *id);
             let after = self.offsets(*id);
             readings.insert(*id, ClockReading { before, after, jumps, stamps, timers });
@@ -159,7 +161,8 @@ impl<M: Machine> Target for SimCluster<M> {
 
     fn restart(&mut self, nodes: &Nodes) -> io::Result<Vec<ProcessStart>> {
         for id in nodes {
-            // If the node is still handing over its data after a stop request, a second signal stops it.
+            // If the node is still handing over its data after a stop request, stop it now, as a second
+            // signal would.
             if std::mem::take(&mut self.node_mut(*id).is_leaving) {
                 self.stop_process(index_of(*id));
             }
@@ -269,7 +272,8 @@ impl<M: Machine> Target for SimCluster<M> {
             }
             let node = self.node(*id);
             if let Some(rotten_bit) = node.disk.flip_bit(rot::is_protected(&node.disk, node.damaged)) {
-                // Damaged event files do not keep a node from starting.
+                // Don't mark the node as damaged if only an event file is corrupt, because the node must
+                // still be able to start.
                 self.node_mut(*id).damaged |= !rotten_bit.0.ends_with(attachment::SUFFIX);
                 rotten.insert(*id, as_rot(rotten_bit));
             }
@@ -346,7 +350,8 @@ impl<M: Machine> Target for SimCluster<M> {
 
     fn trouble(&mut self, nodes: &Nodes, trouble: Trouble) -> io::Result<()> {
         for id in nodes {
-            // Directory changes are rare, so only one fault in three targets them.
+            // Directory operations are rare, so aim only one in three sync failures at the directory, and the
+            // rest at files.
             let folder = trouble == Trouble::FailedSync && self.misc_rng.random_ratio(1, 3);
             let failing = if folder { Failing::Folder } else { Failing::File };
             let ends = matches!(trouble, Trouble::Full | Trouble::FailedSync);
@@ -383,8 +388,8 @@ impl<M: Machine> Target for SimCluster<M> {
                 Trouble::FailedSync => node.disk.fail_next(None),
             }
             let node = self.node(*id);
-            let (slowed, refused) =
-                (node.disk.slowed() - node.disk_counts.0, node.disk.refused() - node.disk_counts.1);
+            let slowed = node.disk.slowed() - node.disk_counts.0;
+            let refused = node.disk.refused() - node.disk_counts.1;
             let disk_counts = match trouble {
                 Trouble::Slow(_) => DiskCounts { slowed, ..DiskCounts::default() },
                 Trouble::Full | Trouble::FailedSync => {

@@ -66,13 +66,13 @@ const POWER_BACK: u64 = 200_000_000;
 /// thousand events.
 const MAX_EVENTS_PER_SECOND: u64 = 1_000_000;
 
-/// Links, syncs and turns that already exceed these latencies, in nanoseconds, aren't slowed further.
-/// Heartbeats must still arrive within the election timeout.
+/// In runs with uneven speeds, a link, disk sync or event loop iteration is only slowed down if its normal
+/// latency is at most this many nanoseconds. This keeps heartbeats within the election timeout.
 const SLOWEST_LINK: u64 = 20_000_000;
 const SLOWEST_SYNC: u64 = 5_000_000;
 const SLOWEST_TURN: u64 = 500_000;
 
-/// In runs with stalls, one turn in this many is a long one.
+/// In runs with stalls, one in this many event loop iterations stalls.
 const STALL_EVERY: u32 = 200;
 /// The duration of a stall, in nanoseconds.
 const STALL: Range<u64> = 1_000_000..50_000_000;
@@ -81,15 +81,15 @@ const STALL: Range<u64> = 1_000_000..50_000_000;
 const WORK_PAUSE: Range<u64> = 1_000_000..40_000_000;
 /// The extra delay for messages that didn't fit into a paused process's socket buffers, in nanoseconds.
 const LATE: Range<u64> = 1_000_000..300_000_000;
-/// The start of the call ID range for background work and second cores.
+/// The start of the ID range for calls that a process makes to its own replica, such as from background work.
 const WORK_CALLS: u64 = 1 << 54;
 
-/// An event of the simulation. `boot` names the process that it belongs to: events of earlier processes are
-/// ignored.
+/// A simulation event. `boot` is the node's start count when the event was scheduled, so that events from
+/// before a restart can be ignored.
 pub(crate) enum SimEvent<M: Machine> {
     /// A message arrives at the end of a link, unless the link has been cut.
     Arrives { link: Link, number: u64 },
-    /// A node takes a turn of its event loop.
+    /// A node runs one iteration of its Raft event loop.
     Turn { node: usize, boot: u32 },
     /// A disk completes a change.
     Disk { node: usize, boot: u32, ticket: Ticket },
@@ -101,15 +101,15 @@ pub(crate) enum SimEvent<M: Machine> {
     Work { node: usize, boot: u32 },
     /// A strobing wall clock jumps again.
     Strobe { node: usize, strobe: Strobe },
-    /// A message arrives on a connection between second cores.
+    /// A message arrives on a connection between the data planes ([`SecondCore`]) of two nodes.
     Frame { link: Link, number: u64 },
-    /// A second core takes a pass of its event loop.
+    /// A node's data plane ([`SecondCore`]) runs one iteration of its event loop.
     Pass { node: usize, boot: u32 },
-    /// An input reaches a second core.
+    /// An input reaches a node's data plane ([`SecondCore`]).
     Second { node: usize, boot: u32, input: Input<M> },
     /// The power of a node returns, and the node starts.
     PowerBack { node: usize, boot: u32 },
-    /// A notice for the driver of the run.
+    /// A notification for the caller of [`SimCluster::advance`].
     Notice(Notice<M::Reply>),
 }
 
@@ -124,7 +124,7 @@ pub(crate) struct Strobe {
     every: u64,
 }
 
-/// A notification from the cluster to the driver of the run.
+/// A notification that [`SimCluster::advance`] returns to the run's main loop.
 pub(crate) enum Notice<R> {
     /// The outcome of a call reaches its client.
     Answer(CallId, Outcome<R>),
@@ -145,7 +145,7 @@ pub(crate) struct ClusterConfig {
     pub(crate) bugs: Bugs,
     /// Whether processes run [background work](Background) in addition to the state machine.
     pub(crate) has_background: bool,
-    /// The placement with which the cache is created.
+    /// The cache's initial shard placement. Other systems ignore it.
     pub(crate) placement: Placement,
 }
 
@@ -153,12 +153,12 @@ pub(crate) struct SimCluster<M: Machine> {
     pub(crate) now: u64,
     pub(crate) nodes: Vec<Node<M>>,
     pub(crate) network: Network<Envelope>,
-    /// The network and connections between the second cores.
+    /// The network between the nodes' data planes ([`SecondCore`]), which is separate from the Raft network.
     pub(crate) second: SecondPlane<M>,
     pub(crate) coverage: Coverage,
     /// The first violation.
     pub(crate) breach: Option<Breach>,
-    /// Ignore violations that only an observer inside the nodes can see.
+    /// True to ignore violations that can only be detected by inspecting a node's internal state.
     pub(crate) black_box: bool,
     /// The nodes whose processes have exited, and whose clients haven't been disconnected yet.
     pub(crate) ended: Vec<usize>,
@@ -182,9 +182,9 @@ pub(crate) struct SimCluster<M: Machine> {
     /// The random stream for infrequent decisions.
     pub(crate) misc_rng: ChaCha8Rng,
     digest: Digest,
-    /// The last entry of each node's log, to notice truncations.
+    /// The last entry of each node's log, used to detect truncations.
     last_entries: Vec<EntryId>,
-    /// The index of each node's latest snapshot, and the base of its log.
+    /// For each node, the index of its latest snapshot and the index up to which its log is compacted.
     kept: Vec<(Index, Index)>,
     /// The last term that had a leader, and that leader.
     last_leader: (Term, Option<NodeId>),
@@ -207,7 +207,8 @@ impl<M: Machine> SimCluster<M> {
             let mut node = Node::new(id, disk, RandomStream::Timers(id.0).rng(seed));
             let turn = config.settings.turn;
             node.turn = turn * uneven.slowness(turn, SLOWEST_TURN).0;
-            // Real clocks are never exact. In runs with leases, they drift as much as the lease allows.
+            // Offset each wall clock by up to 50 ms. In runs with leases, clocks also drift as much as the
+            // lease allows.
             let offset = i64::from(wall.next_u32() % 100_000_000) - 50_000_000;
             node.clock = Clock::starting(0, offset).running(config.settings.usual_drift(&mut wall));
             node
@@ -258,7 +259,8 @@ impl<M: Machine> SimCluster<M> {
 
     // --- for the driver of the run ------------------------------------------------------------
 
-    /// Processes events up to the next notice. Returns `None` at `limit`, and after a violation.
+    /// Processes events until one of them produces a [`Notice`]. Returns `None` if time reaches `limit`
+    /// first, or after a violation.
     pub(crate) fn advance(&mut self, limit: u64) -> Option<Notice<M::Reply>> {
         while self.breach.is_none() {
             let Some((time, event)) = self.queue.pop(limit) else {
@@ -321,7 +323,7 @@ impl<M: Machine> SimCluster<M> {
         None
     }
 
-    /// Sets an alarm.
+    /// Schedules a [`Notice::Wake`] with this alarm for `time`.
     pub(crate) fn wake_at(&mut self, time: u64, alarm: Alarm) {
         self.queue.push(time.max(self.now), SimEvent::Notice(Notice::Wake(alarm)));
     }
@@ -332,13 +334,14 @@ impl<M: Machine> SimCluster<M> {
         self.queue.push_last(time.max(self.now), SimEvent::Notice(Notice::Wake(alarm)));
     }
 
-    /// Sends a client's call to the node in this slot.
+    /// Sends a client's call to the node at index `node`.
     pub(crate) fn call(&mut self, node: usize, id: CallId, call: Call<M::Query>) {
         let at = self.now + self.client_delay();
         self.queue.push(at, SimEvent::Call { node, id, call });
     }
 
-    /// Returns the leader's slot. If several running nodes claim to be leader, the highest term wins.
+    /// Returns the leader's index in `nodes`. If several running nodes claim to be leader, the highest term
+    /// wins.
     pub(crate) fn leader(&self) -> Option<usize> {
         let leaders = self.nodes.iter().enumerate().filter(|(_, node)| node.state == NodeState::Running);
         let leaders = leaders.filter_map(|(index, node)| Some((index, node.replica.as_ref()?.raft())));
@@ -346,7 +349,7 @@ impl<M: Machine> SimCluster<M> {
         leaders.max_by_key(|(_, raft)| raft.term()).map(|(index, _)| index)
     }
 
-    /// The slot of this member, if it has one.
+    /// Returns the index in `nodes` of this Raft member, or `None` if it has no machine.
     pub(crate) fn index_of_member(&self, id: NodeId) -> Option<usize> {
         self.nodes.iter().position(|node| node.id == id && node.state != NodeState::Vacant)
     }
@@ -393,7 +396,7 @@ impl<M: Machine> SimCluster<M> {
         }
     }
 
-    /// The time that a message between a client and its node takes, one way.
+    /// Samples the one-way latency between a client and its node, in nanoseconds.
     fn client_delay(&mut self) -> u64 {
         100_000 + u64::from(self.client_rng.next_u32() & 0x1_ffff)
     }
@@ -403,7 +406,7 @@ impl<M: Machine> SimCluster<M> {
     fn on_arrival(&mut self, link: Link, number: u64) {
         let Some(envelope) = self.network.on_arrival(link, number) else { return };
         let to = index_of(link.to);
-        // A message to a former member is not delivered to its successor in the slot.
+        // Check the member ID, because a new member may have replaced the intended receiver at this address.
         if self.nodes[to].id == envelope.to && self.nodes[to].is_alive() {
             self.digest.mix(&[self.now, 1]);
             envelope.hash(&mut self.digest);
@@ -456,7 +459,8 @@ impl<M: Machine> SimCluster<M> {
         self.queue.push(at, SimEvent::Work { node: index, boot: self.nodes[index].boot });
     }
 
-    /// Passes an event to a node, which handles it now or after its current turn.
+    /// Queues an event for a node. A running node handles it immediately, or after its current event loop
+    /// iteration.
     fn deliver(&mut self, node: usize, event: Event<M::Query>) {
         let target = &mut self.nodes[node];
         target.inbox.push(event);
@@ -483,7 +487,7 @@ impl<M: Machine> SimCluster<M> {
     fn on_turn(&mut self, node: usize, boot: u32) {
         let target = &mut self.nodes[node];
         if target.boot != boot || target.turn_at != Some(self.now) {
-            return; // an earlier turn has rescheduled this one
+            return; // This event is outdated: the node restarted, or its turn was rescheduled.
         }
         target.turn_at = None;
         if target.state == NodeState::Running {
@@ -496,7 +500,8 @@ impl<M: Machine> SimCluster<M> {
         }
     }
 
-    /// One turn of a node's event loop.
+    /// Runs one iteration of a node's event loop: handles queued events and expired timers, and applies the
+    /// effects.
     fn take_turn(&mut self, index: usize) {
         let mut effects = Effects::default();
         let node = &mut self.nodes[index];
@@ -548,7 +553,7 @@ impl<M: Machine> SimCluster<M> {
         for (source, number, Attachment { length, hash }) in attached {
             let id = self.nodes[index].id;
             let verb = if source == Source::Fetched { "has fetched" } else { "has written" };
-            // The beginning of the hash is enough to see whether two files differ.
+            // Trace only the first four bytes of the hash, which is enough to see whether two files differ.
             let hash = u32::from_be_bytes([hash[0], hash[1], hash[2], hash[3]]);
             self.trace_line(|| format!("{id} {verb} event file {number}: {length} bytes, hash {hash:08x}"));
         }
@@ -557,7 +562,7 @@ impl<M: Machine> SimCluster<M> {
         self.tell_second(index);
     }
 
-    /// Updates the coverage counters after a node's turn.
+    /// Updates the coverage counters after an iteration of a node's event loop.
     fn update_coverage(&mut self, index: usize) {
         let Some(replica) = &self.nodes[index].replica else { return };
         let raft = replica.raft();
@@ -614,7 +619,8 @@ impl<M: Machine> SimCluster<M> {
             if let Err(violation) = self.view.invariants.sent(&envelope) {
                 self.keep_breach(Breach::Invariant(violation));
             }
-            // Members that were switched off, or have not started yet, have no address.
+            // Drop messages to members that were removed or haven't started yet, because they have no
+            // address.
             let Some(to) = self.index_of_member(envelope.to) else { continue };
             let link = Link::new(slot_at(index), slot_at(to));
             let Arrivals { first, again } = self.network.send(self.now, link, envelope);
@@ -643,7 +649,7 @@ impl<M: Machine> SimCluster<M> {
         self.plan_timers(index);
     }
 
-    /// Schedules a turn for when the next timer expires.
+    /// Schedules the node's event loop to run when its next timer expires.
     fn plan_timers(&mut self, index: usize) {
         let node = &self.nodes[index];
         if let Some(next) = node.timers.next() {
@@ -702,12 +708,12 @@ impl Uneven {
     }
 }
 
-/// The position of a slot in lists of nodes.
+/// Converts a slot ID (a node's address, counted from 1) to an index into `SimCluster::nodes`.
 pub(crate) fn index_of(slot: nemesis::NodeId) -> usize {
     usize::from(slot.0) - 1
 }
 
-/// The slot at this position.
+/// Converts an index into `SimCluster::nodes` to a slot ID (a node's address, counted from 1).
 pub(crate) fn slot_at(index: usize) -> nemesis::NodeId {
     nemesis::NodeId(u16::try_from(index + 1).expect("slots are numbered in 16 bits"))
 }

@@ -38,14 +38,15 @@ pub struct LinkDelay {
     /// The shortest delay, in nanoseconds.
     #[serde(with = "crate::durations::nanoseconds")]
     pub least: u64,
-    /// How much longer a message may take, in nanoseconds; one in 64 takes up to eight times that.
+    /// The maximum random delay added to `least`, in nanoseconds. For one message in 64, the added delay is
+    /// multiplied by eight.
     #[serde(with = "crate::durations::nanoseconds")]
     pub spread: u64,
     /// Whether links deliver in the order of sending.
     pub ordered: bool,
 }
 
-/// How many messages a cut has held or dropped on a link.
+/// The numbers of messages that a partition has held back or dropped on one link.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) struct CutCounts {
     pub(crate) held: u64,
@@ -93,15 +94,15 @@ struct Wire<L> {
     packets: PacketStats,
     /// How many messages were sent; duplicates count as well.
     sent: u64,
-    /// Messages that will arrive, with their numbers, the oldest first.
+    /// The messages in flight with their sequence numbers, oldest first.
     in_flight: VecDeque<(u64, L)>,
-    /// Messages that a cut holds.
+    /// The messages that a partition holds back until it heals, by sequence number.
     held: LiteMap<u64, L>,
     /// The arrival time of the latest in-order message.
     last: u64,
     /// The handling of new messages while the receiver is down, or `None` while it is up.
     down: Option<WhileDown>,
-    /// Messages at the sender that wait for the receiver's next process.
+    /// The messages that the sender has queued until the receiver restarts.
     waiting: VecDeque<L>,
 }
 
@@ -127,7 +128,7 @@ impl Default for Slowness {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Arrival {
     pub(crate) at: u64,
-    /// The number of the message on its link.
+    /// The message's sequence number on its link.
     pub(crate) number: u64,
 }
 
@@ -141,11 +142,11 @@ pub(crate) struct Arrivals {
 /// The in-flight messages that still arrive when a process exits.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Arriving {
-    /// All of them.
+    /// All in-flight messages arrive.
     All,
-    /// None.
+    /// No in-flight messages arrive.
     Nothing,
-    /// The first few on each link.
+    /// A random prefix of each link's messages arrives.
     First,
 }
 
@@ -170,7 +171,8 @@ impl Arriving {
 }
 
 impl<L: Parcel> Network<L> {
-    /// `rng` is for delays and packet faults, `exit_rng` for the effects of ended processes.
+    /// Creates a fully connected network. `rng` drives delays and packet faults. `exit_rng` decides which
+    /// messages are lost when a process exits.
     pub(crate) fn new(nodes: usize, delay: LinkDelay, rng: ChaCha8Rng, exit_rng: ChaCha8Rng) -> Network<L> {
         let wires = (0..nodes * nodes).map(|_| Wire::default()).collect();
         Network { nodes, delay, wires, rng, exit_rng }
@@ -212,7 +214,7 @@ impl<L: Parcel> Network<L> {
         wire.packets.delayed += u64::from(slow > 0);
         let mut at = now + normal_delay + slow;
         if overtaken {
-            // Late enough for the next message to overtake it.
+            // Delay the message by 5 to 25 ms, so that later messages can overtake it.
             at += 5_000_000 + up_to(20_000_000, &mut self.rng);
             wire.packets.overtaken += 1;
         } else {
@@ -225,7 +227,8 @@ impl<L: Parcel> Network<L> {
         Arrivals { first, again }
     }
 
-    /// Takes a message that is due, unless a cut has stopped it.
+    /// Removes and returns a message that is due to arrive. Returns `None` if the message was lost, or if the
+    /// link is partitioned.
     pub(crate) fn on_arrival(&mut self, link: Link, number: u64) -> Option<L> {
         let index = self.index(link);
         let wire = &mut self.wires[index];
@@ -272,7 +275,7 @@ impl<L: Parcel> Network<L> {
         in_flight
     }
 
-    /// On links that keep the order, no message reaches this node before `until`.
+    /// Delays new messages to this node until `until`. Only affects links that preserve order.
     pub(crate) fn delay_until(&mut self, node: NodeId, until: u64) {
         for other in self.all_nodes() {
             let wire = self.wire(Link::new(other, node));
@@ -284,7 +287,7 @@ impl<L: Parcel> Network<L> {
         self.delay.ordered || L::IN_CONNECTION
     }
 
-    /// Whether a cut holds all traffic.
+    /// True if this link is partitioned, and holds messages back instead of dropping them.
     pub(crate) fn is_held(&self, link: Link) -> bool {
         self.wires[self.index(link)].cut == Some(Sever::Hold)
     }
@@ -299,7 +302,7 @@ impl<L: Parcel> Network<L> {
         (1..=u16::try_from(self.nodes).expect("nodes are numbered in 16 bits")).map(NodeId)
     }
 
-    /// Cuts links.
+    /// Partitions these links. `how` selects whether they hold or drop messages.
     pub(crate) fn sever(&mut self, links: &BTreeSet<Link>, how: Sever) {
         for link in links {
             let wire = self.wire(*link);
@@ -348,7 +351,7 @@ impl<L: Parcel> Network<L> {
         self.wire(link).slowness = slowness;
     }
 
-    /// A random delay without faults.
+    /// Samples the fault-free delay of the link at `index`.
     fn normal_delay(&mut self, index: usize) -> u64 {
         let LinkDelay { least, spread, .. } = self.delay;
         let drawn = self.rng.random::<u64>();
@@ -386,7 +389,7 @@ impl<L> Default for Wire<L> {
 }
 
 impl<L> Wire<L> {
-    /// The number of the next message.
+    /// Allocates the next message sequence number.
     fn number(&mut self) -> u64 {
         self.sent += 1;
         self.sent
@@ -407,7 +410,7 @@ impl<L> Wire<L> {
         at
     }
 
-    /// Stops a message at a cut.
+    /// Holds back or drops a message on a partitioned link, depending on the kind of partition.
     fn hold_or_drop(&mut self, number: u64, parcel: L) {
         if self.cut == Some(Sever::Cut) {
             self.cut_counts.refused += 1;
@@ -430,8 +433,8 @@ impl<L> Wire<L> {
         }
     }
 
-    /// The receiver's process ended. The first `gone` messages on this link are lost, the rest waits at the
-    /// sender. Returns how many are lost.
+    /// Handles the receiver's exit. Drops the first `gone` messages on this link, and queues the rest at the
+    /// sender. Returns the number dropped.
     fn receiver_ended(&mut self, gone: usize) -> u64 {
         self.last = 0;
         let mut all = std::mem::take(&mut self.held);
@@ -441,13 +444,13 @@ impl<L> Wire<L> {
         gone as u64
     }
 
-    /// How many messages are in flight or held by a cut.
+    /// Returns the number of messages that are in flight or held back by a partition.
     fn in_flight_count(&self) -> usize {
         self.in_flight.len() + self.held.len()
     }
 
-    /// The sender's process ended. The first `kept` messages on this link still arrive, and do not delay
-    /// those of the next process. Returns how many are lost.
+    /// Handles the sender's exit. Drops all but the first `kept` messages on this link, and returns the
+    /// number dropped. Messages from the restarted sender may overtake the remaining messages.
     fn sender_ended(&mut self, kept: usize) -> u64 {
         self.last = 0;
         let all = self.in_flight_count();

@@ -25,18 +25,18 @@ pub(crate) enum NodeState {
     Halted(String),
     /// The process failed to start with this error, because its disk is corrupt.
     Refused(String),
-    /// The member was removed and its machine switched off. The slot waits for a new member.
+    /// The member was removed and its machine switched off. A new member may take over its address.
     Vacant,
 }
 
-#[expect(clippy::struct_excessive_bools, reason = "each is about another fault")]
+#[expect(clippy::struct_excessive_bools, reason = "each flag tracks a different fault")]
 pub(crate) struct Node<M: Machine> {
     pub(crate) id: NodeId,
     /// The replica, while there is a process.
     pub(crate) replica: Option<Replica<M, SimDisk>>,
     /// The state of the process's background work, if the workload needs any.
     pub(crate) background: Option<M::Background>,
-    /// Its second core, for systems that have one.
+    /// The event loop of the data plane that runs beside the Raft replica. Only the cache has one.
     pub(crate) second: Option<SecondLoop<M>>,
     /// The membership that the last process knew when it ended.
     pub(crate) members: Option<Arc<Membership>>,
@@ -51,30 +51,32 @@ pub(crate) struct Node<M: Machine> {
     pub(crate) has_disk_trouble: bool,
     /// The counts of slow syncs and failed disk requests when the current disk fault began.
     pub(crate) disk_counts: (u64, u64),
-    /// The number of the current strobe of its wall clock; changes whenever a strobe begins or ends.
+    /// Incremented whenever a clock strobe fault begins or ends, so that leftover strobe events can be
+    /// ignored.
     pub(crate) strobe_count: u64,
-    /// How many entries it stamped with its wall clock, as leader.
+    /// The number of log entries that this node has timestamped with its wall clock as leader.
     pub(crate) stamped_entries: u64,
-    /// How many timers expired on its monotonic clock.
+    /// The number of timers that have fired on this node.
     pub(crate) expired_timers: u64,
     /// The values of `stamped_entries` and `expired_timers` when the current clock fault began.
     pub(crate) clock_use: (u64, u64),
-    /// Whether its last process ended by a power cut.
+    /// True if a power cut ended the node's last process.
     pub(crate) lost_power: bool,
-    /// The order of messages and timers in the next turn. Only set right after the node is resumed.
+    /// The order of messages and timers in the next event loop iteration. Only set right after the node is
+    /// resumed.
     pub(crate) wake_order: Option<WakeOrder>,
     /// The boot count, which identifies the current process. Events for earlier processes are ignored.
     pub(crate) boot: u32,
-    /// Events that it has not handled yet.
+    /// Events that the node hasn't handled yet.
     pub(crate) inbox: Vec<Event<M::Query>>,
     pub(crate) timers: Timers,
-    /// How long a turn of its event loop takes, in nanoseconds.
+    /// The duration of one event loop iteration, in nanoseconds.
     pub(crate) turn: u64,
     /// The count of failed disk requests when the current process started.
     pub(crate) refused_at_start: u64,
-    /// The end of its last turn.
+    /// The time at which the latest event loop iteration ends.
     pub(crate) busy_until: u64,
-    /// When its next turn is scheduled.
+    /// The time of the next scheduled event loop iteration.
     pub(crate) turn_at: Option<u64>,
 }
 
@@ -110,22 +112,22 @@ impl<M: Machine> Node<M> {
         }
     }
 
-    /// Whether it has a process, running or paused.
+    /// True if the node has a running or paused process.
     pub(crate) fn is_alive(&self) -> bool {
         matches!(self.state, NodeState::Running | NodeState::Paused)
     }
 
-    /// Whether it could be started.
+    /// True if the node is down and may be restarted.
     pub(crate) fn can_start(&self) -> bool {
         matches!(self.state, NodeState::Down | NodeState::Halted(_))
     }
 
-    /// Identifies its current or last process.
+    /// Identifies the node's current or last process, by member ID and boot count.
     pub(crate) fn process(&self) -> (NodeId, u32) {
         (self.id, self.boot)
     }
 
-    /// Ends its process, and clears what was in memory.
+    /// Ends the node's process, and clears its in-memory state.
     pub(crate) fn end(&mut self, state: NodeState) {
         if let Some(replica) = self.replica.take() {
             self.members = Some(Arc::clone(replica.raft().membership()));
@@ -145,11 +147,11 @@ impl<M: Machine> Node<M> {
 /// In a real process, this depends on thread scheduling.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum WakeOrder {
-    /// All messages, then its timers.
+    /// All messages, then the timers.
     MessagesFirst,
-    /// Its timers, then all messages.
+    /// The timers, then all messages.
     TimersFirst,
-    /// This share of the messages, in 256ths, then its timers, then the other messages.
+    /// This fraction (out of 256) of the messages, then the timers, then the remaining messages.
     Interleaved(u8),
 }
 
@@ -199,7 +201,8 @@ impl Timers {
         self.deadlines.iter().map(|(_, deadline)| *deadline).min()
     }
 
-    /// Removes and returns an expired timer, in the order of their types.
+    /// Removes and returns an expired timer. If several have expired, picks the first in [`Timer`]'s sort
+    /// order.
     pub(crate) fn due(&mut self, now: Mono) -> Option<Timer> {
         let due = self.deadlines.iter().enumerate().filter(|(_, (_, deadline))| *deadline <= now);
         let (place, _) = due.min_by_key(|(_, (timer, _))| *timer)?;

@@ -36,20 +36,20 @@ pub(crate) const LOOK_INTERVAL: u64 = 50_000_000;
 const ANSWER_TIMEOUT: u64 = 2_000_000_000;
 /// How long a membership change may still take effect if there was no response, in nanoseconds.
 const MEMBERSHIP_DOUBT: u64 = 10_000_000_000;
-/// The first call ID of its requests.
+/// The start of the call ID range for the operator's requests.
 const FIRST_CALL: u64 = 1 << 48;
 
-/// The operator of a cluster.
+/// A simulated administrator who changes the cluster's membership and transfers leadership.
 pub(crate) struct Operator {
     rng: ChaCha8Rng,
     calls: u64,
     pending: Option<Pending>,
-    /// For each slot: whether it is to be vacated.
+    /// For each slot (machine position), whether its member should be removed.
     to_vacate: Vec<bool>,
-    /// For each slot: when its removed member is to be switched off.
+    /// For each slot whose member has been removed but still runs, the time at which to switch it off.
     lingering: Vec<Option<u64>>,
-    /// Optional requests: the average interval in nanoseconds, when the next one is due, and what is asked
-    /// for.
+    /// The schedule for random extra requests, as (mean interval in nanoseconds, next due time, allowed
+    /// kinds).
     optional: Option<(u64, u64, OperatorRequest)>,
     /// True once faults have ended. The operator then makes no optional requests, and shuts down removed
     /// members immediately.
@@ -61,16 +61,18 @@ struct Pending {
     until: u64,
 }
 
-/// The next request.
+/// A request that the operator has decided to make.
 enum Todo<Q> {
-    /// A call that brings the state machine in line with a member's removal.
+    /// A call that updates the state machine for a member's removal, for example to hand over its cache
+    /// shards.
     Prepare(Call<Q>),
     Change(Vec<Change>),
     Transfer(Option<NodeId>),
 }
 
 impl Operator {
-    /// An operator with optional requests at this average interval, if any.
+    /// Creates an operator for `slots` machines. `optional` enables random extra requests, and gives their
+    /// mean interval in nanoseconds and the allowed kinds.
     pub(crate) fn new(slots: usize, optional: Option<(u64, OperatorRequest)>, rng: ChaCha8Rng) -> Operator {
         let optional = optional.map(|(every, requests)| (every.max(LOOK_INTERVAL), 0, requests));
         Operator {
@@ -166,7 +168,8 @@ impl Operator {
                 self.lingering[at] = None;
                 continue;
             }
-            // Some removed members run on for a while.
+            // Let one in three removed members keep running for up to 3 s, so that it can disturb the
+            // cluster.
             let until = *self.lingering[at].get_or_insert_with(|| {
                 let stays = self.rng.random_ratio(1, 3);
                 cluster.now + if stays { self.rng.random_range(0..3_000_000_000) } else { 0 }
@@ -218,7 +221,8 @@ impl Operator {
         for removal in removed {
             match removal {
                 Removal::Free | Removal::Due => {}
-                // Don't start the handover while a disk fault could crash another node.
+                // Start handing over the member's data only if a healthy quorum would remain, and no disk
+                // fault could crash a node meanwhile.
                 Removal::First(call)
                     if next.decide(&cluster.sound_members())
                         && cluster.nodes.iter().all(|node| !node.has_disk_trouble) =>
@@ -233,8 +237,8 @@ impl Operator {
 
     /// True if the nodes with intact disks would form a quorum of `next`.
     ///
-    /// With a second core, running nodes with corrupt disks also count once faults have ended. A node that
-    /// has handed over all its data must be replaced, and that can't wait.
+    /// For the cache, once faults have ended, a quorum of running nodes is enough, even with corrupt disks.
+    /// This lets the operator replace a node that has already handed over all its data.
     fn allows<M: Machine>(&self, cluster: &SimCluster<M>, members: &Membership, next: &Membership) -> bool {
         let runs = |id: &NodeId| cluster.index_of_member(*id).is_some_and(|at| cluster.nodes[at].is_alive());
         let running = members.nodes().into_iter().filter(runs).collect();
@@ -255,7 +259,8 @@ impl Operator {
         if let Some(id) = orphan {
             return Some(vec![Change::Remove(id)]);
         }
-        // More than half of the slots must keep a voter. A member with a lost disk can always be removed.
+        // Make a requested removal only if the remaining voters are a majority of the full cluster size. This
+        // limit doesn't apply to a member with a lost disk.
         let enough = members.voters().len() > cluster.nodes.len() / 2 + 1;
         let leaves = |at: &usize| {
             let wanted = (enough && self.to_vacate[*at])
@@ -284,7 +289,8 @@ impl Operator {
             }]);
         }
         let learners: Vec<Change> = members.learners().iter().map(|id| Change::Promote(*id)).collect();
-        // Leave learners unpromoted for a while.
+        // While faults are active, usually postpone the promotion, so that the cluster runs with learners for
+        // a while.
         let keeps_learning = !self.finishing && self.rng.random_ratio(3, 4);
         match learners.len() {
             0 => None,
@@ -295,7 +301,7 @@ impl Operator {
         }
     }
 
-    /// An optional request, if one is due.
+    /// Returns a random extra request if one is due: a leadership transfer, a demotion or a replacement.
     fn optional_request<M: Machine>(
         &mut self,
         cluster: &SimCluster<M>,
@@ -344,8 +350,8 @@ impl Operator {
                 cluster.membership_unsure_until = cluster.now + MEMBERSHIP_DOUBT;
                 // Like the admin commands, make the request conditional on the membership being unchanged.
                 let since = Change::Since(cluster.members.0);
-                // Omit the condition where it would change the runs of published seeds. Workloads with
-                // background work have no published seeds.
+                // Omit the condition for systems with published seeds, because those seeds must keep
+                // producing the same runs. Workloads with background work have no published seeds.
                 let since = (!M::HAS_PUBLISHED_SEEDS || cluster.config.has_background).then_some(since);
                 (at, Call::Change(since.into_iter().chain(changes).collect()))
             }
@@ -358,7 +364,8 @@ impl Operator {
         self.pending = Some(Pending { call: name, until: cluster.now + ANSWER_TIMEOUT });
     }
 
-    /// Handles a refused connection. Returns false if the call wasn't made by the operator.
+    /// Handles a call that couldn't connect to its node. Returns false if the call wasn't made by the
+    /// operator.
     pub(crate) fn on_refused(&mut self, call: CallId) -> bool {
         let is_own = call.0 >= FIRST_CALL;
         if is_own {
@@ -379,7 +386,7 @@ fn removal<M: Machine>(cluster: &SimCluster<M>, member: NodeId) -> Option<Remova
     Some(newest(cluster)?.removal(member, is_lost))
 }
 
-/// The newest state that any node has.
+/// Returns the state machine of the node that has applied the most entries.
 fn newest<M: Machine>(cluster: &SimCluster<M>) -> Option<&M> {
     let replicas = cluster.nodes.iter().filter_map(|node| node.replica.as_ref());
     replicas.max_by_key(|replica| replica.status().applied).map(replica::Replica::machine)
@@ -393,7 +400,7 @@ fn describe_slot(at: usize) -> String {
     format!("the node in slot {}", slot_at(at))
 }
 
-/// The context of a member: the name of its slot.
+/// Returns the metadata to store with a new Raft member: the name of the slot in which it will run.
 fn slot_context(at: usize) -> Bytes {
     Bytes::from(slot_at(at).to_string())
 }

@@ -17,7 +17,7 @@ use crate::cluster::network::Arrivals;
 use crate::cluster::node::{Node, NodeState, WakeOrder};
 use crate::system::{Background as _, Machine};
 
-/// A repeated power cut happens within this many disk calls of the recovery.
+/// A power cut during recovery happens within this many disk calls of the restart.
 const RECOVERY_CALLS: u64 = 12;
 
 impl<M: Machine> SimCluster<M> {
@@ -124,7 +124,7 @@ impl<M: Machine> SimCluster<M> {
         again.then(|| self.misc_rng.random_range(0..RECOVERY_CALLS))
     }
 
-    /// Schedules a power cut after a random number of changes on the disk, in runs with such cuts.
+    /// Schedules a power cut after a random number of disk calls, if the run sets `power_cut_within`.
     fn plan_power_cut(&mut self, index: usize) {
         if let Some(most) = self.config.settings.power_cut_within {
             let disk = &self.nodes[index].disk;
@@ -136,7 +136,7 @@ impl<M: Machine> SimCluster<M> {
         if self.nodes[index].disk.is_cut() {
             return self.power_fails(index);
         }
-        // The process has ended; errors of its disk calls must not affect the next one.
+        // Report the process exit to the disk, so that this process's I/O errors don't affect the next start.
         self.nodes[index].disk.kill();
         let (id, said) = (self.nodes[index].id, error.to_string());
         self.trace_line(|| format!("{id} does not start: {said}"));
@@ -272,7 +272,7 @@ impl<M: Machine> SimCluster<M> {
         self.trace_line(|| format!("{id} is switched off for good"));
     }
 
-    /// Starts a new machine with an empty disk in a vacant slot, as this member.
+    /// Starts member `id` with an empty disk, in the vacant slot at `index`.
     pub(crate) fn occupy(&mut self, index: usize, id: NodeId) {
         let before = std::mem::replace(&mut self.nodes[index].id, id);
         self.trace_line(|| format!("{id} takes the slot of {before}"));
@@ -286,12 +286,12 @@ impl<M: Machine> SimCluster<M> {
         self.nodes.iter().filter(|node| !gone(node) && !node.damaged).map(|node| node.id).collect()
     }
 
-    /// Whether the cluster has a quorum without the node in this slot, in every membership that may be in
-    /// force.
+    /// True if the nodes with intact disks, excluding the node at `index`, form a quorum in every membership
+    /// that may be in effect.
     pub(crate) fn can_spare(&self, index: usize) -> bool {
         let mut rest = self.sound_members();
         rest.remove(&self.nodes[index].id);
-        // A node that is down may return with another membership in its log.
+        // Include the last membership of each node that is down, because it may restart with that membership.
         let down = self.nodes.iter().filter(|node| node.replica.is_none() && !M::HAS_PUBLISHED_SEEDS);
         let down = down.filter_map(|node| node.members.as_ref());
         let believed = self.nodes.iter().filter_map(|node| node.replica.as_ref());

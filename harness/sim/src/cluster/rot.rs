@@ -1,9 +1,9 @@
 //! Protects the bytes whose corruption no log could detect.
 //!
-//! Damage at the end of a log is either a torn write or bit rot in the last group. Only the
-//! [mark](mod@wal::hard) tells them apart, and it is written after the log has been idle for ten
-//! milliseconds. Until then, corruption looks like a torn write, so recovery truncates an acknowledged group.
-//! No implementation could avoid that, so such a run would prove nothing.
+//! Damage at the end of a log is either a torn write or bit rot in the last group. Only the persisted sync
+//! position (the [mark](mod@wal::hard)) distinguishes them, and it is written after the log has been idle for
+//! ten milliseconds. Until then, corruption looks like a torn write, so recovery truncates an acknowledged
+//! group. No implementation could avoid that, so such a run would prove nothing.
 //!
 //! All other data may be corrupted. Older groups are followed by later groups, snapshots have checksums, and
 //! `hard` stores two copies of the term and vote. It stores the mark only once, however, and falls back to
@@ -18,8 +18,8 @@ use wal::hard::{self, Hard, Position};
 
 use crate::cluster::disk::SimDisk;
 
-/// Returns a predicate that is true if a byte must not be corrupted, assuming that its file's last sync made
-/// it durable. If the disk has already `rotted`, the newest mark is protected too.
+/// Returns a predicate for [`SimDisk::flip_bit`] that protects the log bytes after the persisted sync
+/// position. If the disk is already corrupt (`rotted`), it also protects the file that stores that position.
 pub fn is_protected(disk: &SimDisk, rotted: bool) -> impl Fn(&str, usize) -> bool + use<> {
     let hard = disk.durable(hard::FILE).and_then(|bytes| Hard::newest(&bytes).ok().flatten());
     let marked = hard.unwrap_or_default().mark.synced;

@@ -1,5 +1,5 @@
-//! A second core: a component that runs in a node's process next to the Raft replica. `cache-server` keeps
-//! its data there.
+//! Simulates a node's data plane, or *second core*, which runs in the same process as the Raft replica.
+//! `cache-server` keeps its data there.
 //!
 //! A second core has its own event loop, clients and connections to its peers. It observes the replica's
 //! state machine and makes calls to the replica. As in a real process, it sees each new state after a short
@@ -30,40 +30,41 @@ use crate::run::settings::Settings;
 use crate::run::variant::Placement;
 use crate::system::Machine;
 
-/// The delay before a second core learns of applied entries, in nanoseconds. The longer range is used one
-/// time in 32.
+/// The delay before a node's data plane learns of applied Raft entries, in nanoseconds. The longer range is
+/// used one time in 32.
 const NOTIFY_DELAY: [Range<u64>; 2] = [10_000..200_000, 200_000..30_000_000];
 /// How long it takes until a sender learns that its connection is broken, in nanoseconds.
 const RESET: Range<u64> = 50_000..1_000_000;
 
-/// The second core of a process. The default methods do nothing.
+/// A data plane that runs beside a node's Raft replica, such as the cache's shard replication. The default
+/// methods do nothing.
 pub(crate) trait SecondCore<M: Machine>: Sized {
-    /// True if nodes with this state machine have a second core.
+    /// True if nodes with this state machine have a data plane.
     const EXISTS: bool;
 
-    /// A message between second cores.
+    /// A message between the data planes of two nodes.
     type Message: Clone + Hash + Display;
 
     /// The cluster-wide state that invariant checks need.
     type Observer: Default;
 
-    /// Creates the core when its process starts.
+    /// Creates the data plane when its process starts.
     fn begin(process: &Process<'_>) -> Self;
 
     /// Disables any random behavior that could prevent progress.
     fn calm(&mut self) {}
 
-    /// Whether a client's call is for the second core, and not for the replica.
+    /// True if the data plane handles this client call, instead of the Raft replica.
     fn takes(_call: &Call<M::Query>) -> bool {
         false
     }
 
-    /// One pass of the event loop.
+    /// Runs one iteration of the event loop.
     fn pass(&mut self, _inputs: Vec<Input<M>>, _machine: &M, _now: Now) -> Output<M> {
         Output::default()
     }
 
-    /// Checks the invariants after a pass of this node.
+    /// Checks the invariants after an event loop iteration of the node at this index.
     ///
     /// # Errors
     /// Describes the violated invariant.
@@ -94,33 +95,33 @@ pub(crate) trait SecondCore<M: Machine>: Sized {
         Ok(())
     }
 
-    /// A hash of its data.
+    /// Returns a hash of the data plane's data.
     fn digest(&self) -> u64 {
         0
     }
 }
 
-/// The process that a second core belongs to.
+/// The startup parameters for a [`SecondCore`].
 pub(crate) struct Process<'a> {
     pub(crate) node: NodeId,
     /// How many nodes the cluster has at first.
     pub(crate) nodes: u16,
-    /// How often the node was started.
+    /// The number of times that the node has been started.
     pub(crate) boot: u32,
-    /// A random number.
+    /// A random seed for this process.
     pub(crate) random: u64,
     pub(crate) bugs: Bugs,
     /// Whether faults are over, and progress is required.
     pub(crate) is_calm: bool,
     pub(crate) settings: &'a Settings,
-    /// The placement with which the cache is created.
+    /// The cache's initial shard placement.
     pub(crate) placement: Placement,
 }
 
-/// The message type of this state machine's second core.
+/// The type of the messages between the data planes of system `M`.
 pub(crate) type MessageOf<M> = <<M as Machine>::Second as SecondCore<M>>::Message;
 
-/// An input of a second core.
+/// An input to a node's data plane ([`SecondCore`]).
 pub(crate) enum Input<M: Machine> {
     /// The replica has applied entries.
     Applied,
@@ -134,7 +135,7 @@ pub(crate) enum Input<M: Machine> {
     Leave,
 }
 
-/// The effects of a pass.
+/// The effects of one call to [`SecondCore::pass`].
 pub(crate) struct Output<M: Machine> {
     /// Messages to other nodes, each with the number of its connection. A new number opens a new connection.
     pub(crate) send: Vec<(NodeId, u64, MessageOf<M>)>,
@@ -143,9 +144,9 @@ pub(crate) struct Output<M: Machine> {
     pub(crate) reply: Vec<(CallId, Outcome<M::Reply>)>,
     /// Calls to the replica. Their outcomes are not reported.
     pub(crate) calls: Vec<Call<M::Query>>,
-    /// The delay until the next pass, unless an input arrives first.
+    /// The delay until the next event loop iteration, unless an input arrives first.
     pub(crate) rest: Duration,
-    /// A fatal error in the core.
+    /// A fatal error in the data plane.
     pub(crate) fault: Option<String>,
     /// True if the process was asked to stop and is now ready to exit.
     pub(crate) has_left: bool,
@@ -171,7 +172,7 @@ impl<M: Machine> Default for Output<M> {
     }
 }
 
-/// A message in a connection.
+/// A data plane message, with the connection that carries it.
 #[derive(Clone)]
 pub(crate) struct Frame<T> {
     from: NodeId,
@@ -184,19 +185,19 @@ impl<T: Clone> Parcel for Frame<T> {
     const IN_CONNECTION: bool = true;
 }
 
-/// The event loop of a second core.
+/// A node's data plane, and the state of its event loop.
 pub(crate) struct SecondLoop<M: Machine> {
     pub(crate) core: M::Second,
     inbox: Vec<Input<M>>,
-    /// The end of its last pass.
+    /// The time at which the latest iteration ends.
     busy_until: u64,
-    /// When its next pass is scheduled.
+    /// The time of the next scheduled iteration.
     pass_at: Option<u64>,
     /// The last applied index for which a notification was scheduled.
     told: u64,
 }
 
-/// The network and connections between the second cores.
+/// The network and connections between the nodes' data planes.
 pub(crate) struct SecondPlane<M: Machine> {
     pub(crate) network: Network<Frame<MessageOf<M>>>,
     /// The highest opened and the highest broken connection number of each link.
@@ -221,7 +222,7 @@ impl<M: Machine> SecondPlane<M> {
     }
 }
 
-/// The uninhabited message type for nodes without a second core.
+/// The uninhabited message type for nodes without a data plane.
 #[derive(Clone, Copy, Hash)]
 pub(crate) enum Never {}
 
@@ -231,7 +232,7 @@ impl Display for Never {
     }
 }
 
-/// For nodes without a second core.
+/// The no-op implementation, for systems without a separate data plane.
 impl<M: Machine> SecondCore<M> for () {
     const EXISTS: bool = false;
     type Message = Never;
@@ -241,14 +242,14 @@ impl<M: Machine> SecondCore<M> for () {
 }
 
 impl<M: Machine> SimCluster<M> {
-    /// From now on, links are fast, and second cores do nothing that hinders progress.
+    /// Makes the data plane's links fast, and disables its random behavior that could prevent progress.
     pub(super) fn calm_second(&mut self) {
         self.second.is_calm = true;
         self.second.network.calm(Settings::plain().link_delay);
         self.nodes.iter_mut().filter_map(|node| node.second.as_mut()).for_each(|second| second.core.calm());
     }
 
-    /// Begins the second core of a new process.
+    /// Starts the data plane of a new process, if the system has one.
     pub(super) fn begin_second(&mut self, index: usize) {
         if !M::Second::EXISTS {
             return;
@@ -271,7 +272,7 @@ impl<M: Machine> SimCluster<M> {
             pass_at: None,
             told: 0,
         });
-        // No messages are queued for the new process, because connections don't survive a restart.
+        // Ignore the returned messages. There are none, because connections don't survive a restart.
         self.second.network.process_starts(self.now, slot_at(index));
         self.plan_pass(index, self.now);
     }
@@ -287,7 +288,8 @@ impl<M: Machine> SimCluster<M> {
         }
     }
 
-    /// Breaks all connections over this link. The sender learns of it, unless the link holds all traffic.
+    /// Breaks all connections on this link. Notifies the sender after a short delay, unless a partition is
+    /// holding the link's traffic.
     pub(super) fn break_connections(&mut self, link: Link) {
         let place = self.link_index(link);
         let (last, broken) = &mut self.second.connections[place];
@@ -300,7 +302,8 @@ impl<M: Machine> SimCluster<M> {
             let from = super::index_of(link.from);
             let to = self.nodes[super::index_of(link.to)].id;
             let at = self.now + self.second.rng.random_range(RESET);
-            let (boot, input) = (self.nodes[from].boot, Input::Broken(to, upto));
+            let boot = self.nodes[from].boot;
+            let input = Input::Broken(to, upto);
             self.queue.push(at, SimEvent::Second { node: from, boot, input });
         }
     }
@@ -309,7 +312,7 @@ impl<M: Machine> SimCluster<M> {
         super::index_of(link.from) * self.nodes.len() + super::index_of(link.to)
     }
 
-    /// Tells a second core that its replica has applied entries.
+    /// Schedules a notification to the node's data plane if its Raft replica has applied new entries.
     pub(super) fn tell_second(&mut self, index: usize) {
         let node = &mut self.nodes[index];
         let (Some(second), Some(replica)) = (&mut node.second, &node.replica) else { return };
@@ -338,7 +341,7 @@ impl<M: Machine> SimCluster<M> {
         self.give_second(to, Input::Message(from, connection, message));
     }
 
-    /// Passes an input to a second core, which handles it now or after its current pass.
+    /// Queues an input for a node's data plane, and schedules its event loop if the node is running.
     pub(super) fn give_second(&mut self, index: usize, input: Input<M>) {
         let node = &mut self.nodes[index];
         let Some(second) = &mut node.second else { return };
@@ -428,7 +431,8 @@ impl<M: Machine> SimCluster<M> {
 
     fn send_frame(&mut self, index: usize, to: NodeId, connection: u64, message: MessageOf<M>) {
         let Some(receiver) = self.index_of_member(to) else { return };
-        let (from, link) = (self.nodes[index].id, Link::new(slot_at(index), slot_at(receiver)));
+        let from = self.nodes[index].id;
+        let link = Link::new(slot_at(index), slot_at(receiver));
         let place = self.link_index(link);
         let last = &mut self.second.connections[place].0;
         *last = (*last).max(connection);
@@ -440,14 +444,15 @@ impl<M: Machine> SimCluster<M> {
         }
     }
 
-    /// Schedules the arrival of messages in connections.
+    /// Schedules the arrival of data plane messages.
     pub(super) fn schedule_frames(&mut self, link: Link, arrivals: impl IntoIterator<Item = Arrival>) {
         for Arrival { at, number } in arrivals {
             self.queue.push(at, SimEvent::Frame { link, number });
         }
     }
 
-    /// Resumes a second core. Some inputs may be delayed, as if its socket buffers had filled up.
+    /// Resumes a paused node's data plane. Some inputs may be delayed, as if its socket buffers had filled
+    /// up.
     pub(super) fn resume_second(&mut self, index: usize) {
         let node = &mut self.nodes[index];
         let Some(second) = &mut node.second else { return };

@@ -83,8 +83,8 @@ fn resumed_node_draws_order_of_timers_and_messages() {
     assert!(share(&|first| 0 < first && first < 10) > 60, "{looks:?}");
 }
 
-/// A resumed follower hears from its leader if it handles messages first, and campaigns if its timers come
-/// first.
+/// A resumed follower stays a follower if it handles the leader's queued messages first, and campaigns if it
+/// handles its timers first.
 #[test]
 fn resumed_follower_campaigns_if_timers_come_first() {
     let asks_for_votes = |waking| {
@@ -128,7 +128,8 @@ fn heartbeat_reaches_next_process(seed: u64) -> bool {
     while heartbeat(&cluster) == 0 {
         pass(&mut cluster, 1_000_000);
     }
-    // The next heartbeat is sent 50 ms after this one, and takes 0.2 ms.
+    // Compute when the next heartbeat is sent from the arrival of the last. Heartbeats are 50 ms apart, and
+    // take 0.2 ms to arrive.
     let next = cluster
         .trace
         .as_ref()

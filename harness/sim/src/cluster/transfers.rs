@@ -30,7 +30,8 @@ impl LeaderTransfers {
         call.0 >= FIRST_CALL
     }
 
-    /// Removes and returns the successors of these nodes. Later responses are ignored.
+    /// Stops tracking transfers from these nodes, and returns the new leader for each transfer that
+    /// succeeded. Later responses are ignored.
     pub(crate) fn end(&mut self, nodes: &Nodes) -> BTreeMap<NodeId, String> {
         self.asked.retain(|_, node| !nodes.contains(node));
         let ended = nodes.iter().filter_map(|node| Some((*node, self.successors.remove(node)?.to_string())));

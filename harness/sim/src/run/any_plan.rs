@@ -1,4 +1,5 @@
-//! Plans for any simulated workload, including those that aren't in the enum that [`Plan`] uses.
+//! Defines [`AnyPlan`], which extends [`Plan`] with system options and with the workloads that [`Name`]
+//! lacks.
 
 use std::sync::atomic::AtomicBool;
 
@@ -104,12 +105,12 @@ impl AnyPlan {
         self.workload.as_str()
     }
 
-    /// Runs this seed until `stop` becomes true.
+    /// Runs this seed, stopping early if `stop` is set.
     pub fn run_until(&self, seed: u64, stop: &AtomicBool) -> RunResult {
         self.check(seed, stop).result
     }
 
-    /// Runs this seed until `stop` becomes true, and also returns all failed checks.
+    /// Runs this seed, stopping early if `stop` is set. Returns the result and all failed checks.
     pub fn check(&self, seed: u64, stop: &AtomicBool) -> CheckedRun {
         self.observe(&self.config(seed), RunOptions::none().until(stop)).into()
     }

@@ -84,7 +84,7 @@ impl<M: Machine> Run<'_, M> {
 pub(super) fn as_value(fault: &Fault, evidence: Option<&Evidence>) -> Value {
     let mut value = json!(fault);
     if let Value::Object(fields) = &mut value {
-        fields.shift_remove("fault"); // `f` says it
+        fields.shift_remove("fault"); // The history line's `f` field already names the fault.
         fields.extend(evidence.map(|evidence| ("evidence".to_owned(), json!(evidence))));
     }
     value

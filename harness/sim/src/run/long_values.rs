@@ -13,12 +13,12 @@ use crate::cluster::SimCluster;
 use crate::random::RandomStream;
 use crate::system::Machine;
 
-/// The first call ID of these writes. Their replies are ignored.
+/// The start of the call ID range for the extra writes. Their replies are ignored.
 const FIRST_CALL: u64 = 1 << 53;
 /// The longest pause between two writes, in nanoseconds.
 const PAUSE: u64 = 400_000_000;
 
-/// The writer of long values.
+/// A background client that writes values of random length.
 pub(super) struct LongValues {
     most: usize,
     rng: ChaCha8Rng,
@@ -26,7 +26,7 @@ pub(super) struct LongValues {
 }
 
 impl LongValues {
-    /// Writes values of up to `most` bytes.
+    /// Creates a writer for values of up to `most` bytes.
     pub(super) fn new(most: usize, seed: u64) -> LongValues {
         LongValues { most, rng: RandomStream::LongValues.rng(seed), calls: FIRST_CALL }
     }

@@ -59,7 +59,7 @@ const FIRST_COPIES: u64 = 20 * SECOND;
 /// The time limit for each recovery step after healing. Clients back off for up to half a second and time out
 /// after one second, so a healthy cluster needs a few seconds.
 const RECOVERY: u64 = 60 * SECOND;
-/// How long messages from before the healing may still be in flight.
+/// How long messages sent before the faults were healed may still be in flight.
 const RESIDUE: u64 = 3 * SECOND;
 /// How long a healed cluster may go without progress toward one leader and identical logs. Slow progress, for
 /// example on a slow disk, isn't a failure, so the timer restarts whenever the lag reaches a new minimum.
@@ -87,7 +87,7 @@ pub struct RunConfig {
     pub concurrency: usize,
     /// How long clients and faults are active, in virtual time.
     pub time_limit: Duration,
-    /// The environment.
+    /// The settings of the simulated network, disks and nodes.
     pub settings: Settings,
     /// The faults.
     pub schedule: Schedule,
@@ -107,7 +107,7 @@ impl RunConfig {
 /// A power cut at a specific disk call.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct PowerCut {
-    /// The number of the node.
+    /// The node that loses power, counted from 1.
     pub node: u16,
     /// The number of disk calls that complete before the cut.
     pub calls: u64,
@@ -118,13 +118,13 @@ pub struct PowerCut {
 pub struct RunResult {
     /// How the run ended.
     pub outcome: RunOutcome,
-    /// When it ended, in virtual nanoseconds.
+    /// The time at which the run ended, in virtual nanoseconds.
     pub lasted: u64,
     /// When clients and faults began, in virtual nanoseconds.
     pub began: u64,
     /// The number of ops with each outcome.
     pub counts: Counts,
-    /// The reason that the run tested too little to reveal a violation, if it did.
+    /// Why the run tested too little to reveal a violation, or `None` if it tested enough.
     pub unproven: Option<String>,
     /// The coverage counters.
     pub coverage: Coverage,
@@ -137,7 +137,7 @@ pub struct RunResult {
     pub disk_calls: Vec<u64>,
     /// The trace, with one line per event, if tracing was enabled.
     pub trace: Option<String>,
-    /// The inputs of each Raft core, in order, if that was requested.
+    /// The inputs to the nodes' Raft cores, in order. Empty unless [`RunOptions`] enables recording them.
     pub moves: Vec<Move>,
 }
 
@@ -181,7 +181,7 @@ pub(crate) struct Needs {
     /// The workload-specific situations to include in the coverage report.
     pub(crate) situations: &'static [&'static str],
     pub(crate) audit: Option<Audit>,
-    /// The placement with which the cache is created.
+    /// The cache's initial shard placement. Other systems ignore it.
     pub(crate) placement: Placement,
 }
 
@@ -212,9 +212,10 @@ struct Run<'a, M: Machine> {
     /// The operator, in runs with membership changes or operator-initiated leadership transfers.
     operator: Option<Operator>,
     replacements: Vec<Replacement>,
-    /// Writes long values, in runs with low limits.
+    /// The background writer of large values, if the run sets `Settings::limits`.
     long_values: Option<LongValues>,
-    /// The last write that tests whether a node can commit, and whether it was committed.
+    /// The call ID of the latest probe write, which tests whether a node can commit, and whether that write
+    /// succeeded.
     probe: (CallId, bool),
     /// Time 0 of the history and of the schedule, on the cluster's clock.
     start: u64,
@@ -279,7 +280,7 @@ impl<'a, M: Machine> Run<'a, M> {
         }
     }
 
-    /// Returns the failed checks, the most serious first, or else the outcome.
+    /// Executes all phases of the run. If any checks fail, returns them as the error, the most serious first.
     fn run(&mut self) -> Result<RunOutcome, Vec<Failure>> {
         let fail = |outcome| Err(vec![Failure::new(outcome)]);
         self.start_nodes();
@@ -336,7 +337,7 @@ impl<'a, M: Machine> Run<'a, M> {
         }
     }
 
-    /// Lets the operator act, now and at regular intervals.
+    /// Runs the simulated operator once, and schedules its next run.
     fn run_operator(&mut self) {
         let Some(operator) = &mut self.operator else { return };
         operator.act(&mut self.cluster);
@@ -394,14 +395,15 @@ impl<'a, M: Machine> Run<'a, M> {
             .find_map(|node| node.background.as_ref()?.outstanding(node.replica.as_ref()?))
     }
 
-    /// Lets time pass.
+    /// Runs the cluster for `time` nanoseconds without new ops. Returns false after a violation.
     fn idle(&mut self, time: u64) -> bool {
         let limit = self.cluster.now + time;
         while self.wait(limit) {}
         self.cluster.breach.is_none()
     }
 
-    /// Requires progress: final reads, a write through each node, and equal logs.
+    /// Returns true if the healed cluster serves the final reads, commits a write through each node, and
+    /// converges.
     fn liveness(&mut self) -> bool {
         let up = self.cluster.nodes.iter().enumerate().filter(|(_, node)| node.replica.is_some());
         let up = up.map(|(index, _)| slot_at(index)).collect();
@@ -435,7 +437,8 @@ impl<'a, M: Machine> Run<'a, M> {
         true
     }
 
-    /// Waits until the second cores serve and fully replicate all data. Returns false on timeout.
+    /// Waits until the cache serves and fully replicates all shards, and returns false on timeout. For other
+    /// systems, returns true immediately.
     fn has_all_copies(&mut self) -> bool {
         let limit = self.cluster.now + RECOVERY;
         while self.missing_copies().is_some() {
@@ -481,16 +484,21 @@ impl<'a, M: Machine> Run<'a, M> {
     /// Waits until all running nodes follow one leader and have applied the same entries. Returns false if
     /// progress stops.
     fn catch_up(&mut self) -> bool {
-        let (mut limit, mut closest) = (self.cluster.now, u64::MAX);
+        let mut limit = self.cluster.now;
+        let mut closest = u64::MAX;
         // A new member starts with an empty log, so reset the minimum lag when the membership changes.
-        let (mut members, mut changes) = (self.members_and_slots(), 0);
+        let mut members = self.members_and_slots();
+        let mut changes = 0;
         while !(self.all_running() && self.follow_one_leader() && self.all_caught_up()) {
             if members != self.members_and_slots() && changes < MAX_MEMBERSHIP_CHANGES {
-                (members, changes, closest) = (self.members_and_slots(), changes + 1, u64::MAX);
+                members = self.members_and_slots();
+                changes += 1;
+                closest = u64::MAX;
             }
             let entries_behind = self.entries_behind();
             if entries_behind < closest {
-                (limit, closest) = (self.cluster.now + CATCH_UP, entries_behind);
+                limit = self.cluster.now + CATCH_UP;
+                closest = entries_behind;
             }
             self.cluster.heal_all();
             self.cluster.wake_at(self.cluster.now + 50_000_000, Alarm::Check);
@@ -512,13 +520,13 @@ impl<'a, M: Machine> Run<'a, M> {
         (self.cluster.members.0, self.cluster.nodes.iter().map(|node| node.id).collect())
     }
 
-    /// How much the operator has left to do.
+    /// Returns the number of membership repairs that the operator has left, or 0 if there is no operator.
     fn open_tasks(&self) -> u64 {
         if self.operator.is_some() { Operator::open_tasks(&self.cluster) } else { 0 }
     }
 
-    /// Whether all nodes run, except those that found their disks damaged. If there is an operator, those
-    /// must have been replaced.
+    /// True if all nodes are running, except nodes that can't start because of injected disk corruption. If
+    /// there is an operator, it must have replaced those nodes.
     fn all_running(&self) -> bool {
         if self.open_tasks() > 0 {
             return false;
@@ -550,8 +558,8 @@ impl<'a, M: Machine> Run<'a, M> {
         self.cluster.nodes.iter().filter_map(|node| node.replica.as_ref())
     }
 
-    /// Waits for the next notice of the cluster, and handles it. Returns `false` at `limit`, after a
-    /// violation, and when the run is to be stopped.
+    /// Runs the cluster until its next [`Notice`], and handles that notice. Returns false if time reaches
+    /// `limit`, a violation occurs or the stop flag is set.
     fn wait(&mut self, limit: u64) -> bool {
         self.break_connections();
         let Some(notice) = self.next_notice(limit) else { return false };
@@ -599,12 +607,13 @@ impl<'a, M: Machine> Run<'a, M> {
     /// Schedules the disconnection of clients whose server process has exited.
     fn break_connections(&mut self) {
         for node in std::mem::take(&mut self.cluster.ended) {
-            // Replies in flight arrive first.
+            // Wait 0.5 ms, so that replies already in flight arrive first.
             self.cluster.wake_at(self.cluster.now + 500_000, Alarm::Disconnected(slot_at(node)));
         }
     }
 
-    /// The next notice of the cluster. Checks every ten virtual seconds whether the run is to be stopped.
+    /// Runs the cluster until its next [`Notice`] or until `limit`. Checks the stop flag every ten virtual
+    /// seconds.
     fn next_notice(&mut self, limit: u64) -> Option<Notice<M::Reply>> {
         while !self.options.is_stopped() {
             let soon = limit.min(self.cluster.now.saturating_add(10 * SECOND));
@@ -641,7 +650,8 @@ impl<'a, M: Machine> Run<'a, M> {
         findings.violation.filter(|_| !self.options.black_box)
     }
 
-    /// Nodes that applied the same entries must have the same state.
+    /// Checks that nodes that applied the same entries have the same state, and that copies of cache shards
+    /// match.
     fn compare_states(&mut self) -> RunOutcome {
         if self.replicas().next().is_none() {
             return RunOutcome::Stuck { missing: Missing::Node, nodes: "all nodes are down".to_owned() };
@@ -691,7 +701,7 @@ impl<'a, M: Machine> Run<'a, M> {
         }
     }
 
-    /// The state of each node, for the message about missing progress.
+    /// Describes each node's state and any unfinished work, for the error message about a stuck cluster.
     fn describe_nodes(&self) -> String {
         let unanswered_reads = self.clients.ops.history().given_up();
         let nodes = self.cluster.nodes.iter().map(|node| match (&node.replica, &node.state) {
@@ -719,7 +729,7 @@ impl<'a, M: Machine> Run<'a, M> {
         self.clients.ops.history().digest(&mut digest);
         outcome.kind().hash(&mut digest);
         if let RunOutcome::Broken(breach) = outcome {
-            write!(digest, "{breach}").expect("a hash takes any text");
+            write!(digest, "{breach}").expect("hashing never fails");
         }
         digest.value()
     }
@@ -750,7 +760,8 @@ fn is_settled<M: Machine>(node: &Node<M>) -> bool {
     both.is_none_or(|(background, replica)| background.is_settled(replica))
 }
 
-/// One line per event, with the time since clients and faults began, to the microsecond.
+/// Formats the trace, with one line per event. Timestamps are relative to `start`, with microsecond
+/// precision.
 fn as_text(lines: &[(u64, String)], start: u64) -> String {
     let mut text = String::new();
     for (time, line) in lines {
@@ -762,7 +773,7 @@ fn as_text(lines: &[(u64, String)], start: u64) -> String {
     text
 }
 
-/// A duration in nanoseconds.
+/// Converts a duration to nanoseconds, saturating at `u64::MAX`.
 pub(crate) fn nanoseconds(duration: Duration) -> u64 {
     u64::try_from(duration.as_nanos()).unwrap_or(u64::MAX)
 }

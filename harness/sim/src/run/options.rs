@@ -2,7 +2,8 @@
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
-/// Options of a run. They do not change what happens in it; `black_box` changes what counts as a failure.
+/// Options for observing and stopping a run. They don't affect the simulated events, but `black_box` changes
+/// what counts as a failure.
 #[derive(Clone, Copy, Default, Debug)]
 pub struct RunOptions<'a> {
     /// Record what happens, line by line.
@@ -16,7 +17,7 @@ pub struct RunOptions<'a> {
 }
 
 impl<'a> RunOptions<'a> {
-    /// Records nothing.
+    /// Returns the default options, which record no trace.
     pub fn none() -> RunOptions<'static> {
         RunOptions::default()
     }
@@ -38,13 +39,13 @@ impl<'a> RunOptions<'a> {
         RunOptions { stop: Some(stop), ..self }
     }
 
-    /// Observes the cluster from outside only.
+    /// Ignores internal invariants, and only reports failures that clients or operators could observe.
     #[must_use]
     pub fn black_box(self) -> RunOptions<'a> {
         RunOptions { black_box: true, ..self }
     }
 
-    /// Whether the run is to be stopped.
+    /// True if the stop flag is set.
     pub(crate) fn is_stopped(&self) -> bool {
         self.stop.is_some_and(|stop| stop.load(Ordering::Relaxed))
     }

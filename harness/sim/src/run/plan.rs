@@ -75,7 +75,7 @@ impl Plan {
         self.simulated().names_of(self.bugs)
     }
 
-    /// The configuration of the run with this seed: everything but its ops.
+    /// Generates the settings and the fault schedule for this seed.
     pub fn config(&self, seed: u64) -> RunConfig {
         let limit = Time::default().after(self.time_limit);
         let settings = Settings::draw(self.nodes, &mut RandomStream::Settings.rng(seed));
@@ -86,9 +86,10 @@ impl Plan {
         let (settings, schedule) = if let Some(asked) = &self.schedule {
             (settings.for_schedule(asked), asked.clone())
         } else {
-            let (drawn, settings) =
-                (settings.within_leases(drawn_schedule()), settings.for_faults(&self.kinds));
-            // Published `raft` seeds must keep producing the same runs, so they get no extra power cuts.
+            let drawn = settings.within_leases(drawn_schedule());
+            let settings = settings.for_faults(&self.kinds);
+            // Only the event store gets extra power cuts. They would change the runs of published Raft seeds,
+            // and could destroy a cache shard's last copy.
             let settings = match self.simulated() {
                 System::Raft | System::Cache => settings,
                 System::EventStore => {
@@ -124,12 +125,12 @@ impl Plan {
         self.run_with(&self.config(seed), RunOptions::none())
     }
 
-    /// Runs this seed until `stop` becomes true.
+    /// Runs this seed, stopping early if `stop` is set.
     pub fn run_until(&self, seed: u64, stop: &AtomicBool) -> RunResult {
         self.run_with(&self.config(seed), RunOptions::none().until(stop))
     }
 
-    /// Runs the ops of this plan with a configuration that may have been changed.
+    /// Runs this plan's workload with `config`, which is typically an adjusted result of [`Plan::config`].
     pub fn run_with(&self, config: &RunConfig, options: RunOptions<'_>) -> RunResult {
         self.observe(config, options).result
     }

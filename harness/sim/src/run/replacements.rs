@@ -13,7 +13,7 @@ use super::faults::{ActiveFault, as_value};
 use crate::cluster::index_of;
 use crate::system::Machine;
 
-/// A replacement in progress.
+/// A `membership` fault in progress, which removes a member and later adds a new member in its place.
 pub(super) struct Replacement {
     slot: NodeId,
     member: raft::NodeId,
@@ -24,7 +24,7 @@ pub(super) struct Replacement {
     healed: Option<Healed>,
 }
 
-/// The state of a healed replacement that is waiting for the successor to become a voter.
+/// The state of a `membership` fault that has been healed, but whose new member isn't a voter yet.
 struct Healed {
     at: u64,
     met: nemesis::Met,
@@ -51,7 +51,7 @@ impl<M: Machine> Run<'_, M> {
         }
     }
 
-    /// Asks the operator to fill the slot again.
+    /// Heals a `membership` fault by asking the operator to add a new member in this slot.
     pub(super) fn heal_replacement(&mut self, slot: NodeId) {
         if let Some(operator) = &mut self.operator {
             operator.refill_slot(slot);

@@ -14,7 +14,7 @@ use crate::clients::cache::CacheSettings;
 use crate::clients::event_store::EventStoreSettings;
 use crate::cluster::network::LinkDelay;
 
-/// The kinds of optional request that the operator makes.
+/// The kinds of request that the simulated operator makes at random, in addition to scheduled faults.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum OperatorRequest {
@@ -28,7 +28,8 @@ pub enum OperatorRequest {
 }
 
 impl OperatorRequest {
-    /// The requests that match these kinds of faults, if any.
+    /// Returns the request kinds that these fault kinds enable, or `None` if they include neither
+    /// `membership` nor `transfer`.
     fn of(kinds: &Kinds) -> Option<OperatorRequest> {
         let has = |kind| kinds.as_slice().contains(&kind);
         match (has(Kind::Membership), has(Kind::Transfer)) {
@@ -39,7 +40,7 @@ impl OperatorRequest {
         }
     }
 
-    #[expect(clippy::trivially_copy_pass_by_ref, reason = "serde wants it so")]
+    #[expect(clippy::trivially_copy_pass_by_ref, reason = "serde requires this signature")]
     fn is_any(&self) -> bool {
         *self == OperatorRequest::Any
     }
@@ -49,7 +50,8 @@ impl OperatorRequest {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Limits {
-    /// How many sessions a node remembers. Ignored where clients have sessions, which would need all of them.
+    /// The maximum number of sessions that a node keeps. Ignored if [`Settings::sessions`] is set, so that
+    /// client sessions aren't evicted.
     pub sessions: usize,
     /// How many bytes of uncommitted entries a leader accepts.
     pub uncommitted: usize,
@@ -57,17 +59,17 @@ pub struct Limits {
     pub value: usize,
 }
 
-/// The environment of one run.
+/// The simulated environment of one run: network, disk and node speeds, and the nodes' configuration.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Settings {
     /// How long messages between nodes take.
     #[serde(rename = "pace")]
     pub link_delay: LinkDelay,
-    /// How long one turn of a node's event loop takes, in nanoseconds.
+    /// The duration of one iteration of a node's event loop, in nanoseconds.
     #[serde(with = "crate::durations::nanoseconds")]
     pub turn: u64,
-    /// How much longer than usual (about 0.1 ms) a sync takes, in nanoseconds.
+    /// The extra latency of each disk sync, in nanoseconds. Without it, a sync usually takes 0.05 to 0.5 ms.
     #[serde(with = "crate::durations::nanoseconds")]
     pub sync: u64,
     /// The size of a log segment, in bytes.
@@ -84,7 +86,7 @@ pub struct Settings {
     /// The number of nodes that clients talk to, starting from n1.
     #[serde(rename = "crowd")]
     pub client_nodes: u16,
-    /// How long a node keeps a call open. Clients wait for one second.
+    /// The server-side timeout for a client call. Clients time out after one second.
     #[serde(rename = "patience", with = "crate::durations::duration")]
     pub call_timeout: Duration,
     /// The leader's heartbeat interval.
@@ -100,10 +102,12 @@ pub struct Settings {
     /// Enables lease reads with this bound on clock drift, in thousandths. No fault may exceed the bound.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lease: Option<u32>,
-    /// The approximate interval between the operator's optional membership changes and leadership transfers.
+    /// The approximate interval between the simulated operator's random membership changes and leadership
+    /// transfers.
     #[serde(default, rename = "wishes", skip_serializing_if = "Option::is_none")]
     pub operator_interval: Option<Span>,
-    /// The kinds of optional request. Older files omit this field, which allows both kinds.
+    /// The kinds of random request that the operator makes. Older replay files omit this field, which allows
+    /// both kinds.
     #[serde(default, rename = "wish", skip_serializing_if = "OperatorRequest::is_any")]
     pub operator_requests: OperatorRequest,
     /// Whether clients have sessions, and so can repeat a request whose outcome they do not know.
@@ -117,8 +121,8 @@ pub struct Settings {
     /// Low limits, and values long enough to reach them. `None` for the defaults.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub limits: Option<Limits>,
-    /// Repeatedly cuts each node's power after a random number of disk changes, up to this many. Timed faults
-    /// rarely land between two back-to-back changes.
+    /// If set, repeatedly cuts each node's power after a random number of disk calls, below this limit. This
+    /// tests crashes between back-to-back disk calls, which faults scheduled by time rarely hit.
     #[serde(default, rename = "power", skip_serializing_if = "Option::is_none")]
     pub power_cut_within: Option<u64>,
     /// Settings that are specific to the cache. Older files omit them.
@@ -130,7 +134,7 @@ pub struct Settings {
 }
 
 impl Settings {
-    /// Random settings.
+    /// Generates random settings for a cluster of this size.
     pub fn draw(nodes: u16, rng: &mut ChaCha8Rng) -> Settings {
         let least = *pick(rng, &[50_000, 200_000, 1_000_000, 5_000_000, 20_000_000]);
         let spread = *pick(rng, &[0, 100_000, 1_000_000, 10_000_000, 150_000_000]);
@@ -151,7 +155,8 @@ impl Settings {
         let snapshots = rng.random_bool(0.75).then(|| frequent_snapshots(rng));
         let lease = rng.random_bool(0.25).then(|| *pick(rng, &[10, 50, 300]));
         let operator_interval = rng.random_bool(0.5).then(|| Span::millis(*pick(rng, &[700, 3_000, 10_000])));
-        // With reordering, most of a wide window of small appends would be rejected and sent again.
+        // Limit the appends in flight if links reorder messages. Otherwise, followers would reject most
+        // appends as out of order, and the leader would have to resend them.
         let window = if drawn.link_delay.ordered { drawn.window } else { drawn.window.min(8) };
         let (uneven, stalls) = (rng.random_bool(0.5), rng.random_bool(0.5));
         let limits = rng.random_bool(0.5).then(|| low_limits(nodes, rng));
@@ -198,20 +203,23 @@ impl Settings {
     /// Unscheduled power cuts are disabled, because they could destroy a shard's last copy.
     ///
     /// Async mode has no extra writes, because the workload must be able to count every lost acknowledged
-    /// write. It also has no optional member removals: the losses of an exited process are unknown, and the
-    /// history wouldn't show the exit.
+    /// write. Async mode also has no random member removals, because a removed process could lose writes
+    /// without the history showing why.
     #[must_use]
     pub(crate) fn for_cache(self, cache: CacheSettings) -> Settings {
         let limits = Limits { sessions: replica::sessions::LIMIT, uncommitted: 64 << 20, value: 300 };
         let limits = cache.window.is_none().then_some(limits);
         let is_sync = cache.window.is_none();
         let operator_interval = self.operator_interval.filter(|_| is_sync);
-        // Leases enable clock drift. Async mode needs accurate clocks to bound the age of lost writes.
-        let (lease, cache) = (self.lease.filter(|_| is_sync), Some(cache));
+        // Disable leases in async mode. Runs with leases have drifting clocks, but async mode needs accurate
+        // clocks to bound the age of lost writes.
+        let lease = self.lease.filter(|_| is_sync);
+        let cache = Some(cache);
         Settings { sessions: false, limits, lease, operator_interval, power_cut_within: None, cache, ..self }
     }
 
-    /// Restricts the operator's optional requests to these kinds of fault.
+    /// Lets the operator make random membership changes and leadership transfers only if `kinds` includes
+    /// those faults.
     #[must_use]
     pub(crate) fn for_faults(self, kinds: &Kinds) -> Settings {
         match OperatorRequest::of(kinds) {
@@ -246,7 +254,7 @@ impl Settings {
     }
 }
 
-/// Thousandths as percent, rounded down.
+/// Converts thousandths to percent, rounding down.
 fn percent(thousandths: u32) -> i8 {
     i8::try_from(thousandths / 10).unwrap_or(i8::MAX)
 }
@@ -271,8 +279,8 @@ fn low_limits(nodes: u16, rng: &mut ChaCha8Rng) -> Limits {
     }
 }
 
-fn pick<'a, T>(rng: &mut ChaCha8Rng, for_faults: &'a [T]) -> &'a T {
-    &for_faults[rng.random_range(0..for_faults.len())]
+fn pick<'a, T>(rng: &mut ChaCha8Rng, choices: &'a [T]) -> &'a T {
+    &choices[rng.random_range(0..choices.len())]
 }
 
 #[cfg(test)]
@@ -291,7 +299,7 @@ mod tests {
         assert!((70..130).contains(&share(&|drawn| drawn.lease.is_some())));
     }
 
-    /// Older replay files have no `wish` field.
+    /// Older replay files lack `wish`, the serialized name of `operator_requests`. It must default to `Any`.
     #[test]
     fn operator_of_older_file_asks_for_members_and_leaders() {
         let settings = Settings { operator_interval: Some(Span::seconds(3)), ..Settings::plain() };

@@ -66,7 +66,7 @@ pub(crate) struct Case {
 }
 
 impl Case {
-    /// The case that repeats an observed run of this plan.
+    /// Builds the case that replays the ops and faults of an observed run.
     pub(crate) fn of(plan: &AnyPlan, config: &RunConfig, observed: &ObservedRun) -> Case {
         Case {
             variant: plan.variant,
@@ -77,7 +77,7 @@ impl Case {
         }
     }
 
-    /// The configuration, without the ops.
+    /// Returns the run configuration, with a schedule built from `self.faults`.
     pub(crate) fn config(&self) -> RunConfig {
         let steps = self.faults.iter().cloned().map(Step::from).collect();
         RunConfig { schedule: Schedule { steps, ..Schedule::default() }, ..self.config.clone() }
@@ -108,7 +108,7 @@ pub enum NotShrunk {
     /// The failure needs a generator that reacts to responses. Replaying recorded ops doesn't reproduce it.
     #[error("the failure does not occur when the same ops are repeated from a list")]
     NotReproducible,
-    /// The search was stopped too early.
+    /// The reduction was stopped before it had reproduced the failure.
     #[error("stopped before a smaller case was found")]
     Stopped,
 }
@@ -219,7 +219,7 @@ impl Shrinker<'_> {
         (case.ops.len(), case.faults.len(), config.nodes, config.time_limit)
     }
 
-    /// Leaves out what came after the failure.
+    /// Tries to remove the ops and faults after the failure, and then the final reads.
     fn cut_tail(&mut self) {
         let result = self.reducer.run();
         let failed = match &result.outcome {
@@ -242,7 +242,7 @@ impl Shrinker<'_> {
         self.attempt_with(|case| case.ops.retain(|op| !op.is_final_read));
     }
 
-    /// Leaves out what came long before the failure.
+    /// Tries to keep only the end of the run: the last 250 ms, then the last 500 ms, and so on.
     fn cut_head(&mut self) {
         let case = self.case();
         let end = nanoseconds(case.config.time_limit);
@@ -277,7 +277,7 @@ impl Shrinker<'_> {
         self.reducer.drop_items(&ops, seeds_after, |case, ops| case.ops = ops.to_vec());
     }
 
-    /// Reduces the cluster to three nodes, or four.
+    /// Tries to reduce the cluster to three nodes or, failing that, to four.
     fn drop_nodes(&mut self) {
         for nodes in [3, 4] {
             let case = self.case();
@@ -314,11 +314,13 @@ impl Shrinker<'_> {
         }
     }
 
-    /// Takes snapshots after fewer entries, so that fewer ops are needed.
+    /// Repeatedly halves the snapshot interval, so that a failure that needs a snapshot takes fewer ops.
     fn snapshot_sooner(&mut self) {
         let sooner = |case: &mut Case| {
             if let Some((after, kept, most, _)) = &mut case.config.settings.snapshots {
-                (*after, *kept, *most) = ((*after / 2).max(1), *kept / 2, (*most / 2).max(1));
+                *after = (*after / 2).max(1);
+                *kept /= 2;
+                *most = (*most / 2).max(1);
             }
         };
         let entries = |case: &Case| case.config.settings.snapshots.map_or(0, |(after, ..)| after);
@@ -355,7 +357,8 @@ impl Shrinker<'_> {
                         shift(&mut applied.at.0);
                         shift(&mut applied.until.0);
                     });
-                    // Faults may last beyond the time limit.
+                    // Saturate, because a fault may end after the time limit, so the gap can be longer than
+                    // the limit.
                     let limit = &mut case.config.time_limit;
                     *limit = limit.saturating_sub(Duration::from_nanos(by));
                 }

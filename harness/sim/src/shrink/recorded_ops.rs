@@ -35,10 +35,10 @@ pub struct ReplayOp {
     pub key: Option<Key>,
     /// The name of the op.
     pub f: String,
-    /// Its argument.
+    /// The op's argument.
     #[serde(default, skip_serializing_if = "Value::is_null")]
     pub value: Value,
-    /// Whether it is a final read, issued after all faults were healed.
+    /// True if the op is a final read, issued after all faults were healed.
     #[serde(default, rename = "last", skip_serializing_if = "std::ops::Not::not")]
     pub is_final_read: bool,
 }
@@ -87,7 +87,7 @@ pub(crate) struct RecordedOps<O> {
     ops: Vec<ReplayOp>,
     /// The remaining ops of each client.
     clients: Vec<VecDeque<Queued>>,
-    /// The open op of each client.
+    /// Each client's op in progress, if any.
     open: Vec<Option<Queued>>,
     concluded: bool,
     given_up: usize,
@@ -95,7 +95,7 @@ pub(crate) struct RecordedOps<O> {
 }
 
 impl<O> RecordedOps<O> {
-    /// A generator of these ops, which must be [readable](ReplayOp::read).
+    /// Creates a generator that replays `ops`. It panics later if [`ReplayOp::read`] can't parse an op.
     pub(crate) fn new(ops: &[ReplayOp], concurrency: usize) -> RecordedOps<O> {
         let (ops, open) = (ops.to_vec(), vec![None; concurrency]);
         RecordedOps {
@@ -179,7 +179,8 @@ impl<O: Operation> Generator for RecordedOps<O> {
     }
 }
 
-/// A generator that replays recorded ops, but uses the workload's own generator for the final drain.
+/// A generator that replays recorded ops, but uses the workload's own generator to empty the queue at the
+/// end.
 pub(crate) struct Drained<O: Operation> {
     current: OpSource<O>,
     drain: Option<OpSource<O>>,

@@ -42,11 +42,11 @@ pub struct ReplayFile {
     /// How long clients and faults are active, in nanoseconds. Serialized as a string such as `"1.5s"`.
     #[serde(with = "crate::durations::nanoseconds")]
     pub time_limit: u64,
-    /// The environment.
+    /// The settings of the simulated network, disks and nodes.
     pub settings: Settings,
     /// The names of the bugs that are switched on.
     pub bugs: Vec<String>,
-    /// The schedule of faults, line by line.
+    /// The fault schedule in TOML, with one string per line.
     pub schedule: Vec<String>,
     /// The ops.
     #[serde(rename = "asks")]
@@ -81,7 +81,7 @@ pub enum ReplayError {
     /// The workload has no such op, or it would never be issued.
     #[error("`asks`, op {index} of {of}: {problem}")]
     Op {
-        /// Its position, counted from 1.
+        /// The op's position in the file, counted from 1.
         index: usize,
         /// The number of ops.
         of: usize,
@@ -113,9 +113,9 @@ pub struct Shrunk {
     pub ops: usize,
     /// How many faults are left.
     pub faults: usize,
-    /// Whether the search was stopped, so that the case may not be minimal.
+    /// True if the reduction was interrupted, so the case may not be minimal.
     pub stopped: bool,
-    /// Whether the budget was spent, so that the case may not be minimal.
+    /// True if the reduction ran out of budget, so the case may not be minimal.
     pub out_of_budget: bool,
     config: RunConfig,
 }
@@ -139,7 +139,7 @@ impl ReplayFile {
         Ok(file)
     }
 
-    /// The file that repeats a case.
+    /// Builds the replay file for a case.
     fn of(case: &Case) -> ReplayFile {
         let RunConfig { seed, nodes, concurrency, time_limit, settings, schedule, bugs, .. } = case.config();
         let limit = Time::default().after(time_limit).0;
@@ -164,7 +164,7 @@ impl ReplayFile {
 
     /// The file as JSON.
     pub fn to_json(&self) -> String {
-        let mut text = serde_json::to_string_pretty(self).expect("numbers and texts can be written");
+        let mut text = serde_json::to_string_pretty(self).expect("a replay file is serializable");
         text.push('\n');
         text
     }
@@ -183,7 +183,8 @@ impl ReplayFile {
     }
 
     fn observe(&self, options: RunOptions<'_>) -> Result<ObservedRun, ReplayError> {
-        let (config, (variant, workload)) = (self.config()?, self.name()?);
+        let config = self.config()?;
+        let (variant, workload) = self.name()?;
         self.check_ops()?;
         Ok(simulate(variant, workload, &config, OpSource::Recorded(&self.ops), options))
     }
@@ -285,10 +286,8 @@ fn check_settings(settings: &Settings) -> Result<(), &'static str> {
     }
     let timers = [millisecond, settings.heartbeat, settings.election.0, settings.election.1, minute];
     if !timers.is_sorted() || settings.election.0 >= settings.election.1 {
-        return Err(
-            "`settings`: from a millisecond to a minute, heartbeats come at least as often as elections, and \
-             those take from something to more",
-        );
+        return Err("`settings`: heartbeats and elections need times from 1 ms to 1 minute, with \
+             `heartbeat` <= `election[0]` < `election[1]`");
     }
     if !(millisecond..=minute).contains(&settings.call_timeout) {
         return Err("`settings`: `patience` is from a millisecond to a minute");
@@ -300,8 +299,8 @@ fn check_settings(settings: &Settings) -> Result<(), &'static str> {
         && (entries == 0 || usual > most || piece == 0)
     {
         return Err(
-            "`settings`: a snapshot is taken after an entry or more, what is kept behind it is no more than at \
-             most, and its pieces are no empty ones",
+            "`settings`: `snapshots` needs an interval and a chunk size of at least 1, and the minimum \
+             number of retained entries must not exceed the maximum",
         );
     }
     if settings.lease.is_some_and(|wrong| wrong >= 1_000) {
@@ -337,14 +336,14 @@ pub fn bugs_of(_: &[Bug]) -> Bugs {
 }
 
 impl Plan {
-    /// Runs this seed again, with a history.
+    /// Runs this seed, and returns the result along with the serialized client history.
     pub fn record(&self, seed: u64, options: RunOptions<'_>) -> RecordedRun {
         self.observe(&self.config(seed), options).into()
     }
 
     /// Returns the replay file for this seed's full, unreduced run.
-    // Public for its test. A unit test that runs a whole simulation would make Cargo optimize all of it a
-    // second time.
+    // This is public so that `sim-tests` can test it. A unit test in this crate would make Cargo compile and
+    // optimize the whole simulator a second time.
     #[doc(hidden)]
     pub fn replay_file(&self, seed: u64) -> ReplayFile {
         let config = self.config(seed);
@@ -367,7 +366,7 @@ impl Plan {
 }
 
 impl AnyPlan {
-    /// Runs this seed again, with a history.
+    /// Runs this seed, and returns the result along with the serialized client history.
     pub fn record(&self, seed: u64, options: RunOptions<'_>) -> RecordedRun {
         self.observe(&self.config(seed), options).into()
     }
@@ -386,8 +385,8 @@ impl AnyPlan {
         self.shrink_failure(seed, None, progress, stop)
     }
 
-    /// Reduces a run as [`AnyPlan::shrink`] does, but preserves the given failure. The default is the first
-    /// one.
+    /// Reduces a run as [`AnyPlan::shrink`] does, but preserves the given failure. `None` selects the run's
+    /// first failure.
     ///
     /// # Errors
     /// Fails if the failure can't be reproduced from recorded ops, or `stop` is set before it is.
@@ -408,8 +407,8 @@ impl AnyPlan {
         let (case, out_of_budget) =
             shrink(&Case::of(self, &config, &observed), &reason, is_first, progress, stop)?;
         let file = ReplayFile::of(&case);
-        // This run produces the result, so it ignores `stop`. Running from the file verifies that the file is
-        // complete.
+        // Run the reduced case once more to get its trace, even if `stop` is set. Run it from the replay
+        // file, to verify that the file reproduces the failure.
         let mut replayed =
             file.observe(RunOptions::traced().with_core_inputs()).expect("a written file can be run");
         replayed.select(&reason).expect("the replay file must repeat the failure");
@@ -438,7 +437,7 @@ mod tests {
 
     use super::*;
 
-    /// Writes a file with a change, and reads it again.
+    /// Applies `change` to a valid replay file, then serializes and parses the file.
     fn changed(change: impl FnOnce(&mut ReplayFile)) -> Result<ReplayFile, ReplayError> {
         let mut file = ReplayFile {
             system: "raft".into(),

@@ -12,13 +12,13 @@ use crate::checks::outcome::{Breach, RunOutcome};
 use crate::panics;
 use crate::run::{RunConfig, RunResult};
 
-/// Why a run has no script.
+/// Why a failure can't be exported as a Raft script.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum NoScript {
-    /// The violation is not one of the core's properties.
+    /// The failure is not a violation of a Raft invariant.
     #[error("the failure is outside the Raft core")]
     NotInCore,
-    /// The cores alone violate nothing.
+    /// Replaying the recorded inputs on the Raft cores alone violates no invariant.
     #[error(
         "with the same inputs, the Raft cores alone violate no invariant: a disk or a layer above them is part of the cause"
     )]
@@ -28,7 +28,7 @@ pub enum NoScript {
     Wrong(#[from] Wrong),
 }
 
-/// The script of a run whose core inputs were recorded.
+/// Exports a failed run as a Raft script. The run must have recorded the inputs to its Raft cores.
 pub(crate) fn export(config: &RunConfig, result: &RunResult, stop: &AtomicBool) -> Result<String, NoScript> {
     let RunOutcome::Broken(Breach::Invariant(violation)) = &result.outcome else {
         return Err(NoScript::NotInCore);

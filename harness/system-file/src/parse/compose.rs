@@ -20,7 +20,8 @@ use crate::files::Files;
 use crate::node_limits::MAX_NODES;
 use crate::placeholders::Known;
 
-/// The keys of a role that consists of services. The Compose file decides everything about their start.
+/// The keys allowed in a role that consists of Compose services. Keys about starting nodes are excluded,
+/// because the Compose file controls that.
 const SERVICE_KEYS: [&str; 11] = [
     "faults",
     "faults-by-name",
@@ -62,7 +63,8 @@ pub fn compose_source(
     Ok(reader.compose()?.map(Spanned::into_inner))
 }
 
-/// Returns the name of the role that has only this service. Services can have names that roles can't.
+/// Converts a Compose service name into a valid role name. For example, `DB.main` becomes `db-main`, and the
+/// reserved name `leader` becomes `leader-service`.
 pub fn role_name_for(service: &str) -> String {
     let name = service.to_ascii_lowercase().replace('.', "-");
     if is_reserved_role_name(&name) { format!("{name}-service") } else { name }
@@ -128,7 +130,8 @@ impl Reader<'_> {
         Err(self.error(key.span(), why))
     }
 
-    /// Assigns each service to exactly one role. A service that no table claims gets a role of its own.
+    /// Assigns each service to exactly one role. Creates a role for each service that no `[role.NAME]` table
+    /// covers.
     pub(super) fn assign_services(
         &self,
         roles: &mut BTreeMap<Spanned<String>, RoleEntry>,

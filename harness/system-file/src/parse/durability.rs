@@ -1,5 +1,5 @@
-//! Reads an invariant with the key `acknowledged`, and rejects a rule that could miss a lost write or invent
-//! one.
+//! Parses a durability invariant, which has the key `acknowledged`. Rejects rules that could miss a lost
+//! write or report a false loss.
 
 use itertools::Itertools as _;
 use serde::Deserialize;
@@ -12,7 +12,7 @@ use crate::application::{Application, Durability, Listing, OpField};
 use crate::error::ParseError;
 use crate::placeholders::names_in_op;
 
-/// The keys of one rule.
+/// The unvalidated TOML keys of one durability invariant.
 pub(super) struct DurabilityEntry {
     pub(super) acknowledged: Spanned<String>,
     pub(super) appears_in: ListingEntry,
@@ -74,7 +74,8 @@ impl Reader<'_> {
         self.check_name("op", &op, text.span(), &application.ops.keys().map(String::as_str).collect_vec())?;
         let field = OpField { op, path: path.collect() };
 
-        // If the op takes parts of its responses, the fields of its result are known.
+        // Validate the field name only if the op uses `take`. Otherwise, the fields of its result aren't
+        // known until it runs.
         let requests = application.http.ops.get(&field.op).into_iter().flatten();
         let mut known =
             requests.flat_map(|request| &request.take).map(|(name, _)| name.as_str()).collect_vec();
@@ -87,7 +88,7 @@ impl Reader<'_> {
         Ok(field)
     }
 
-    /// Reads the name of a value that an op adds or removes.
+    /// Parses an `OP.FIELD` reference to the value that an op adds or removes. Rejects read-only ops.
     fn written_field(
         &self,
         text: &Spanned<String>,
@@ -131,8 +132,8 @@ impl Reader<'_> {
     }
 }
 
-/// True if this is an argument whose value two ops can share. The fields of a result are checked during the
-/// run.
+/// True if `name` is an argument that can have the same value in two invocations of `op`. Returns false for
+/// result fields, whose uniqueness is checked during the run.
 fn can_repeat(op: &OpSpec, name: &str) -> bool {
     let is_unique = |name: &str| matches!(op.arguments.get(name), Some(Argument::Unique | Argument::Uuid));
     match op.arguments.get(name) {
@@ -146,7 +147,7 @@ fn can_repeat(op: &OpSpec, name: &str) -> bool {
 fn outer_words(sql: &str) -> Vec<String> {
     let mut outer = String::new();
     let mut depth = 0;
-    // The dialect is not known yet. It matters only for unusual quoting.
+    // Assume MySQL syntax, because the dialect isn't known yet. The choice only matters for unusual quoting.
     for part in sql_text::parts(sql, false) {
         let Part::Code(code) = part else { continue };
         for letter in code.chars().chain([' ']) {

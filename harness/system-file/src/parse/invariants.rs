@@ -33,7 +33,7 @@ impl InvariantEntry {
         self.sql.is_some() || self.appears_in.as_ref().is_some_and(|listing| listing.sql.is_some())
     }
 
-    /// Returns the reason why its keys don't fit together, if they don't.
+    /// Returns an error message if the invariant combines incompatible keys.
     fn conflict(&self) -> Option<&'static str> {
         let is_durability = self.acknowledged.is_some();
         if is_durability && self.sql.is_some() {

@@ -77,8 +77,8 @@ const FILE_KEYS: [&str; 32] = [
 const FLAGS: [&str; 7] =
     ["concurrency", "expect", "isolation", "link-delay", "rate", "stay-open", "workload"];
 
-/// Low-impact defaults for an external cluster, which may have other users. A long-running transaction would
-/// block the cleanup of their old row versions.
+/// Low-impact defaults for an external cluster, which may have other users. `stay-open` is 0 because a
+/// long-running transaction would keep the database from cleaning up old row versions.
 const EXTERNAL_DEFAULTS: [(&str, &str); 2] = [("rate", "100"), ("stay-open", "0")];
 
 #[derive(Deserialize)]
@@ -202,7 +202,7 @@ pub fn parse(text: &str, files: &Files, context: &ParseContext) -> Result<Descri
         reader.assign_services(&mut document.role, &compose.span())?;
     }
 
-    // Placeholders can name roles and options, so these come first.
+    // Read the options and role names first, because placeholders in other values can refer to them.
     let options = reader.options(document.options)?;
     let role_names = document.role.keys().map(|name| reader.role_name(name)).try_collect()?;
     reader.known = Known::new(role_names, options.keys().cloned().collect());
@@ -213,8 +213,8 @@ pub fn parse(text: &str, files: &Files, context: &ParseContext) -> Result<Descri
     let has_running_nodes = document.role.values().chain([&reader.toml()?]).any(RoleEntry::is_running);
     let has_queries = document.invariant.iter().any(InvariantEntry::has_query);
     let default_nodes = if usual_login.is_some() { 1 } else { 3 };
-    // KurrentDB and Redis only need a login if they have authentication on. With SQL invariants, the login is
-    // for the SQL database instead.
+    // For KurrentDB and Redis, log in only if the file has a password. If the file has SQL invariants, that
+    // password is for the SQL database instead.
     let has_own_password = document.password.is_some() && !has_queries;
     let usual_login = match protocol {
         Speaks::Known("kurrent") if has_own_password => Some(Account::new("admin", "")),
@@ -257,7 +257,7 @@ pub fn parse(text: &str, files: &Files, context: &ParseContext) -> Result<Descri
             _ => None,
         };
 
-    // The roles depend on all of the above.
+    // Read the roles last, because they depend on the protocol, login, network and options.
     let facts = FileFacts {
         protocol: document.protocol.get_ref(),
         client_role,
@@ -454,7 +454,7 @@ impl Reader<'_> {
 
         let mut destinations = Vec::new();
         for text in entry.get_ref().as_slice() {
-            // A file without roles can say "leader".
+            // In a file without roles, "leader" is short for "node.leader", the leader of the implicit role.
             let text = if text == "leader" && names == [Roles::ONLY] { "node.leader" } else { text };
             let role = text.strip_suffix(".leader").unwrap_or(text);
             self.check_name("role", role, entry.span(), &names)?;
@@ -589,8 +589,8 @@ impl Reader<'_> {
         let known = self.context.networks.iter().copied().chain(["any"]).collect_vec();
         self.check_name("network", name.get_ref(), name.span(), &known)?;
 
-        // Proxies only connect the peer ports of nodes, so they cannot cut the links from one role to
-        // another.
+        // Roles need the private network. Proxies only sit between peer ports, so they can't partition one
+        // role from another.
         let network = name.get_ref().parse().ok();
         if has_roles && network != Some(NetworkKind::Private) {
             return Err(self.error(name.span(), "a file with roles needs the private network"));

@@ -97,7 +97,7 @@ impl Reader<'_> {
             ops.insert(name.get_ref().clone(), self.op(entry, is_login, &known)?);
         }
 
-        // An op that never runs would look tested.
+        // Reject an op that can never run, because the user would wrongly assume that it was tested.
         if let Some(name) = entries.keys().find(|name| !can_run(&ops, name.get_ref(), ops.len())) {
             let why = "this op would never run: it needs a weight or `final`, and earlier ops that can run before it";
             return Err(self.error(name.span(), why));
@@ -208,7 +208,8 @@ impl Reader<'_> {
         spec.weight = entry.weight.unwrap_or((!entry.is_final && !is_login).into());
         spec.is_final = entry.is_final;
         spec.is_login = is_login;
-        // A login counts as a read, because it doesn't show that the application accepts writes.
+        // Treat a login as read-only by default, so that a successful login doesn't count as evidence that
+        // the application accepts writes.
         spec.only_reads = entry.only_reads.unwrap_or(entry.is_final || is_login);
         if let Some(idempotent) = &entry.idempotent {
             spec.idempotency = match idempotent.get_ref() {
@@ -305,7 +306,8 @@ impl Reader<'_> {
                 let is_safe = requests.iter().all(|request| request.method.is_safe());
                 spec.only_reads = entry.only_reads.unwrap_or(is_safe);
             }
-            // With cookies but no login, each client is a different anonymous user.
+            // With cookies but no login, each client is a different anonymous user, so a retry is only
+            // idempotent within the same session.
             if spec.idempotency.is_some() && api.keeps_cookies && !has_login {
                 spec.idempotency = Some(Idempotency::Session);
             }
@@ -352,8 +354,8 @@ impl Reader<'_> {
             if code.trim_end_matches([';', ' ', '\n']).contains(';') {
                 return refuse("write several statements as a list".to_owned());
             }
-            // If a statement committed early, a later error would be recorded as `fail` even though the op
-            // took effect.
+            // Reject statements that would commit the op's transaction early. A later error would then be
+            // recorded as `fail`, even though the op took effect.
             let verb = code.split(|letter: char| !letter.is_alphabetic()).find(|word| !word.is_empty());
             let verb = verb.unwrap_or_default().to_uppercase();
             if ENDS_TRANSACTION.contains(&&*verb) || (!is_postgres && COMMITS_IN_MYSQL.contains(&&*verb)) {
@@ -377,7 +379,8 @@ impl OpEntry {
     }
 }
 
-/// Whether clients can ever invoke this op. A chain of earlier ops that is longer than `depth` is a cycle.
+/// True if clients can ever invoke this op, which requires that the ops supplying its arguments can run too.
+/// `depth` limits the recursion, so that a dependency cycle returns false.
 fn can_run(ops: &Ops, name: &str, depth: usize) -> bool {
     let op = &ops[name];
     let mut sources = op.sources().map(|(source, _)| source).unique();
@@ -387,7 +390,8 @@ fn can_run(ops: &Ops, name: &str, depth: usize) -> bool {
 }
 
 /// Returns the names of the values that are sent in credential headers such as `Authorization`, and of the
-/// response fields that they come from. A value is then secret from the first response that contains it.
+/// response fields that they come from. Including the response fields keeps a token secret in the response
+/// that issues it, too.
 fn credentials(api: &HttpApi, ops: &Ops) -> BTreeSet<String> {
     let mut names = BTreeSet::new();
     for (f, requests) in &api.ops {
@@ -396,7 +400,8 @@ fn credentials(api: &HttpApi, ops: &Ops) -> BTreeSet<String> {
             for name in headers.flat_map(HttpHeader::placeholders) {
                 let source = ops[f].arguments.get(name).and_then(Argument::source);
                 match request.placeholders.get(name) {
-                    // A generated value, such as a user name, is not a secret. A value listed in `one-of` is.
+                    // Treat a plain argument as secret only if the file lists its values in `one-of`.
+                    // Generated values, such as user names, aren't secrets.
                     Some(Origin::Op) if source.is_none() && ops[f].arguments.contains_key(name) => {
                         let is_given = matches!(ops[f].arguments[name], Argument::OneOf(_));
                         names.extend(is_given.then(|| name.to_owned()));

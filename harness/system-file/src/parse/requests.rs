@@ -57,7 +57,7 @@ pub(super) struct Surroundings<'a> {
 }
 
 impl Reader<'_> {
-    /// The requests of the op whose name is at `span`.
+    /// Parses an op's request, or one request per entry in `steps`. `span` locates the op's name, for errors.
     pub(super) fn requests(
         &self,
         entry: &RequestEntry,
@@ -132,7 +132,7 @@ impl Reader<'_> {
 
         let take = entry.take.iter().map(|(name, part)| self.take(name, part)).try_collect()?;
         let fail = self.statuses(&entry.fail)?;
-        // 202 only says that the request was queued.
+        // The default omits 202 Accepted, which only means that the request was queued.
         let ok = entry.ok.as_ref().map_or(Ok(vec![200, 201, 204]), |listed| self.statuses(listed))?;
         if let Some(status) = entry.ok.iter().flatten().chain(&entry.fail).duplicates().next() {
             return Err(self.error(status.span(), format!("the status {} is listed twice", status.get_ref())));

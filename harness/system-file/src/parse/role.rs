@@ -50,7 +50,7 @@ pub(super) const NODE_KEYS: [&str; 27] = [
     "templates",
     "unset",
 ];
-/// The other keys of a role.
+/// The keys that a `[role.NAME]` table allows in addition to [`NODE_KEYS`].
 pub(super) const ROLE_KEYS: [&str; 6] = ["after", "needs", "only-if", "protocol", "services", "system"];
 /// The keys allowed in a role that includes another system. That system supplies the other settings.
 pub(super) const SYSTEM_KEYS: [&str; 11] = [

@@ -115,8 +115,8 @@ impl Reader<'_> {
         for (name, entry) in entries {
             let text = name.get_ref();
             Known::check_spelling(text).map_err(|why| self.error(name.span(), why))?;
-            // Newer kinds, such as `maintenance`, aren't reserved, because existing files may use their
-            // names.
+            // Don't reserve the names of newer built-in faults, such as `maintenance`, because existing files
+            // may use them for custom faults.
             let is_taken = text.parse::<Kind>().is_ok() || RESERVED_NAMES.contains(&text.as_str());
             if is_taken || text.starts_with("heal-") || text.starts_with("await") {
                 let why = format!("the name `{text}` is reserved; choose another, such as `my-{text}`");

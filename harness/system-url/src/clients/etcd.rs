@@ -1,4 +1,5 @@
-//! `etcdctl`, which has a variable for each flag. The hosts of a URL are its `--endpoints`.
+//! Resolves connection settings as `etcdctl` does, including its `ETCDCTL_*` environment variables. The URL's
+//! hosts correspond to `--endpoints`.
 
 use super::Client;
 use crate::environment::Environment;

@@ -1,4 +1,5 @@
-//! What the own client of each system makes of parameters, variables and files.
+//! Describes how each system's standard client, such as `psql`, interprets URL parameters, environment
+//! variables and configuration files.
 
 mod etcd;
 mod mysql;
@@ -18,17 +19,17 @@ use crate::settings::{Key, MODE, Meaning, Parameter, Settings, is_same_word, par
 type Complete = fn(&mut Settings, &Environment) -> Result<(), Problem>;
 
 pub(crate) struct Client {
-    /// Those of its own, beside [`COMMON`].
+    /// The client-specific URL parameters, in addition to [`COMMON`].
     parameters: &'static [Parameter],
-    /// Adds the settings of variables and files, and the defaults.
+    /// Fills in missing settings from environment variables, configuration files and defaults.
     pub(crate) complete: Complete,
-    /// Adds what counts only if TLS is on.
+    /// Fills in the settings that only apply when TLS is on, such as certificate paths.
     pub(crate) complete_tls: Complete,
     /// Where `complete` looks for a password, for messages.
     pub(crate) password_sources: &'static str,
 }
 
-/// The parameters of all schemes, under the names that the usual clients have for them.
+/// The URL parameters that all schemes accept, each with the aliases that common clients use.
 const COMMON: [Parameter; 5] = [
     parameter("sslmode ssl-mode", MODE),
     parameter("ca sslrootcert ssl-ca ssl_ca_certs cacert", Sets(Key::Ca)),
@@ -37,7 +38,7 @@ const COMMON: [Parameter; 5] = [
     parameter("password", Sets(Key::Password)),
 ];
 
-/// For HTTP and for client programs.
+/// The rules for HTTP and for custom client programs, which read no environment variables or files.
 pub(crate) static SERVICE: Client =
     Client { parameters: &[], complete: nothing, complete_tls: nothing, password_sources: "the system file" };
 
@@ -47,7 +48,8 @@ fn nothing(_: &mut Settings, _: &Environment) -> Result<(), Problem> {
 }
 
 impl Client {
-    /// The parameter with this name, in our own spelling, which is safe to print.
+    /// Looks up a parameter, and returns its name from our table and its meaning. Unlike user input, that
+    /// name can't contain a password, so it is safe to print.
     pub(crate) fn find(&self, name: &str) -> Option<(&'static str, Meaning)> {
         self.meanings().find(|(known, _)| is_same_word(known, name))
     }

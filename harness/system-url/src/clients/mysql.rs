@@ -1,5 +1,5 @@
-//! The client `mysql`. The parts of a URL are its flags, which beat its option files, which beat its
-//! variables.
+//! Resolves connection settings as the `mysql` client does. The URL takes precedence over option files, which
+//! take precedence over environment variables.
 
 use std::path::{Path, PathBuf};
 
@@ -35,7 +35,7 @@ const PARAMETERS: &[Parameter] = &[
     ),
 ];
 
-/// The groups of option files that the clients of MySQL and MariaDB read.
+/// The option file groups (sections) that the MySQL and MariaDB clients read.
 const GROUPS: [&str; 5] = ["client", "mysql", "client-server", "client-mariadb", "mariadb-client"];
 
 /// MariaDB's client accepts any unambiguous prefix of an option. These are the shortest prefixes, and the
@@ -58,7 +58,8 @@ fn complete(settings: &mut Settings, environment: &Environment) -> Result<(), Pr
         return Err(Problem::EncryptedLoginFile);
     }
 
-    // Collect the defaults: the files of the user beat those of the machine, which beat the variables.
+    // Collect the defaults, in order of precedence: the user's option files, the system-wide files, and
+    // environment variables.
     let of_machine = ["etc/my.cnf", "etc/mysql/my.cnf"].map(|path| environment.in_root(path));
     let server_home = environment.raw_variable("MARIADB_HOME").or(environment.raw_variable("MYSQL_HOME"));
     let server_home = server_home.filter(|directory| !directory.is_empty()).map(Path::new);
@@ -67,13 +68,15 @@ fn complete(settings: &mut Settings, environment: &Environment) -> Result<(), Pr
     let variables = Settings::of_variables(PARAMETERS, environment)?;
     let user_has_socket = defaults.get(Key::Socket).or(variables.get(Key::Socket)).is_some();
     defaults.add_missing(of_files(of_machine, environment)?);
-    // In a file, `port=` and `port=0` both ask for the default, which the variable can change.
+    // In an option file, `port=` and `port=0` both select the default port, which `MYSQL_TCP_PORT` can
+    // override.
     if matches!(defaults.get(Key::Port), None | Some("0")) {
         defaults.set(Key::Port, variables.get(Key::Port).unwrap_or_default());
     }
     defaults.add_missing(variables);
 
-    // Packages name a socket even if the server is not installed.
+    // Use a socket from the system-wide files only if it exists, because distribution packages configure one
+    // even if no server is installed.
     let is_meant = |socket: &&str| user_has_socket || Path::new(socket).exists();
     let default_socket = defaults.get(Key::Socket).filter(is_meant).map(str::to_owned);
     let default_port = defaults.get(Key::Port).unwrap_or_default().to_owned();
@@ -84,7 +87,7 @@ fn complete(settings: &mut Settings, environment: &Environment) -> Result<(), Pr
     settings.fill_list(Key::Port, &default_port);
     settings.set_default(Key::User, environment.user.as_deref().unwrap_or_default());
 
-    // `localhost` means the socket, unless the URL has a port.
+    // As in the `mysql` client, `localhost` selects the Unix socket by default, unless the URL has a port.
     let protocol = settings.get(Key::Protocol);
     let needs_socket = own_socket.is_some() || protocol == Some("socket");
     let allows_socket = settings.get(Key::Host) == Some("localhost") && protocol != Some("tcp");
@@ -99,7 +102,7 @@ fn complete(settings: &mut Settings, environment: &Environment) -> Result<(), Pr
     Ok(())
 }
 
-/// Later files and later lines win.
+/// Reads the client settings from these option files. Later files and later lines override earlier ones.
 fn of_files(paths: [Option<PathBuf>; 2], environment: &Environment) -> Result<Settings, Problem> {
     let suffix = environment.variable("MYSQL_GROUP_SUFFIX")?.unwrap_or_default().to_ascii_lowercase();
     let is_for_clients = |option: &FileOption| {
@@ -110,9 +113,10 @@ fn of_files(paths: [Option<PathBuf>; 2], environment: &Environment) -> Result<Se
     for path in paths.into_iter().flatten() {
         for option in option_files::read(&path, environment)?.into_iter().filter(is_for_clients) {
             let (modifier, name) = split_modifier(&option.name);
-            // `port 3307` lacks its `=`. It must not pass for an unknown option.
+            // Look up only the first word, so that a missing `=`, as in `port 3307`, is reported instead of
+            // skipped as an unknown option.
             let name = name.split_whitespace().next().unwrap_or_default();
-            // The other options only concern the client itself.
+            // Skip options that aren't in our table, because they don't affect the connection.
             let Some((name, meaning)) = find_option(name) else { continue };
             let applied = if option.name.contains(char::is_whitespace) {
                 Err(BadValue::Missing)
@@ -130,12 +134,12 @@ fn of_files(paths: [Option<PathBuf>; 2], environment: &Environment) -> Result<Se
 enum Modifier {
     Enable,
     Disable,
-    /// A prefix that is meant for the variables of a server.
+    /// `maximum-` or `autoset-`, which are meant for server variables.
     Other,
 }
 
-/// Splits `loose-skip-ssl` into `Disable` and `ssl`. The prefix `loose-` only says that an option may be
-/// unknown.
+/// Splits the modifier from an option name. For example, `loose-skip-ssl` becomes `Disable` and `ssl`. The
+/// prefix `loose-` is dropped, because it only tells the client to tolerate an unknown option.
 fn split_modifier(name: &str) -> (Option<Modifier>, &str) {
     let name = name.trim_start_matches("loose-");
     let (modifier, rest) = match name.split_once('-') {
@@ -183,7 +187,7 @@ fn apply_option(
     Ok(())
 }
 
-/// The value of a switch as `1` or `0`. Any other value stays as it is.
+/// Normalizes a boolean option value to `1` or `0`. Returns any other value unchanged.
 fn as_digit(value: &str) -> &str {
     match value.to_lowercase().as_str() {
         "on" | "true" => "1",

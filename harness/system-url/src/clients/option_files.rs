@@ -14,15 +14,15 @@ use itertools::Itertools as _;
 use crate::environment::Environment;
 use crate::error::{LineError, Problem};
 
-/// How deeply files may include each other, as in the client.
+/// The maximum nesting depth of `!include` directives, as in the `mysql` client.
 const MAX_DEPTH: usize = 10;
-/// The client reads the rest of a longer line as a separate line.
+/// The maximum line length, in bytes. Longer lines are rejected, because the `mysql` client would split them.
 const MAX_LINE_LENGTH: usize = 4094;
 
-/// A line of a file. It may be a password, so it cannot be printed.
+/// One option from an option file. It doesn't implement `Debug`, because the value may be a password.
 pub(super) struct FileOption {
     pub(super) file: PathBuf,
-    /// The group, in lower case.
+    /// The `[group]` that contains the option, in lower case.
     pub(super) group: String,
     /// The name, in lower case and with `-` for `_`.
     pub(super) name: String,
@@ -80,7 +80,8 @@ impl Reader<'_> {
     }
 }
 
-/// Returns no content for a file that the client skips.
+/// Reads an option file. Like the `mysql` client, treats a missing, inaccessible or world-writable file as
+/// empty.
 fn content_of(path: &Path) -> Result<Vec<u8>, Problem> {
     let is_world_writable = |about: fs::Metadata| about.is_file() && about.permissions().mode() & 0o002 != 0;
     if fs::metadata(path).is_ok_and(is_world_writable) {
@@ -139,7 +140,8 @@ impl Line<'_> {
         }
     }
 
-    /// The path is the whole rest of the line, including any quotes and `#`.
+    /// Parses an `!include` or `!includedir` directive. The path is the whole rest of the line, including any
+    /// quotes and `#`.
     fn parse_directive(directive: &[u8]) -> Result<Line<'_>, LineError> {
         let (keyword, path) = split_once(directive, is_space).unwrap_or((directive, b""));
         let path = Path::new(OsStr::from_bytes(trim(path)));

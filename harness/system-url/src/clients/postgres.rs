@@ -1,5 +1,5 @@
-//! libpq, as in the chapters "Connection Strings", "Environment Variables" and "The Password File" of its
-//! manual.
+//! Resolves connection settings as libpq does. See "Connection Strings", "Environment Variables" and "The
+//! Password File" in its manual.
 
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
@@ -27,10 +27,11 @@ const PARAMETERS: &[Parameter] = &[
     variable("options", "PGOPTIONS", Sets(Key::Options)),
     variable("application_name", "PGAPPNAME", Sets(Key::ApplicationName)),
     variable("service", "PGSERVICE", Unsupported),
-    // Each host is a node of the run, and tables are created at the primary.
+    // Accept only values that allow the primary, because a run uses every host and creates its tables on the
+    // primary.
     variable("target_session_attrs", "PGTARGETSESSIONATTRS", Only(&["any", "read-write", "primary"])),
     parameter("replication", Only(&["false", "off", "no", "0"])),
-    // `PGSSLMODE` comes later, so that it wins.
+    // List `PGREQUIRESSL` before `PGSSLMODE`, because later entries override earlier ones.
     variable("requiressl", "PGREQUIRESSL", Chooses(Key::Mode, &[("1", "verify-full"), ("0", "")])),
     parameter("ssl", SWITCH),
     variable("sslmode", "PGSSLMODE", MODE),
@@ -60,13 +61,14 @@ const PARAMETERS: &[Parameter] = &[
     ),
 ];
 
-/// The folder of sockets in the packages of Linux distributions. Other builds use `/tmp`.
+/// The default socket directory in Linux distribution packages, relative to the root. Other builds use
+/// `/tmp`.
 const PACKAGED_SOCKETS: &str = "var/run/postgresql";
 
 fn complete(settings: &mut Settings, environment: &Environment) -> Result<(), Problem> {
     settings.add_missing(Settings::of_variables(PARAMETERS, environment)?);
 
-    // Without a host, libpq uses the local socket.
+    // Default the host to `hostaddr` if that is set, and otherwise to the local socket, as libpq does.
     if let Some(address) = settings.get(Key::HostAddress).map(str::to_owned) {
         settings.set_default(Key::Host, &address);
         if settings.get(Key::Host) != Some(&address) {
@@ -83,7 +85,8 @@ fn complete(settings: &mut Settings, environment: &Environment) -> Result<(), Pr
     settings.set(Key::User, &user);
     settings.set_default(Key::Database, &user);
 
-    // The password file comes last, and knows the default socket as `localhost`.
+    // Fall back to the password file. In that file, the host `localhost` also matches the default socket
+    // directory.
     if settings.password.is_none()
         && let Some(file) = PasswordFile::read(settings, environment)?
     {
@@ -94,7 +97,8 @@ fn complete(settings: &mut Settings, environment: &Environment) -> Result<(), Pr
             file.find([host, port, database, &user])
         });
         let passwords: Vec<_> = passwords.try_collect()?;
-        // A run has one password, and no host may get the password of another.
+        // Require the same password for all hosts. A run uses a single password, and must not send one host's
+        // password to another.
         let Ok(password) = passwords.into_iter().all_equal_value() else {
             return Err(Problem::SeveralPasswords);
         };
@@ -143,7 +147,8 @@ impl PasswordFile {
         }
     }
 
-    /// Each line is `host:port:database:user:password`. The first line that matches counts.
+    /// Returns the password from the first line that matches `wanted`. Each line is
+    /// `host:port:database:user:password`.
     fn find(&self, wanted: [&str; 4]) -> Result<Option<String>, Problem> {
         for (mut line, number) in self.content.split(|byte| *byte == b'\n').zip(1..) {
             let error = |why| Problem::FileLine { file: self.path.clone(), line: number, why };

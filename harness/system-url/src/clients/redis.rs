@@ -1,4 +1,5 @@
-//! `redis-cli`. It has no parameters, so these are those of the registered scheme and of `redis-py`.
+//! Resolves connection settings as `redis-cli` does. That client has no URL parameters, so we accept those of
+//! the registered `redis` URI scheme and of `redis-py`.
 
 use super::{Client, nothing};
 use crate::environment::Environment;

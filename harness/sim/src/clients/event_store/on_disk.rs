@@ -1,4 +1,4 @@
-//! The event files of a simulated node, as its server reads them.
+//! Gives the event store read access to the event files on a simulated disk.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -19,14 +19,14 @@ pub(super) struct OnDisk {
     disk: Option<SimDisk>,
     /// The checksums of the files that were read.
     sums: RefCell<LiteMap<u64, Rc<Sums>>>,
-    /// The files with a missing part or a wrong checksum.
+    /// The numbers of the files for which a read failed, because of missing data or a wrong checksum.
     unreadable: RefCell<Vec<u64>>,
     /// The index files. The store tolerates losing them at any time, so they are only kept in memory.
     index: RefCell<BTreeMap<String, Bytes>>,
 }
 
 impl OnDisk {
-    /// The files on this disk. Without a disk, there are none.
+    /// Creates a reader for the event files on `disk`. Without a disk, every read fails.
     pub(super) fn new(disk: Option<&SimDisk>) -> OnDisk {
         let (sums, unreadable, index) = Default::default();
         OnDisk { disk: disk.cloned(), sums, unreadable, index }
@@ -91,8 +91,8 @@ impl From<InvalidResponse> for Trouble {
 }
 
 impl Trouble {
-    /// The outcome for the client. A read may fail if a fault has damaged the file. All other data must be
-    /// readable.
+    /// Converts the error into the op's outcome. The op fails if an injected fault corrupted the file. Any
+    /// other read error is a bug, and is returned as [`InvalidResponse`].
     pub(super) fn outcome<Ret>(self, files: &OnDisk) -> Result<Outcome<Ret>, InvalidResponse> {
         let is_lost = |number| {
             files.unreadable.borrow().contains(&number)

@@ -27,8 +27,8 @@ type = 'transferred'
 key = 'data.0'
 sum.paid = 'data.2'
 count = 'payments'";
-/// An alternative definition of `sums`. Its second rule skips transfers without metadata, but only after it
-/// has added their amount.
+/// An alternative definition of `sums` that tests skipping. For a transfer without metadata, the second rule
+/// fails after it has added the amount, so skipping the event must undo that addition.
 pub(super) const SKIPPING: &str = "name = 'sums'
 [[rule]]
 type = 'transferred'
@@ -45,7 +45,8 @@ pub(super) const TRANSFERRED: &str = "transferred";
 /// The metadata that marks a transfer in the old schema, whose amount excludes a fee of 1.
 const OLD: &str = "1";
 
-/// About one in this many queries also changes a projection. Each new version replays all events.
+/// About one in this many queries also changes a projection's definition or status. This is kept rare because
+/// each new version replays all events.
 const CHANGED_EVERY: u64 = 25;
 
 /// The projection of balances.
@@ -88,7 +89,8 @@ pub(super) fn transfer_of(event: &Event) -> Option<Transfer> {
     Some(Transfer { event: u64::try_from(u128::from_be_bytes(event.sent.id.0)).ok()?, from, to, amount })
 }
 
-/// Returns the position of a receipt's transfer, and whether it is the payer's receipt.
+/// Parses a receipt event. Returns the position of its transfer, and true for the payer's receipt or false
+/// for the receiver's.
 pub(super) fn receipt_of(event: &Event) -> Option<(u64, bool)> {
     Some((serde_json::from_slice(&event.sent.data).ok()?, event.sent.kind == "payer-receipt"))
 }
@@ -110,15 +112,16 @@ fn to_log(append: Append) -> Call<()> {
     Call::Write { request: None, command: Command::Append(append).encode() }
 }
 
-/// Builds the append for a registry change. It only succeeds if `registry` is still up to date.
+/// Builds the append for a change to the projection registry. The append only succeeds if `registry` is still
+/// up to date.
 fn change(registry: &Registry, change: &Change) -> Call<()> {
     let expected = registry.next().checked_sub(1).map_or(Expected::NoStream, Expected::Exactly);
     let id = EventId((1 << 100 | u128::from(registry.next())).to_be_bytes());
     to_log(change.append(id, expected))
 }
 
-/// Creates a definition of `balances`, which `number` makes unique. `from` sets `emit_from`, the first
-/// position for which the projection emits events.
+/// Returns the change that creates a version of `balances`. `number` goes into a comment, to make the
+/// definition unique. `from` is the first position for which the projection emits events.
 fn defined(number: u64, from: Option<u64>) -> Change {
     Change::Created(format!("{}code = '{}' # {number}", beginning(from), NAME.0))
 }
@@ -133,7 +136,7 @@ fn registry_of(view: &View, archive: &Archive<OnDisk>) -> Result<Registry, Troub
     Ok(registry)
 }
 
-/// All transfers, by position.
+/// Reads all transfers with their positions, in log order.
 fn transfers(view: &View, archive: &Archive<OnDisk>) -> Result<Ret, Trouble> {
     let all = super::read_models::all_events(view, archive)?;
     let transfer = |event: &Event| {
@@ -156,7 +159,8 @@ fn balance(
 ) -> Result<Next<Transfers>, InvalidResponse> {
     let models =
         &mut background.ok_or_else(|| InvalidResponse("the node has no projections".to_owned()))?.read_models;
-    // Sometimes the query comes before the node has applied the events, and sometimes after that.
+    // Advance the projections before about two thirds of the queries, so that the other queries can see a
+    // lagging projection.
     if !view.position().is_multiple_of(3) {
         models.advance(view, disk, Wall(0));
     }
@@ -196,7 +200,8 @@ fn balance(
     })
 }
 
-/// Chooses the next change to the projections.
+/// Chooses a change to the projections, cycling through the kinds of change as `turn` grows. `last` is the
+/// position of the latest event.
 fn todo(models: &ReadModels, turn: u64, last: u64) -> Option<Change> {
     let registry = models.runner.registry();
     let named =
@@ -220,7 +225,8 @@ fn replacement(models: &ReadModels, balances: &Entry, last: u64) -> Option<Chang
     let Some(next) = &balances.next else { return Some(defined(models.runner.registry().next(), from)) };
     let named = Named { name: NAME.0.to_owned(), version: next.number };
     if !next.definition.text().starts_with(&format!("{}code", beginning(from))) {
-        // The projection was paused or resumed after this version was created, so `emit_from` is wrong.
+        // Delete the pending version. Its `emit_from` is outdated, because the projection has since been
+        // paused or resumed.
         return Some(Change::Deleted(named));
     }
     let is_built = models.runner.fold(&next.id()).is_some_and(|fold| fold.position() >= last);
@@ -260,7 +266,8 @@ impl Simulated for Transfers {
         let reply = match (outcome, open) {
             // The query already has its result, whether or not the change succeeded.
             (_, Open::Changing(ret)) => return Ok(Next::Over(Outcome::Ok(ret))),
-            // If the change failed, the next read shows what is left to do.
+            // Restart the query whether or not the projection change succeeded. The new read shows whether
+            // another change is needed.
             (_, Open::Creating) => {
                 return Ok(Next::Again(Call::Read(()), Open::Asked));
             }

@@ -1,7 +1,8 @@
 //! The `queue` workload on a consumer group.
 //!
-//! An enqueue atomically writes an order and its payment to two new streams. Consumers share the order
-//! category, and check that each order has its payment. A follower redirects consumers to the leader.
+//! An enqueue atomically writes an order and its payment to two new streams. The group's consumers receive
+//! the events of all order streams, and check that each order has its payment. A follower redirects consumers
+//! to the leader.
 
 use checker::Checker;
 use events::group::{Change, Definition, GroupId, Settings, Start, Strategy};
@@ -74,7 +75,7 @@ fn order_with_payment(message: u64) -> MultiAppend {
     append
 }
 
-/// The call for the first of these entries.
+/// Returns the call that writes the first of `entries`, and the client state that holds the rest.
 fn enqueue(mut entries: Vec<MultiAppend>, is_begun: bool) -> (Call<()>, Open) {
     let command = entries.remove(0).encode(None);
     (Call::Write { request: None, command }, Open::Enqueuing { rest: entries, is_begun })
@@ -122,7 +123,8 @@ impl<W: Workload + Clone> Simulated for OnGroup<W> {
                 let (call, open) = enqueue(rest, true);
                 Ok(Next::Again(call, open))
             }
-            // Another client may have created the group first.
+            // Retry the consumer call even if the change was rejected, because another client may have
+            // created the group first.
             (Open::Changing, ..) => Ok(Next::Again(Call::Stale(()), Open::Consuming { is_redirected: true })),
             (Open::Consuming { is_redirected }, Reply::View(view), Some(responder)) => {
                 consume(op, is_redirected, &view, responder)

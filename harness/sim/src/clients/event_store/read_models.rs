@@ -24,7 +24,7 @@ use crate::system::Background;
 
 /// The minimum number of events between state files. It is low so that every run writes some.
 const FILES_EVERY: u64 = 40;
-/// How many pages of events a projection reads before other work is done.
+/// The maximum number of event pages that the projections read in one step of background work.
 const PAGES: u32 = 2;
 /// The maximum number of concurrent appends of emitted events.
 const APPENDS: usize = 2;
@@ -39,7 +39,7 @@ pub(crate) struct ReadModels {
     pub(super) skips: bool,
 }
 
-/// The state files of a node, on a disk of their own.
+/// Stores a node's projection state files, on a separate disk from its Raft log.
 #[derive(Debug)]
 pub(crate) struct SecondDisk(SimDisk);
 
@@ -80,7 +80,8 @@ impl Storage for SecondDisk {
     }
 
     fn write(&self, id: &Id, position: u64, content: Content<'_>) -> io::Result<()> {
-        let (mut disk, draft) = (self.0.clone(), "draft");
+        let mut disk = self.0.clone();
+        let draft = "draft";
         let mut bytes = Vec::new();
         content(&mut bytes)?;
         bytes.flush()?;
@@ -110,13 +111,15 @@ impl Storage for SecondDisk {
 impl ReadModels {
     /// Applies a limited number of new events to the projections.
     pub(super) fn advance(&mut self, view: &View, disk: &SimDisk, now: Wall) {
-        let (archive, mut pages) = (Archive::new(OnDisk::new(Some(disk))), PAGES);
+        let archive = Archive::new(OnDisk::new(Some(disk)));
+        let mut pages = PAGES;
         let goes_on = || {
             let goes_on = pages > 0;
             pages = pages.saturating_sub(1);
             goes_on
         };
-        // Events in a damaged file are read once it is repaired.
+        // Ignore a corrupt event file. A later call reads its events, once the simulator has repaired the
+        // file.
         let _ = self.runner.advance(view, &archive, now, goes_on);
     }
 }
@@ -124,7 +127,8 @@ impl ReadModels {
 impl Background<Store> for ReadModels {
     fn begin(second_disk: SimDisk, node: NodeId, boot: u32, settings: &Settings) -> ReadModels {
         let process = u64::from(node.0) + u64::from(boot);
-        // A damaged state file or a full disk may cost time, but never changes a result.
+        // For some processes, fill the disk or corrupt a state file. Either may slow the projections down,
+        // but must not change their results.
         second_disk.fill(process % 8 == 5);
         if process % 4 == 3 {
             second_disk.flip_bit(|_, _| false);
@@ -152,7 +156,8 @@ impl Background<Store> for ReadModels {
     }
 
     fn check(&self, replica: &Replica<Store, SimDisk>, disk: &SimDisk) -> Result<Vec<&'static str>, String> {
-        let (view, archive) = (replica.machine().view(), Archive::new(OnDisk::new(Some(disk))));
+        let view = replica.machine().view();
+        let archive = Archive::new(OnDisk::new(Some(disk)));
         let files = self.runner.files();
         files.0.repair(SUFFIX);
         let live: BTreeMap<Id, Fold> =
@@ -198,7 +203,7 @@ fn check_skipping(fold: &Fold, all: &[Event]) -> Result<usize, String> {
                 other => *other = Value::Integer(number),
             };
         add("payments", 1);
-        // Only transfers of the old version have metadata.
+        // The second rule skips transfers without metadata. Only transfers in the old schema have metadata.
         if event.sent.metadata.is_empty() {
             skipped += 1;
             continue;
@@ -247,14 +252,15 @@ fn check_emitted(all: &[Event], paused_at: Option<u64>) -> Result<(), String> {
 }
 
 impl ReadModels {
-    /// Checks temporal queries against a fold of all events up to the queried position.
+    /// Checks queries for a projection's past state, by recomputing that state from the events.
     fn check_past(
         &self,
         live: &Fold,
         all: &[Event],
         (view, archive): (&View, &Archive<OnDisk>),
     ) -> Result<(), String> {
-        // Query just before transfers, because an extra event is only detectable if it changes the state.
+        // Query the positions just before transfers. If a query wrongly includes the next event, the transfer
+        // then changes its result.
         let changing =
             all.windows(2).filter(|pair| pair[1].sent.kind == TRANSFERRED).map(|pair| pair[0].position);
         let changing: Vec<u64> = changing.collect();

@@ -1,9 +1,8 @@
-//! The invariant that a group gives up on an event only after consumers have failed to process it.
+//! Checks that a consumer group parks (gives up on) an event only after consumers have failed to process it.
 //!
-//! The simulated consumers never ask for a retry, so only timeouts can use up an event's retries. This module
-//! watches the connections and counts each delivery that stayed without a response for the whole timeout.
-//! With a limit of two retries, the group may park an event once for every three such deliveries. A
-//! disconnect counts for nothing.
+//! The simulated consumers never request a retry, so only timeouts can use up an event's retries. This module
+//! counts the deliveries that time out. For example, with a limit of two retries, the group may park an event
+//! once for every three timeouts. A disconnect must not use up a retry.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -13,7 +12,7 @@ use events::group::{ConsumerId, Settings};
 use raft::Mono;
 use workload::store::InvalidResponse;
 
-/// The timeouts that the consumers of one dispatcher have caused.
+/// Counts delivery timeouts per event, to bound how many events one dispatcher may park.
 pub(super) struct RetryBudget {
     timeout: Duration,
     max_retries: u64,
@@ -37,8 +36,8 @@ impl RetryBudget {
     }
 
     pub(super) fn answered(&mut self, consumer: ConsumerId, event: EventId) {
-        // After a replay, a consumer can hold an event twice. Keeping the older delivery never misses a
-        // timeout.
+        // A consumer can hold the same event twice after parked events are replayed. Remove the newer
+        // delivery, so that timeouts are never undercounted.
         if let Some(index) = self.open.iter().rposition(|open| (open.0, open.1) == (consumer, event)) {
             self.open.remove(index);
         }

@@ -1,4 +1,4 @@
-//! What a simulated process of `event-store` runs beside its replica: projections, and a consumer group.
+//! The background tasks of a simulated `event-store` process: projections and a consumer group.
 
 use events::Store;
 use raft::{NodeId, Now};

@@ -16,11 +16,12 @@ use crate::checks::failure::Failure;
 
 const RENEWED: &str = "lease renewed";
 const EXPIRED: &str = "lease expired";
-/// A lease was last renewed in one term and expired in a later term.
+/// Coverage label: a lease was last renewed in one term and expired in a later term.
 const INHERITED: &str = "inherited lease ended";
-/// A renewal has entered the log between the leader's decision to end the lease and its proposal.
+/// Coverage label: a lease was renewed after the leader decided to expire it, but before the expiry entered
+/// the log.
 const OVERTAKEN: &str = "renewal beat expiry";
-/// The expiry of a lease has entered the log in a later term than it was proposed in.
+/// Coverage label: a lease expiry was proposed in one term, and entered the log in a later term.
 const OLD_TERM: &str = "expiry of older term";
 const MOVED: &str = "key changed lease";
 

@@ -53,12 +53,13 @@ pub(crate) fn call(request: Request) -> Call {
     }
 }
 
-/// A write that no workload sees, with a value of this length.
+/// Returns a write of `length` bytes to a key that no workload uses.
 pub(crate) fn probe_write(length: usize) -> Call {
     call(Request::Put(Put { key: Bytes::from_static(b"\0proof"), value: vec![0; length].into() }))
 }
 
-/// Interprets the outcome of a call, which [could change something](crate::system::Machine::changes) or not.
+/// Interprets the outcome of a call. `changes` is true if the call [could have changed
+/// state](crate::system::Machine::changes).
 pub(crate) fn answered<W: Asking>(
     workload: &W,
     op: &W::Op,
@@ -69,7 +70,7 @@ pub(crate) fn answered<W: Asking>(
 ) -> Result<Asked<W>, InvalidResponse> {
     Ok(Asked::Over(match outcome {
         replica::Outcome::Done(said) => return workload.replied(op, key, open, reply(said)?),
-        // No workload makes the calls that have these outcomes.
+        // These two outcomes are for leadership transfers and membership calls, which workloads never make.
         replica::Outcome::Leads(node) => Outcome::Fail(format!("{node} leads")),
         replica::Outcome::Members(members) => Outcome::Fail(members.now.to_string()),
         replica::Outcome::Failed(why) => Outcome::Fail(why.to_string()),
@@ -88,7 +89,8 @@ fn run(keys: Keys) -> kv::Keys {
     }
 }
 
-/// The lease is given explicitly: without it, a put would keep the lease of the existing key.
+/// Converts a workload put into a store put. Passes `LeaseId::NONE`, because `lease: None` would keep the
+/// key's existing lease.
 fn put(Put { key, value }: Put) -> kv::Put {
     kv::Put { key, value: Some(value), lease: Some(LeaseId::NONE), previous: false }
 }

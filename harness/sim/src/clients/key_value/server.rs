@@ -21,9 +21,9 @@ use crate::system::Background;
 const STREAMS: usize = 6;
 /// The interval between periodic progress notifications.
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(100);
-/// The lease expiry task runs outside the event loop, so it can stall between deciding on an expiry and
-/// proposing it. One in `STALL_EVERY` expiries stalls, for `STALL` milliseconds. A stall ends early at the
-/// worst moment, which is when the next leader is known.
+/// Simulates a stall between deciding to expire a lease and proposing the expiry. One in `STALL_EVERY`
+/// expiries stalls, for `STALL` milliseconds. A stall ends early once another node is leader, because that is
+/// when a stale expiry is most dangerous.
 const STALL_EVERY: u32 = 2;
 const STALL: Range<u64> = 0..4000;
 
@@ -89,7 +89,7 @@ impl Server {
         if self.expiry.is_none() {
             let leadership = Leadership { node: status.id, term: status.term, leader: status.leader };
             let command = self.timers.tick(replica.machine(), leadership, now)?;
-            // The current time works as a seed: it is random, but determined by the run's seed.
+            // Seed the generator with the virtual time, which varies between calls but is reproducible.
             let mut rng = ChaCha8Rng::seed_from_u64(now.0);
             let stall = if rng.random_ratio(1, STALL_EVERY) { rng.random_range(STALL) } else { 0 };
             self.expiry = Some((command, now.after(Duration::from_millis(stall))));
@@ -126,7 +126,8 @@ impl Server {
                 }
                 Notice::Progress(_, revision) => got.progress = Some(Revision(revision.0)),
                 Notice::Compacted(_, oldest) => {
-                    // The checker can't detect this, because it allows for automatic compaction.
+                    // Assert this here, because the history checker allows for automatic compaction, and so
+                    // would accept a false compaction notice.
                     assert!(oldest <= self.store.compacted().next(), "a watch skips only compacted events");
                     self.watchers.close(stream.id);
                     return Reply { revision: Revision(oldest.0), answer: Answer::Compacted };
@@ -144,7 +145,8 @@ impl Server {
             self.watchers.close(oldest.id);
         }
         self.opened += 1;
-        let (id, start) = (StreamId(self.opened), kv::Revision(watch.from.map_or(0, |from| from.0)));
+        let id = StreamId(self.opened);
+        let start = kv::Revision(watch.from.map_or(0, |from| from.0));
         let mut created = kv::watch::Watch::of(run(watch.keys.clone()), start);
         created.progress = !watch.requests_progress;
         self.watchers.create(&self.store, id, None, created).expect("a group has keys");

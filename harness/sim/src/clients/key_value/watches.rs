@@ -9,19 +9,23 @@ use workload::store::{Asking as _, Request, Watch};
 
 use super::run;
 
-/// Events arrived for a range that isn't a prefix. The next two cover unbounded ranges and single keys.
+/// Coverage labels for the kind of watch that received events: a non-prefix range, an unbounded range, or a
+/// single key.
 const RANGE: &str = "range watched";
 const OPEN_RANGE: &str = "open range watched";
 const ONE_KEY: &str = "single key watched";
-/// A watcher received a progress notification that it hadn't requested.
+/// Coverage label: a watcher received a progress notification that it hadn't requested.
 const PERIODIC: &str = "periodic progress";
-/// A watch started exactly at a compaction revision, and received a deletion at that revision.
+/// Coverage label: a watch started exactly at a compaction revision, and received a deletion at that
+/// revision.
 const DELETION: &str = "compacted at deletion";
 
 pub(super) const SITUATIONS: &[&str] = &[RANGE, OPEN_RANGE, ONE_KEY, PERIODIC, DELETION];
 
 pub(super) fn situations(lines: &[Line<Op, Ret>]) -> Vec<&'static str> {
-    let (mut open, mut compacted, mut situations) = (BTreeMap::new(), BTreeSet::new(), Vec::new());
+    let mut open = BTreeMap::new();
+    let mut compacted = BTreeSet::new();
+    let mut situations = Vec::new();
     for line in lines {
         let Line::Client(seen) = line else { continue };
         if let Kind::Invoke(op) = &seen.kind {

@@ -13,7 +13,7 @@ impl Content {
         self.length
     }
 
-    /// The part up to the last written byte; only zeros follow it.
+    /// Returns the content up to the last written byte. The rest of the file is zeros.
     pub(super) fn written(&self) -> &[u8] {
         &self.written
     }

@@ -34,9 +34,9 @@ fn apply(edit: &Edit, content: &mut Content) {
 pub(super) struct File {
     now: Content,
     durable: Content,
-    /// The changes that lead from `durable` to `now`, unless a sync failed.
+    /// The edits since the last sync. Applying them to `durable` gives `now`, unless a sync has failed.
     unsynced: Vec<Edit>,
-    /// A sync failed: `now` has data that later syncs will not write.
+    /// True after a failed sync, when `now` has data that later syncs won't write.
     lost_sync: bool,
     /// The ranges that the last sync made durable.
     synced_last: Vec<Range<usize>>,
@@ -148,7 +148,8 @@ fn sectors(offset: usize, bytes: &[u8]) -> impl Iterator<Item = (usize, &[u8])> 
         let length = (SECTOR - offset_in_file % SECTOR).min(rest.len());
         let (sector, behind) = rest.split_at(length);
         let begin = offset_in_file;
-        (offset_in_file, rest) = (offset_in_file + length, behind);
+        offset_in_file += length;
+        rest = behind;
         (!sector.is_empty()).then_some((begin, sector))
     })
 }

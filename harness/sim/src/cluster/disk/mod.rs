@@ -48,7 +48,8 @@ use wal::{Disk, FileId, Ticket};
 
 use self::state::{State, Troubles};
 
-/// A handle to a disk. Clones are the same disk: the replica has one, the simulator another.
+/// A handle to a simulated disk. Clones share the same disk, so the replica and the simulator can each hold
+/// one.
 #[derive(Clone, Debug)]
 pub struct SimDisk {
     state: Rc<RefCell<State>>,
@@ -105,8 +106,8 @@ impl SimDisk {
         Some((ticket, state.time(ticket, now)))
     }
 
-    /// Completes a change, and returns the result for the replica, unless the power [has
-    /// failed](SimDisk::is_cut). Changes from a process that has exited are not applied.
+    /// Completes a change and returns its result. Fails without applying the change if the power [has
+    /// failed](SimDisk::is_cut), or if the requesting process has exited.
     pub fn finish(&self, ticket: Ticket) -> io::Result<()> {
         self.state().finish(ticket)
     }
@@ -116,7 +117,7 @@ impl SimDisk {
         self.state().second = Some(disk);
     }
 
-    /// The second disk of the machine.
+    /// Returns the disk that was added with `add_second`, if any.
     pub(crate) fn second(&self) -> Option<SimDisk> {
         self.state().second.clone()
     }
@@ -146,8 +147,8 @@ impl SimDisk {
 
     // --- faults, which stay active until they are healed --------------------------------------
 
-    /// Changes that begin from now on wait until [`release`](SimDisk::release). Changes that have begun will
-    /// still complete.
+    /// Makes the disk hang: changes that start from now on block until [`release`](SimDisk::release). Changes
+    /// already in progress still complete.
     pub fn stick(&self) {
         self.state().troubles.stuck = true;
     }
@@ -171,8 +172,8 @@ impl SimDisk {
         self.state().fill(full);
     }
 
-    /// The next call of this type fails, once. The data of a failed sync is not on the disk, but stays
-    /// visible in the cache until the process ends or the power fails.
+    /// Makes the next call of this kind fail. The data of a failed sync is not on the disk, but stays visible
+    /// in the cache until the process ends or the power fails.
     pub fn fail_next(&self, failing: Option<Failing>) {
         self.state().troubles.failing = failing;
     }
@@ -185,7 +186,8 @@ impl SimDisk {
         self.state().flip_bit(protected)
     }
 
-    /// The last [flipped](SimDisk::flip_bit) bit, if its byte has been read since.
+    /// Returns the file name and bit offset of the last [flipped](SimDisk::flip_bit) bit, if a process has
+    /// read the corrupted byte.
     pub fn rot_read(&self) -> Option<(String, u64)> {
         self.state().rot.as_ref().filter(|rot| rot.read).map(|rot| (rot.name.clone(), rot.bit))
     }
@@ -197,7 +199,7 @@ impl SimDisk {
         file.is_some_and(|file| state.rotten.iter().any(|rot| state.is_rotten(rot, file)))
     }
 
-    /// Repairs all files whose names end with `suffix`.
+    /// Undoes the bit flips in all files whose names end with `suffix`.
     pub fn repair(&self, suffix: &str) {
         self.state().repair(suffix);
     }
@@ -225,9 +227,9 @@ impl SimDisk {
         self.state().slowed
     }
 
-    /// Cuts the power when [`calls`](SimDisk::calls) has reached this number and another change is due. That
-    /// one and all later ones are not made; [`is_cut`](SimDisk::is_cut) becomes true. A power cut resets
-    /// this.
+    /// Schedules a power failure for the first change after [`calls`](SimDisk::calls) reaches this number.
+    /// That change and all later changes fail, and [`is_cut`](SimDisk::is_cut) becomes true.
+    /// [`cut_power`](SimDisk::cut_power) clears the setting.
     pub fn cut_after(&self, calls: Option<u64>) {
         self.state().cut_after = calls;
     }
@@ -244,7 +246,7 @@ impl SimDisk {
         Some(state.file(id).durable().written().to_vec())
     }
 
-    /// A part of a file as a process sees it; `None` if there is no such file.
+    /// Reads part of a file, including unsynced data. Returns `None` if there is no such file.
     pub fn peek(&self, name: &str, offset: usize, length: usize) -> Option<Vec<u8>> {
         let mut state = self.state();
         let file = state.names.find(name)?;
@@ -257,7 +259,7 @@ impl SimDisk {
         Some(state.file(state.names.find(name)?).now().len() as u64)
     }
 
-    /// All files, as a process sees them.
+    /// Returns the contents of all files by name, including unsynced data.
     pub fn image(&self) -> BTreeMap<String, Vec<u8>> {
         let state = self.state();
         let contents = |id| {

@@ -96,7 +96,8 @@ impl Names {
         lost
     }
 
-    /// After a power cut, both names of a rename may be left. Gives each of them a file of its own.
+    /// Copies each file that has several names, so that every name has its own file. A power cut after a
+    /// rename can leave both the old and the new name.
     pub(super) fn separate_copies(&mut self, mut copy: impl FnMut(FileId) -> FileId) {
         let mut seen = Vec::new();
         for (_, file) in self.now.iter_mut() {

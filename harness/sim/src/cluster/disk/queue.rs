@@ -9,7 +9,8 @@ use rand::{Rng, RngExt};
 use wal::disk::Change;
 use wal::{FileId, Ticket};
 
-/// Changes in one lane complete in the order of the requests. Lanes may overtake each other.
+/// An ordering domain for disk changes: one file, or the directory. Changes in the same lane complete in
+/// request order, but changes in different lanes may be reordered.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(super) enum Lane {
     Folder,
@@ -45,7 +46,7 @@ pub(super) struct Queue {
     waiting: VecDeque<Ticket>,
     /// Changes that started while the disk was stuck.
     hanging: Vec<Ticket>,
-    /// The completion time of the last change that has started in each lane.
+    /// For each file and for the directory, the completion time of the last change that has started.
     busy_until: LiteMap<Lane, u64>,
 }
 
@@ -88,7 +89,8 @@ impl Queue {
         self.changes.get(&ticket).is_some_and(is_sync)
     }
 
-    /// Chooses the completion time of a change that starts now, after all earlier changes in its lane.
+    /// Chooses the completion time of a change that starts now, after all earlier changes to the same file or
+    /// directory.
     pub(super) fn time(&mut self, ticket: Ticket, now: u64, slow: Duration, rng: &mut impl Rng) -> u64 {
         let change = self.changes.get(&ticket).expect("it has not begun");
         let takes = if is_sync(change) {
@@ -121,8 +123,8 @@ impl Queue {
         self.changes.first().map(|(oldest, _)| *oldest).filter(|oldest| *oldest <= upto)
     }
 
-    /// Removes all changes. Returns those that had reached the kernel, which are a random prefix of each
-    /// lane.
+    /// Empties the queue when the process is killed. Returns the changes that had already reached the kernel:
+    /// a random prefix for each file, and for the directory.
     pub(super) fn abandon(&mut self, rng: &mut impl Rng) -> Vec<Change> {
         let mut left: LiteMap<Lane, usize> = LiteMap::default();
         for (_, change) in self.changes.iter() {

@@ -33,14 +33,14 @@ pub(super) struct State {
     failures: LiteMap<Ticket, Failure>,
     /// Tickets up to this one belong to processes that have exited.
     ended_upto: Ticket,
-    /// How many changes were completed, and after how many the power fails.
+    /// The number of completed changes. The power fails when this reaches `cut_after`.
     pub(super) calls: u64,
     pub(super) cut_after: Option<u64>,
     pub(super) is_cut: bool,
     pub(super) refused: u64,
     /// How many syncs were slowed down by a fault.
     pub(super) slowed: u64,
-    /// The last flipped bit, while it is visible.
+    /// The last flipped bit, unless newer data has overwritten or hidden it.
     pub(super) rot: Option<Rot>,
     /// All flipped bits, each as its file, its bit offset and the corrupted byte's value.
     pub(super) rotten: Vec<(FileId, usize, u8)>,
@@ -55,7 +55,7 @@ pub(super) struct Rot {
     pub(super) name: String,
     pub(super) bit: u64,
     file: FileId,
-    /// Whether its byte has been read since.
+    /// True if the corrupted byte has been read since the flip.
     pub(super) read: bool,
 }
 
@@ -193,10 +193,11 @@ impl State {
         self.failures.get(&ticket).map_or(Ok(()), |&failure| Err(failure.into()))
     }
 
-    /// Completes all changes up to this one. Returns an error if any change of the process has failed so far.
+    /// Completes all changes up to `ticket`. Returns the current process's first error among those changes,
+    /// if any.
     pub(super) fn finish_upto(&mut self, ticket: Ticket) -> io::Result<()> {
         while let Some(oldest) = self.queue.oldest(ticket) {
-            // The result is looked up below, together with those of earlier changes.
+            // `finish` also stores any error in `self.failures`, which is checked below.
             let _ = self.finish(oldest);
         }
         let failed = self.failures.first().filter(|(failed, _)| **failed <= ticket);
@@ -279,7 +280,7 @@ impl State {
 
     pub(super) fn kill(&mut self) {
         for change in self.queue.abandon(&mut self.rng) {
-            // The process has ended, so there is no one to report the result to.
+            // Ignore the result, because the process that requested the change has exited.
             let _ = self.carry_out(change);
         }
         for (_, file) in self.files.iter_mut() {
@@ -334,15 +335,15 @@ impl State {
             full.then(|| Full { room: self.rng.random_range(0..ROOM), copies: self.rng.random_ratio(1, 2) });
     }
 
-    /// Flips a bit, preferably in a nonzero byte. Half of the time all files are equally likely, and
-    /// otherwise all bytes are. Large files are therefore corrupted more often, but small files still get
-    /// hit.
+    /// Flips a durable bit, preferably in a nonzero byte. Half of the time it picks a file first, so that
+    /// small files also get hit. Otherwise it picks uniformly among all bytes.
     pub(super) fn flip_bit(&mut self, protected: impl Fn(&str, usize) -> bool) -> Option<(String, u64)> {
         let all: usize = self.written().map(|(.., length)| length).sum();
         if all == 0 {
             return None;
         }
-        let (any_file, mut chosen) = (self.rng.random_bool(0.5), None);
+        let any_file = self.rng.random_bool(0.5);
+        let mut chosen = None;
         for _ in 0..64 {
             let (name, file, at) = if any_file { self.byte_of_any_file() } else { self.any_byte(all) };
             if self.file(file).is_synced_last(at) && protected(&name, at) {
@@ -426,7 +427,7 @@ impl Troubles {
 enum Fate {
     Nothing,
     Everything,
-    /// Each piece survives with this probability, in percent.
+    /// Each sector or directory entry survives with this probability, in percent.
     Torn(u32),
 }
 

@@ -48,9 +48,9 @@ fn correct_store_is_valid_for_every_workload() {
 /// The store bugs that a workload can detect.
 fn catches(name: Name) -> &'static [StoreBug] {
     match name {
-        // Duplicates have no effect on sets, banks and lists.
+        // Executing a write twice has no effect in these workloads, so they can't detect `Duplicates`.
         Name::Set | Name::Bank | Name::ListAppend => &[StoreBug::OldReads, StoreBug::LostWrites],
-        // There are no reads.
+        // This workload never reads, so it can't detect `OldReads`.
         Name::UniqueIds => &[StoreBug::LostWrites],
         Name::Register | Name::CasRegister | Name::Counter => {
             &[StoreBug::OldReads, StoreBug::LostWrites, StoreBug::Duplicates]
@@ -79,7 +79,7 @@ fn store_bug_is_found_by_expected_workloads_only() {
     }
 }
 
-/// Rules that hold for every call of every op.
+/// A visitor that checks how each call of a workload handles rejections, timeouts and invalid responses.
 struct CallRules;
 
 impl Visitor for CallRules {
@@ -132,7 +132,7 @@ fn every_call_classifies_refusal_timeout_and_invalid_response() {
     }
 }
 
-/// The share of successful ops, in percent.
+/// A visitor that runs a workload, and returns the percentage of ops that succeed.
 struct SuccessRate;
 
 impl Visitor for SuccessRate {
@@ -155,7 +155,7 @@ fn most_ops_succeed_under_contention() {
     }
 }
 
-/// The type of a workload, and whether it uses compare-and-set.
+/// A visitor that returns a workload's type name, and whether the workload uses compare-and-set.
 struct TypeOfWorkload;
 
 impl Visitor for TypeOfWorkload {

@@ -1,4 +1,4 @@
-//! Single ops: what they write to the store, and how they interpret its replies.
+//! Tests what individual ops write to the store, and how they interpret its replies.
 
 use std::sync::Arc;
 
@@ -55,7 +55,7 @@ fn ask<W: Asking>(workload: &W, store: &mut Store, name: &str, op: &W::Op) -> W:
     }
 }
 
-/// Writes a value directly, valid for the workload or not.
+/// Writes directly to the store, bypassing the workload, so that tests can plant invalid values.
 fn put(store: &mut Store, key: &str, value: &str) {
     let value = Some(Bytes::copy_from_slice(value.as_bytes()));
     let key = Bytes::copy_from_slice(key.as_bytes());

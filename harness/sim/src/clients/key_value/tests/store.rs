@@ -1,7 +1,7 @@
 //! A single store, and clients whose calls reach it in any order.
 //!
 //! The request, the execution and the reply of a call happen at different times, with other calls in between.
-//! Some calls are refused. Some replies are lost; such a call may have been executed, may be executed later,
+//! Some calls are rejected. Some replies are lost; such a call may have been executed, may be executed later,
 //! or never. At the end all calls are answered, including the final reads.
 
 use std::collections::BTreeSet;
@@ -39,7 +39,7 @@ struct TestStore {
     bug: StoreBug,
     /// Unanswered writes that are still to be executed.
     late: Vec<Command>,
-    /// Whether every call is answered from now on.
+    /// True once the store has stopped rejecting calls and losing replies.
     calm: bool,
     rng: ChaCha8Rng,
 }
@@ -104,7 +104,7 @@ impl TestStore {
         }
     }
 
-    /// Sometimes executes a late write.
+    /// Executes the oldest delayed write, with a probability of 1 in 20.
     fn execute_late(&mut self) {
         if !self.late.is_empty() && self.one_in(20) {
             let first = self.late.remove(0);
