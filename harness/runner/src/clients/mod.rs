@@ -1,6 +1,6 @@
-//! The built-in clients, one for each protocol, and our own three servers as systems.
+//! The built-in clients for each protocol, and the code that launches the three bundled servers.
 //!
-//! Each implements the [interfaces](crate::cluster::interface) of the cluster. A run reaches them only
+//! They implement the traits in [`interface`](crate::cluster::interface). The rest of the runner finds them
 //! through the [registry](crate::registry).
 
 mod bundled;

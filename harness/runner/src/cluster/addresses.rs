@@ -16,8 +16,8 @@ pub struct ClusterMap {
     pub token: String,
     /// The addresses of every node.
     pub nodes: BTreeMap<NodeId, Endpoints>,
-    /// The address at which `from` reaches `to`: the proxy of that link, if there are proxies. With
-    /// [`Links::PerDestination`] it is the same for all nodes that connect to `to`.
+    /// For each link, the address that its source node dials to reach its target. This is the link's proxy,
+    /// if there are proxies. With [`Links::PerDestination`], all links to a node have the same address.
     pub dial: BTreeMap<Link, SocketAddr>,
     /// The address at which all nodes reach the second port of each node, if [it has
     /// one](crate::system::System::has_second_port).
@@ -25,7 +25,7 @@ pub struct ClusterMap {
 }
 
 impl ClusterMap {
-    /// Each link, with the address at which its target listens.
+    /// Returns every directed link between two nodes, with the target's real peer address.
     pub(crate) fn direct_links(&self) -> impl Iterator<Item = (Link, SocketAddr)> {
         self.nodes
             .keys()
@@ -33,15 +33,17 @@ impl ClusterMap {
             .map(|pair| (Link::new(*pair[0], *pair[1]), self.nodes[pair[1]].peer))
     }
 
-    /// Returns the run directory. It is derived from a node's directory, because adding a field would break
-    /// this released type. A hand-built map may have no run directory, so this falls back to the first node's
-    /// directory.
+    /// Returns the run directory, which contains the nodes' directories. Falls back to the first node's
+    /// directory if the map doesn't belong to a run.
+    ///
+    /// This isn't a field, because adding one would be a breaking change to this public struct.
     pub(crate) fn run_folder(&self) -> &Path {
         let first = self.nodes.values().next().expect("a cluster has a node");
         Folder::containing(&first.folder).unwrap_or(&first.folder)
     }
 
-    /// The address by which all nodes know this one, with [`Links::PerDestination`].
+    /// Returns the address at which all other nodes reach `node`. Meaningful only with
+    /// [`Links::PerDestination`].
     pub fn advertised(&self, node: NodeId) -> SocketAddr {
         // A single node has no proxy, because no other node connects to it.
         let proxy = self.dial.iter().find(|(link, _)| link.to == node);
@@ -63,7 +65,7 @@ pub struct Endpoints {
 }
 
 impl Endpoints {
-    /// A node that only listens for clients.
+    /// Creates endpoints that use one address for everything, for tests.
     #[cfg(test)]
     pub(crate) fn at(client: SocketAddr) -> Endpoints {
         Endpoints { client, peer: client, metrics: client, folder: PathBuf::new() }
@@ -79,8 +81,8 @@ impl Endpoints {
         self.folder.join("faults")
     }
 
-    /// The number of unsynced bytes that the node has now, or had when it exited. Only a lossy disk counts
-    /// them.
+    /// The number of unsynced bytes that the node has now, or had when it exited. Returns `None` unless the
+    /// node runs with `--disk lossy`.
     pub fn unsynced(&self) -> Option<u64> {
         std::fs::read_to_string(self.data().join(".unsynced")).ok()?.trim().parse().ok()
     }

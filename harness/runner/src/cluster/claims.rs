@@ -28,7 +28,7 @@ impl Claims {
         // stale.
         let was_newest = self.terms.remove(&node) == Some(self.last_term);
         let previous = self.terms.iter().max_by_key(|(_, term)| **term).map(|(node, _)| *node);
-        if let Some(previous) = previous.filter(|_| was_newest) {
+        if was_newest && let Some(previous) = previous {
             self.claim(previous);
         }
         None

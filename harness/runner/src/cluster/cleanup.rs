@@ -44,7 +44,7 @@ struct Record {
     items: Vec<Item>,
 }
 
-/// One thing to undo.
+/// A change that must be undone when the run ends.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 #[serde(tag = "kind", rename_all = "kebab-case")]
 pub(crate) enum Item {
@@ -56,14 +56,14 @@ pub(crate) enum Item {
         environment: BTreeMap<String, String>,
         timeout: Duration,
     },
-    /// Tables or keys.
+    /// The tables or keys whose names start with `prefix`, in the external cluster at `url`.
     Data {
         url: String,
         prefix: String,
         #[serde(skip)]
         password: Option<Password>,
     },
-    /// Everything that has this label in the container engine at this socket.
+    /// The containers, volumes and other objects that have `label`, in the container engine at `socket`.
     Containers { socket: PathBuf, label: String },
 }
 
@@ -129,7 +129,8 @@ impl Item {
                 }
             }
             Item::Data { url, prefix, password } => {
-                // The file may have been edited, and an empty prefix would match all keys.
+                // Validate the prefix before deleting anything. `cleanup.json` may have been edited, and an
+                // empty prefix would match all keys.
                 if !is_prefix(prefix) {
                     return Err(Left::DamagedPrefix);
                 }
@@ -201,7 +202,7 @@ impl Cleanup {
         self.state().items.is_empty()
     }
 
-    /// The command that undoes what is left.
+    /// Returns the `harness heal` command line that undoes the remaining items.
     pub(crate) fn command(&self) -> String {
         command(self.folder.path())
     }
@@ -214,7 +215,8 @@ impl Cleanup {
         self.write(&state.items).inspect_err(|_| drop(state.items.pop()))
     }
 
-    /// Records data that is about to be created. Tries a removal first, and fails if that doesn't work.
+    /// Records data that is about to be created. Runs the removal once first, so that a run that couldn't
+    /// clean up fails before it writes anything.
     pub(crate) async fn add_data(&self, data: &ForeignData) -> Result<(), Error> {
         let password = Some(data.remote.login.password.clone());
         let item = Item::Data { url: data.remote.url.to_string(), prefix: data.prefix.clone(), password };
@@ -232,7 +234,7 @@ impl Cleanup {
     pub(crate) fn of_other_runs(&self) -> Vec<String> {
         let within =
             |folder: &Path| fs::read_dir(folder).into_iter().flatten().flatten().map(|entry| entry.path());
-        // A run directory is `OUT/GROUP/NAME`.
+        // Go up two levels to the output directory, because a run directory is `OUT/GROUP/NAME`.
         let out = self.folder.path().parent().and_then(Path::parent);
         let groups = out.into_iter().flat_map(within);
         let runs = groups.filter(|group| !group.is_symlink()).flat_map(|group| within(&group));
@@ -256,7 +258,7 @@ impl Cleanup {
         self.state().items.iter().any(|item| matches!(item, Item::Fault { .. }))
     }
 
-    /// Undoes all items, unless that was tried before. Returns a line that says what is left.
+    /// Undoes all items, unless that was already attempted. Returns an error message if any items remain.
     pub(crate) async fn finish(&self) -> Option<String> {
         if self.state().left.is_none() {
             self.undo_all(RECOVERY, &|_| {}).await;
@@ -288,7 +290,7 @@ impl Cleanup {
         self.state().left = Some(left);
     }
 
-    /// A line that says what could not be undone.
+    /// Returns a message that lists the items that could not be undone, if there are any.
     pub(crate) fn left(&self) -> Option<String> {
         let left = self.state().left.clone().filter(|left| !left.is_empty())?;
         let left = left.iter().map(|what| history::printable(what)).join(", and ");
@@ -300,7 +302,8 @@ impl Cleanup {
         if items.is_empty() {
             return fs::remove_file(&path).map_err(Error::file(&path));
         }
-        // A heal command needs its real passwords, so the file is private instead of redacted.
+        // Make the file readable only by its owner. It can't be redacted, because heal commands need their
+        // real passwords.
         let next = path.with_added_extension("new");
         let write = || {
             let json = serde_json::to_string_pretty(&Record { format: FORMAT, items: items.to_vec() })?;
@@ -326,7 +329,7 @@ fn lock(folder: &Path) -> Result<File, Error> {
             "{}: this run is still in progress; stop it with Ctrl-C",
             folder.display()
         ))),
-        // Some network file systems have no locks.
+        // Continue without a lock if locking fails, because some network file systems don't support it.
         Ok(()) | Err(TryLockError::Error(_)) => Ok(file),
     }
 }

@@ -1,8 +1,8 @@
-//! The start or recovery timeout, without the time spent waiting for scheduled health checks.
+//! A deadline for startup or recovery that pauses while the harness waits for a container's next health
+//! check.
 //!
-//! A container may be ready long before its next check. Each container can only delay the deadline by a
-//! limited total, so the wait also ends if a check never passes, or if a crash loop keeps restarting the
-//! schedule.
+//! A container may be ready long before its next scheduled check. Each container can extend the deadline only
+//! by a limited total, so the wait still ends if a check never passes or a container keeps crashing.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -12,7 +12,7 @@ use nemesis::NodeId;
 pub(super) struct Deadline {
     remaining: Duration,
     last_poll: Instant,
-    /// The time that each container's health check has been exempted so far.
+    /// The time spent waiting for each container's health check that didn't count toward the deadline.
     exempted: BTreeMap<NodeId, Duration>,
 }
 
@@ -21,8 +21,9 @@ impl Deadline {
         Deadline { remaining: timeout, last_poll: now, exempted: BTreeMap::new() }
     }
 
-    /// Charges the time since the last call. `waits` has the containers whose checks are awaited, each with
-    /// its limit.
+    /// Deducts the time since the last call, and returns true if no time is left. `waits` lists the
+    /// containers with pending health checks, each with the maximum total by which it may extend the
+    /// deadline.
     pub(super) fn has_expired(&mut self, waits: &[(NodeId, Duration)], now: Instant) -> bool {
         let elapsed = now.duration_since(self.last_poll);
         self.last_poll = now;
@@ -42,7 +43,8 @@ impl Deadline {
 mod tests {
     use super::*;
 
-    /// Returns the second in which a timeout of 10 s expires, if each container may be awaited for 30 s.
+    /// Returns the second at which a 10 s deadline expires, if each container can extend it by 30 s.
+    /// `awaited` gives the containers with pending health checks in each second.
     fn expiry(awaited: impl Fn(u64) -> Vec<u16>) -> Option<u64> {
         let began = Instant::now();
         let mut deadline = Deadline::new(Duration::from_secs(10), began);

@@ -1,9 +1,8 @@
 //! Findings about nodes that exit unexpectedly, or that don't start again after a fault.
 //!
-//! A process that dies from a fatal signal or a panic has *crashed*, wherever in its life that happens. Any
-//! other exit is a crash too, unless it comes before a restarted node has responded. Then the node has
-//! *failed to restart*, as has a node that keeps running and never responds. Both findings are named after
-//! the stack trace, if there is one, so that different bugs get different names.
+//! A restarted node has *failed to restart* if it hangs or exits before its first response. Any other
+//! unexpected exit is a *crash*, and a panic or a fatal signal always counts as one. Both findings are named
+//! after the stack trace, if there is one, so that different bugs get different names.
 
 use std::fs;
 use std::process::ExitStatus;
@@ -18,10 +17,10 @@ use super::Cluster;
 use super::restarts::Restart;
 use crate::logs::quotes::{file_length, output_since};
 
-/// How many words of a node's last line were in the signature of a crash in earlier releases.
+/// The number of words that earlier releases kept in a crash signature. See `former_signature`.
 const FORMER_SIGNATURE_WORDS: usize = 10;
 
-/// A finding about one process of a node.
+/// A finding that a node crashed or failed to restart.
 #[derive(Clone, Debug)]
 pub(crate) struct NodeFailure {
     pub(crate) finding: Finding,
@@ -31,7 +30,8 @@ pub(crate) struct NodeFailure {
     pub(crate) cause: Option<String>,
     /// When the process started.
     pub(crate) started: Instant,
-    /// When the process printed its trace, or else when the harness noticed the failure.
+    /// When the process printed its stack trace. Without a trace, this is when the harness noticed the
+    /// failure.
     pub(crate) noticed: Instant,
     /// True if a disk fault allowed the node to exit, so the failure is only that it stayed down.
     pub(crate) was_exit_allowed: bool,
@@ -41,14 +41,15 @@ pub(crate) struct NodeFailure {
 #[derive(Debug)]
 pub(super) struct Incarnation {
     started: Instant,
-    /// Where its part of stderr and of stdout begins. Earlier processes of the node wrote to the same files.
+    /// The offsets in the stderr and stdout files at which this process's output begins. All of a node's
+    /// processes append to the same files.
     output_offsets: [u64; 2],
     /// Set if the process was restarted after a fault.
     pub(super) restart: Option<Restart>,
 }
 
 impl Incarnation {
-    /// Call this just before the process starts.
+    /// Records the start time and the output offsets. Call this just before the process starts.
     pub(super) fn begin(launch: &nemesis_net::Launch) -> Incarnation {
         let output_offsets = [file_length(&launch.stderr), file_length(&launch.stdout)];
         Incarnation { started: Instant::now(), output_offsets, restart: None }
@@ -69,8 +70,8 @@ impl Cluster {
         all
     }
 
-    /// Returns the nodes of the default role that have crashed and are still down, if the others are not a
-    /// majority.
+    /// Checks whether crashes have cost the cluster its majority, and if so returns the crashed nodes. Only
+    /// nodes of the default role count.
     pub(crate) fn crashed_quorum(&mut self) -> Option<Vec<NodeId>> {
         let mut crashed = self.ended();
         let nodes = self.layout.roles.default_role().nodes();
@@ -109,7 +110,7 @@ impl Cluster {
     /// repaired.
     pub(crate) fn exit_after_repair(&mut self, node: NodeId) -> Option<NodeFailure> {
         let (_, status) = self.ended().into_iter().find(|(ended, _)| *ended == node)?;
-        // Any other exit is among the `exit_failures`.
+        // Skip an exit that no disk fault explains, because `exit_failures` already reports it.
         if !self.mounted.get(node)?.explains_exit() {
             return None;
         }
@@ -125,8 +126,8 @@ impl Cluster {
     }
 
     pub(super) fn exit_failure(&self, node: NodeId, status: ExitStatus) -> NodeFailure {
-        // A server may respond while it still loads its files. After a power failure, it must also have
-        // served.
+        // After a power failure, a restart lasts until the node has served clients, because a server may
+        // respond to probes while it is still loading its files.
         let is_restart =
             self.members[&node].incarnation.is_restarting() || self.is_recovering_from_power_failure(node);
         let how = format!("({}); {}", describe(status), self.last_words(node));
@@ -134,7 +135,8 @@ impl Cluster {
         let sentence = format!("{node} exited unexpectedly{when} {how}");
         let mut failure = self.identified_failure(node, status, is_restart, sentence);
         failure.finding.former_signatures.push(former_signature(&how));
-        // Release 0.1.5 reported a crash if the process had responded.
+        // Release 0.1.5 called this a crash if the process had already responded. Keep that signature as an
+        // alias.
         if failure.finding.kind == Kind::Restart && !self.members[&node].incarnation.is_restarting() {
             let mut crash = self.identified_failure(node, status, false, String::new()).finding;
             failure.finding.former_signatures.push(crash.former_signatures.pop().unwrap_or(crash.signature));
@@ -142,7 +144,8 @@ impl Cluster {
         failure
     }
 
-    /// Names the exit of a node's current process after its output.
+    /// Builds the failure for a node's exit. Its signature comes from the exit status and the process's
+    /// output, such as a stack trace.
     pub(super) fn identified_failure(
         &self,
         node: NodeId,
@@ -161,8 +164,8 @@ impl Cluster {
         let mut failure = self.failure_of(node, finding_of(&crash, is_restart, sentence), state);
         failure.cause = Some(crash.description());
 
-        // The harness may notice an exit only at the end of the run. A trace is the last thing that a process
-        // prints.
+        // If there is a stack trace, use the time of the last output as the time of the crash. The harness
+        // may not notice the exit until the run ends.
         let age = |path| fs::metadata(path).ok()?.modified().ok()?.elapsed().ok();
         let last_output = [&member.launch.stderr, &member.launch.stdout].into_iter().filter_map(age).min();
         if let Some(printed) = last_output.and_then(|age| failure.noticed.checked_sub(age))
@@ -193,7 +196,8 @@ pub(crate) fn finding_of(crash: &Crash, is_restart: bool, sentence: String) -> F
     finding
 }
 
-/// Returns the signature that earlier releases gave an exit with this status and last line.
+/// Returns the signature that earlier releases gave an exit, so that the old name still matches. `how` holds
+/// the exit status and the last line of output.
 fn former_signature(how: &str) -> String {
     let is_stable = |word: &&str| !word.contains(|letter: char| letter.is_ascii_digit() || letter == '/');
     let words = ["ended", "by", "itself"].into_iter().chain(how.split_whitespace().filter(is_stable));

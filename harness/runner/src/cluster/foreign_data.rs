@@ -17,7 +17,7 @@ use super::interface::client_entry::{ClientEntry, ForRunning, Survey, Surveyed};
 use super::interface::protocol::Protocol;
 use crate::error::Error;
 
-/// The data of one run in one system.
+/// The tables or keys that one run creates in an external cluster.
 #[derive(Clone, Debug)]
 pub(crate) struct ForeignData {
     pub(crate) remote: Remote,
@@ -32,7 +32,7 @@ impl ForeignData {
         Some(ForeignData { remote, prefix, client: client.for_running? })
     }
 
-    /// A client that touches only this data.
+    /// Creates a protocol whose clients touch only tables or keys with the run's prefix.
     pub(crate) fn protocol(&self) -> Box<dyn Protocol> {
         (self.client.create)(self.remote.login.clone(), &self.prefix)
     }
@@ -67,8 +67,8 @@ impl fmt::Display for ForeignData {
     }
 }
 
-/// A new prefix for tables or keys. It does not depend on the seed, since a run that is repeated must not
-/// find old data.
+/// Generates a random prefix for tables or keys. It ignores the run's seed, so that repeating a run never
+/// finds leftover data.
 pub(crate) fn new_prefix() -> String {
     format!("harness_{:08x}_", RandomState::new().hash_one(()) >> 32)
 }

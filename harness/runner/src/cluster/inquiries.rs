@@ -17,8 +17,8 @@ impl Cluster {
         self.agree.is_some()
     }
 
-    /// Runs the `agree` command once, if there is one. The error has its exit status, and a fatal line or the
-    /// last line of its output.
+    /// Runs the `agree` command, if there is one, to check that the nodes hold the same data. The error
+    /// contains the exit status and the most relevant line of output.
     pub(crate) async fn agrees(&self) -> Result<(), String> {
         match &self.agree {
             Some(agree) => self.output_of(agree).await.map(drop),
@@ -43,7 +43,8 @@ impl Cluster {
         let secrets = &self.layout.secrets;
         if status.success() {
             let output = fs::read(&launch.stdout).unwrap_or_default();
-            // Short secrets stay, because one of them could match a part of a version number.
+            // Use `concealed` rather than `concealed_output`, which also redacts short secrets and could
+            // garble a version number.
             return Ok(secrets.concealed(&String::from_utf8_lossy(&output)));
         }
         match LastWords::read(&[&launch.stdout], |text| secrets.concealed_output(text)) {

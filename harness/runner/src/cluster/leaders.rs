@@ -17,7 +17,7 @@ const MAX_OBSERVATIONS: usize = 100_000;
 /// A change of leadership.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct LeaderChange {
-    /// When it was observed.
+    /// When the change was observed, relative to the start of the run.
     #[serde(rename = "seconds", serialize_with = "to_seconds", deserialize_with = "from_seconds")]
     pub at: Time,
     /// The new leader, which always differs from the previous one.
@@ -37,14 +37,14 @@ fn from_seconds<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Time, D::E
 /// The leader over time. Each entry holds until the next, and `None` means that no leader was known.
 pub(crate) type Observations = Vec<(Time, Option<NodeId>)>;
 
-/// Records every observation until it is dropped.
+/// Records the cluster's leader over time, in a background task that stops when this value is dropped.
 pub(crate) struct Leaders {
     seen: Arc<Mutex<Observations>>,
     _task: AbortOnDropHandle<()>,
 }
 
 impl Leaders {
-    /// Starts to record `leadership`, with the time from `now`.
+    /// Starts recording each update of `leadership`, with a timestamp from `now`.
     pub(crate) fn record(
         mut leadership: watch::Receiver<Leadership>,
         now: impl Fn() -> Time + Send + 'static,

@@ -9,8 +9,8 @@ use crate::cluster::Cluster;
 
 /// Replaces cluster members. Like the methods of [`Target`](nemesis::Target), these methods block.
 pub(crate) trait Membership: Send + Sync {
-    /// Implements [`Target::remove`](nemesis::Target::remove). Called only while every slot has a member.
-    /// `leader` is the current leader, if known.
+    /// Implements [`Target::remove`](nemesis::Target::remove). Not called while an earlier removed member has
+    /// yet to be replaced. `leader` is the current leader, if known.
     fn remove(&self, cluster: &mut Cluster, node: NodeId, leader: Option<NodeId>) -> io::Result<Removed>;
 
     /// Implements [`Target::join`](nemesis::Target::join).
@@ -21,9 +21,9 @@ pub(crate) trait Membership: Send + Sync {
     fn use_disks(&self, _cluster: &Cluster) {}
 }
 
-/// Provides the [`Membership`] for a protocol that doesn't define one. Protocols written for earlier releases
-/// expect it to be chosen by system name. That choice depends on the client modules, so `released.rs`
-/// implements this trait for [`Cluster`].
+/// Provides a fallback [`Membership`], chosen by system name, for protocols that were written for earlier
+/// releases and don't define their own. `released.rs` implements this trait for [`Cluster`], because this
+/// module can't depend on the clients.
 pub(crate) trait DefaultMembership {
     fn default_membership(&self) -> Option<&'static dyn Membership>;
 }
@@ -58,7 +58,7 @@ pub(crate) enum Removed {
 }
 
 impl Removed {
-    /// There was no member to remove.
+    /// Returns the result of a removal that failed before a member was identified.
     pub(crate) fn none(why: &str) -> Removed {
         Removed::No { member: String::new(), why: why.to_owned() }
     }

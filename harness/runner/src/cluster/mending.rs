@@ -17,14 +17,15 @@ use crate::cluster::interface::protocol::NodeStatus;
 
 /// The timeout for asking nodes who leads. It is short because the links stay cut meanwhile.
 const STATUS_TIMEOUT: Duration = Duration::from_millis(250);
-/// How long a deposed leader hears only from its followers.
+/// The delay before the outgoing links of competing leaders are restored. Until then, a deposed leader
+/// receives messages only from followers.
 const FOLLOWERS_FIRST: Duration = Duration::from_millis(250);
 
 impl Cluster {
     /// Restores these links, and returns how much traffic was blocked on each.
     pub(super) fn mend_in_order(&mut self, links: &BTreeSet<Link>) -> io::Result<BTreeMap<Link, LinkCounts>> {
-        // Ordering needs per-pair links. Otherwise a link covers the connections that a node opened, which
-        // may carry traffic in both directions.
+        // Restore all links together unless each pair of nodes has its own proxies. With shared proxies, a
+        // link may carry traffic in both directions, so the order can't be controlled.
         if self.system.links() != Links::PerPair {
             return self.place.mend(links);
         }

@@ -77,7 +77,7 @@ pub struct Cluster {
     pub(crate) system: Arc<dyn System>,
     /// The cluster's roles and nodes, with the run's timeouts.
     pub(crate) layout: Layout,
-    /// The system file's `agree` command. `programs` runs it and the `version` command.
+    /// The system file's `agree` command, which checks that the nodes hold the same data.
     agree: Option<Launch>,
     version: Option<Launch>,
     programs: Programs,
@@ -92,13 +92,15 @@ pub struct Cluster {
     foreign_data: Option<ForeignData>,
     identity_check: Option<IdentityCheck>,
     pub(crate) runtime: Handle,
-    /// Must be dropped before `members`, because a process that is blocked on its disk can't exit.
+    /// The nodes' faulty disks. Declared before `members` so that they are dropped first, because a process
+    /// that is blocked on its disk can't exit.
     pub(crate) mounted: MountedDisks,
     members: BTreeMap<NodeId, Member>,
     place: Box<dyn Place>,
     /// The client links that are currently cut. Probes use the same links.
     cut_from_clients: BTreeSet<Link>,
-    /// Notes from the startup, the network and the disks. They are complete once the cluster has stopped.
+    /// Notes for the report about the startup, the network and the disks. The list is complete once the
+    /// cluster has stopped.
     pub(crate) closing_notes: Vec<String>,
     probes: Probes,
     /// The nodes that had exited unexpectedly before a fault killed, stopped or restarted them.
@@ -116,11 +118,11 @@ pub struct Cluster {
 pub struct Started<'a> {
     /// The node.
     pub node: NodeId,
-    /// Its command.
+    /// The command that started the node.
     pub launch: &'a Launch,
-    /// Its addresses.
+    /// The node's addresses.
     pub endpoints: &'a Endpoints,
-    /// The id of its process, unless a fault keeps it down.
+    /// The node's process ID, or `None` while a fault keeps the node down.
     pub pid: Option<u32>,
 }
 
@@ -134,7 +136,7 @@ struct Member {
     /// Injects clock faults, if the system can't simulate them itself.
     clock: Option<ForeignClock>,
     is_supervised: bool,
-    /// None before the start, and while a fault keeps the node down.
+    /// The node's process. `None` before the first start, and while a fault keeps the node down.
     process: Option<Box<dyn NodeProcess>>,
     incarnation: Incarnation,
 }
@@ -166,7 +168,8 @@ impl Member {
         }
         let launch = disks.launch(node, launch);
         let pid = self.process.insert(place.start_node(node, launch)?).pid();
-        place.announce(node, pid); // before the next one is started: it may connect at once
+        // Register the PID now, because the node may connect to a proxy immediately.
+        place.announce(node, pid);
         Ok(pid)
     }
 }
@@ -199,7 +202,7 @@ impl Cluster {
         nodes.iter().map(|node| self.place.min_poll_interval(*node)).fold(preferred, Duration::max)
     }
 
-    /// Whether the system keeps its data only in memory, on several nodes.
+    /// True if a node loses its data when it exits, because the system keeps data only in memory.
     pub(crate) fn loses_data(&self) -> bool {
         self.system.loses_data()
     }
@@ -214,7 +217,8 @@ impl Cluster {
         self.exit_failures().into_iter().map(|failure| failure.finding.sentence).collect()
     }
 
-    /// Other reasons why a run without violations is inconclusive, such as a member that couldn't join.
+    /// Returns the cluster problems that make a run inconclusive even without violations, such as a member
+    /// that couldn't join.
     pub fn doubts(&self) -> Vec<String> {
         let doubts = self.slots.doubts().iter().cloned().chain(self.breakdown());
         doubts.chain(self.mounted.overflows()).chain(self.missed_upgrades()).collect()
@@ -231,7 +235,8 @@ impl Cluster {
         self.mounted.failure().or_else(|| self.place.obstacle())
     }
 
-    /// Notes on the failures that the nodes' environment can't produce.
+    /// Returns report notes about real-world failures that this environment can't test, such as a container
+    /// changing its address.
     pub(crate) fn limits(&self) -> Vec<String> {
         self.place.limits()
     }
@@ -262,7 +267,8 @@ impl Cluster {
         self.slots.is_doubtful(node) || self.halted_by_disk(node, status) || has_sick_disk
     }
 
-    /// A fatal line of a node's output, or its last line.
+    /// Returns the line of a node's output that best explains its exit: a fatal error message, or else the
+    /// last line.
     fn last_words(&self, node: NodeId) -> LastWords {
         let redact = |text: &str| self.layout.secrets.concealed(text);
         let of = |member: &Member| LastWords::read(&[&member.launch.stderr, &member.launch.stdout], redact);
@@ -426,8 +432,8 @@ fn unknown(node: NodeId) -> io::Error {
     io::Error::new(io::ErrorKind::NotFound, format!("there is no {node}"))
 }
 
-/// Returns the exemption for an in-memory system, which must survive the crash of one node but may lose data
-/// if several crash.
+/// Explains why an in-memory system may lose data if several nodes went down together. Returns `None` for a
+/// single node, whose crash the system must survive.
 fn excuse_for_memory(system: &str, ended: &Nodes) -> Option<String> {
     let nodes = ended.iter().join(" ");
     let excuse = format!("{nodes} went down at the same time, and {system} keeps its data only in memory");

@@ -18,7 +18,7 @@ pub(crate) struct NodeSlots {
     /// Slots whose member may have been removed. The request failed or got no response, but may still take
     /// effect.
     pub(crate) doubtful: BTreeSet<NodeId>,
-    /// Reasons for the verdict *unknown*.
+    /// Messages about failed membership changes, which make the verdict *unknown*.
     pub(crate) doubts: Vec<String>,
 }
 

@@ -16,15 +16,15 @@ use super::Cluster;
 use crate::cluster::interface::client_entry::{Identity, IdentityCheck};
 use crate::error::Error;
 
-/// The time for servers that already serve clients to discover each other.
+/// How long to wait for servers to discover each other after they start serving clients.
 const DISCOVERY_TIMEOUT: Duration = Duration::from_secs(10);
 const POLL: Duration = Duration::from_millis(500);
 const HINT: &str = "draft a system file with `init`, and list the services of only one cluster in the role that clients \
     use; with a system file, this error is only a warning";
 
 impl Cluster {
-    /// Compares the identities of the servers. Every node must be serving, and every one-shot service
-    /// finished.
+    /// Checks that all servers report the same cluster. Call this after all nodes are serving and all
+    /// one-shot services have finished.
     pub(super) async fn confirm_one_cluster(&mut self) -> Result<(), Error> {
         let Some(IdentityCheck { client, login, is_guessed }) = &self.identity_check else { return Ok(()) };
         let Some(stack) = &self.layout.containers else { return Ok(()) };
@@ -72,7 +72,7 @@ impl Cluster {
     }
 }
 
-/// True if the responses show more than one source of data.
+/// True if the servers belong to more than one cluster. Each independent server counts as its own cluster.
 fn are_unrelated(responses: &[io::Result<Identity>]) -> bool {
     let identities = || responses.iter().flatten();
     let clusters = identities().filter(|identity| matches!(identity, Identity::Cluster(_))).unique().count();

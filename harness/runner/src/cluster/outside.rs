@@ -1,7 +1,7 @@
-//! What a run does beyond its own processes: it uses nodes that already run, creates data there, and runs the
-//! faults of the user.
+//! Handles a run's effects outside its own processes: using external nodes, creating data on them, and
+//! injecting custom faults.
 //!
-//! The course of a run calls these methods on every cluster, and never asks whether its nodes already ran.
+//! These methods work on any cluster, so callers don't need to check whether its nodes are external.
 
 use std::path::Path;
 use std::time::Instant;
@@ -15,14 +15,15 @@ use crate::cluster::cleanup::Cleanup;
 use crate::error::Error;
 use crate::settings::layout::Layout;
 
-/// What the user is told before a run changes anything outside.
+/// The messages to show the user before a run changes an external system.
 #[derive(Default)]
 pub(crate) struct Changes {
     pub(crate) warnings: Vec<String>,
     pub(crate) announcements: Vec<String>,
 }
 
-/// Warnings about what other runs have left outside, which may be why this one cannot start.
+/// Returns warnings about earlier runs that weren't cleaned up, because their leftovers may keep this run
+/// from starting. Empty unless this run uses external nodes, containers or custom faults.
 pub(crate) fn left_by_other_runs(layout: &Layout, cleanup: &Cleanup) -> Vec<String> {
     let reaches_outside = layout.has_running_nodes()
         || layout.has_containers()
@@ -31,12 +32,13 @@ pub(crate) fn left_by_other_runs(layout: &Layout, cleanup: &Cleanup) -> Vec<Stri
 }
 
 impl Cluster {
-    /// Whether the harness starts and ends the processes of all these nodes.
+    /// True if the harness manages the processes of all these nodes, so none of them is external.
     pub(super) fn controls_all(&self, nodes: &Nodes) -> bool {
         nodes.iter().all(|node| self.place.controls(*node))
     }
 
-    /// How a run on this cluster counts in the log of runs.
+    /// Classifies this run for the run log, by whether it uses containers, local processes or only external
+    /// nodes.
     pub(super) fn run_kind(&self) -> RunKind {
         if self.layout.has_containers() {
             return RunKind::Container;
@@ -45,7 +47,7 @@ impl Cluster {
         if starts_nodes { RunKind::Real } else { RunKind::Attached }
     }
 
-    /// Whether all nodes can be killed at once, and come back with their data.
+    /// True if the harness can kill all nodes together and restart them with their data.
     pub(crate) fn can_restart_all(&self) -> bool {
         !self.loses_data() && self.controls_all(&self.layout.roles.nodes())
     }
@@ -57,7 +59,7 @@ impl Cluster {
         (launch.program != Path::new("")).then_some(launch)
     }
 
-    /// Nodes that the harness does not start must serve at once, unless there is a time limit for the start.
+    /// Waits for external nodes to serve clients. They are checked only once, unless a start timeout is set.
     pub(super) async fn await_uncontrolled(&self, nodes: &Nodes) -> Result<(), Error> {
         let deadline = Instant::now() + self.layout.timeouts.start.unwrap_or_default();
         while let Some(&node) = self.probes.only(nodes).missing().await.first() {
@@ -75,7 +77,8 @@ impl Cluster {
         Ok(())
     }
 
-    /// Makes sure that what the run changes outside is harmless and can be undone.
+    /// Checks that it is safe to create test data in an external cluster, and adds that data to the cleanup
+    /// list. Returns the messages to show the user.
     pub(crate) async fn record_changes(
         &self,
         cleanup: &Cleanup,
@@ -94,9 +97,11 @@ impl Cluster {
         Ok(changes)
     }
 
-    /// Lets the clients remove what they have created, before the nodes stop. The error says what is left.
+    /// Removes the tables or other objects that clients created, before the nodes stop. The error describes
+    /// what could not be removed.
     pub(crate) async fn clean_up(&self, run_folder: &Path) -> Result<(), String> {
-        // Data in a system of others is removed later, when no proxy holds a connection any more.
+        // Leave data in an external cluster to `Cleanup`. It runs after the proxies have closed, so a
+        // connection that they hold can't block it.
         if self.foreign_data.is_some() {
             return Ok(());
         }

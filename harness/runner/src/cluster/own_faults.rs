@@ -86,7 +86,7 @@ impl Cluster {
     ) -> AbortOnDropHandle<Result<(), String>> {
         let mut launches =
             nodes.iter().map(|node| self.maintenance[&(*node, name.to_owned())].clone()).collect_vec();
-        // Each step has its own output file, because an earlier command may still be running.
+        // Give each invocation its own output file, because an earlier command may still be running.
         for launch in &mut launches {
             launch.stdout.as_mut_os_string().push(format!(".{number}"));
             launch.stderr.clone_from(&launch.stdout);

@@ -45,12 +45,12 @@ impl fmt::Display for TermLeader {
 pub struct Probes(Vec<(NodeId, Arc<dyn Probe>)>);
 
 impl Probes {
-    /// Probes of these nodes of a system.
+    /// Creates a probe for each of the given nodes.
     pub fn new<'a>(system: &dyn System, nodes: impl IntoIterator<Item = (NodeId, &'a Endpoints)>) -> Probes {
         Probes(nodes.into_iter().map(|(node, endpoints)| (node, system.probe(node, endpoints))).collect())
     }
 
-    /// Replaces each probe.
+    /// Replaces each node's probe with the result of `wrap`.
     pub(crate) fn map(self, wrap: impl Fn(NodeId, Arc<dyn Probe>) -> Arc<dyn Probe>) -> Probes {
         Probes(self.0.into_iter().map(|(node, probe)| (node, wrap(node, probe))).collect())
     }
@@ -85,7 +85,7 @@ impl Probes {
         join_all(all).await.into_iter().flatten().collect()
     }
 
-    /// The current leader, if a node names one.
+    /// Polls all nodes, and returns the leader reported with the highest term, if that leader responds.
     pub async fn current_leader(&self) -> Option<TermLeader> {
         leader_of_the_highest_term(&self.statuses().await)
     }
@@ -166,7 +166,7 @@ pub struct Leadership {
     pub leader: Option<NodeId>,
     /// How often another node, or the same one in a later term, became leader.
     pub changes: u64,
-    /// The latest leader so far.
+    /// The most recent known leader and its term. Unlike `leader`, this is kept during elections.
     latest: Option<TermLeader>,
 }
 

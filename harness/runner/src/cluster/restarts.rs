@@ -14,7 +14,7 @@ use tokio_util::task::AbortOnDropHandle;
 
 use super::{Cluster, POLL, RESTART};
 
-/// The longest pause between two checks of a slow node.
+/// The maximum interval between probes of a restarting node.
 const MAX_POLL: Duration = Duration::from_millis(250);
 
 /// The progress of a restarted process.
@@ -22,7 +22,7 @@ const MAX_POLL: Duration = Duration::from_millis(250);
 pub(super) struct Restart {
     began: Instant,
     has_responded: Arc<AtomicBool>,
-    /// Finishes when the process serves clients.
+    /// The task that probes the node. It finishes once the node serves clients.
     watch: AbortOnDropHandle<()>,
 }
 
@@ -68,7 +68,8 @@ impl Cluster {
                 self.note_exit(node, status);
             }
             starts.push(ProcessStart { node, pid: self.spawn(node)? });
-            // Probes use the links of the clients, so their silence would say nothing about the node.
+            // Don't monitor the restart if the node is partitioned from the clients. Probes use the same
+            // links, so even a healthy node would seem to hang.
             if !self.cut_from_clients.iter().any(|link| link.from == node || link.to == node) {
                 self.member(node)?.incarnation.restart = Some(self.watch_restart(node));
             }
@@ -82,12 +83,13 @@ impl Cluster {
         let flag = Arc::clone(&has_responded);
         let probes = self.probes.clone();
         let is_user_defined = self.system.is_user_defined();
-        // A check may start a program, and must leave CPU time for the node.
+        // Back off over time, because a probe may start a program that competes with the node for CPU.
         let min_pause = self.poll_interval(&[node].into(), POLL);
         let pause = move || tokio::time::sleep((began.elapsed() / 10).min(MAX_POLL).max(min_pause));
         let watch = self.runtime.spawn(async move {
             let probe = probes.of(node);
-            // A user's node may only pass the `ready` check of its system file.
+            // For a user-defined system, passing the `ready` check also counts as a response, because the
+            // node may support no status query.
             while !(probe.responds().await || is_user_defined && probe.serves().await) {
                 pause().await;
             }
@@ -111,9 +113,10 @@ impl Cluster {
         self.running_restart(node).is_some_and(|restart| !restart.has_served())
     }
 
-    /// Removes the nodes that are back, have exited, or have used up the time that a heal waits for them.
+    /// Keeps only the nodes that a heal should still wait for. Removes those that have come back, exited or
+    /// timed out, and those whose disk is full or stuck.
     pub(crate) fn retain_starting(&mut self, nodes: &mut Nodes) {
-        // An in-memory node responds while it is still empty.
+        // Wait for an in-memory node to serve clients, because it responds before it has recovered its data.
         let must_serve = self.loses_data();
         nodes.retain(|node| {
             if !self.has_usable_disk(*node) {

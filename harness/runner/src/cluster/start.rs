@@ -44,7 +44,7 @@ use crate::settings::plan::Plan;
 const SETTLE_POLL: Duration = Duration::from_millis(500);
 
 impl Member {
-    /// A member whose process has not been started yet.
+    /// Creates a member without starting its process.
     fn new(node: NodeId, system: &dyn System, settings: &Settings, map: &ClusterMap) -> io::Result<Member> {
         let endpoints = map.nodes[&node].clone();
         let mut launch = system.launch(node, map, &settings.plan);
@@ -91,8 +91,8 @@ impl Cluster {
         cleanup: &Cleanup,
     ) -> Result<Cluster, Error> {
         let (cluster, stages) = Cluster::open(system, settings, folder, Some(cleanup)).await?;
-        // A run in virtual time was logged before it began, so that its execution doesn't depend on whether
-        // there is a log.
+        // Don't write to the run log in virtual time. Such a run is logged before tracing begins, so that
+        // logging can't affect its determinism.
         if Capabilities::of(&settings.overrides).has_own_machine() {
             return cluster.come_up(stages, folder).await;
         }
@@ -108,7 +108,7 @@ impl Cluster {
         Ok(cluster)
     }
 
-    /// A cluster in which no process has been started yet, and the stages that start them.
+    /// Creates the cluster without starting its nodes. Also returns the stages that start them.
     async fn open(
         system: Arc<dyn System>,
         settings: &Settings,
@@ -192,7 +192,8 @@ impl Cluster {
             for (node, member) in &mut self.members {
                 member.start(*node, &*self.place, &mut self.mounted)?;
             }
-            // A role may not serve until another role has been set up.
+            // Handle the stages with a `setup` command first, because other roles may not serve until that
+            // command has run.
             stages.sort_by_key(|stage| stage.setup.is_none());
         }
         for stage in stages {
@@ -296,7 +297,8 @@ impl Cluster {
         Ok(())
     }
 
-    /// Skips the health check interval of each awaited dependency that already passes its `ready` check.
+    /// Speeds up startup: if a container already passes its `ready` check, runs its pending health check now
+    /// instead of at the next interval.
     async fn check_ready_dependencies(&self) {
         let Some(stack) = &self.layout.containers else { return };
         for (node, _) in self.place.health_waits() {
@@ -323,7 +325,8 @@ impl Cluster {
         self.agrees().await.map_err(|why| format!("the command `agree` fails ({why})"))
     }
 
-    /// The last output of a node's check `ready` or `leader`, in parentheses; empty if there is none.
+    /// Returns the last output line of a node's `ready` or `leader` check, in parentheses for an error
+    /// message. Empty if there was no output.
     pub(super) fn last_answer(&self, node: NodeId, check: &str) -> String {
         let output = self.excerpt(&self.members[&node].endpoints.folder.join(check));
         output.lines().last().map_or_else(String::new, |line| format!(" (`{check}` of {node}: {line})"))

@@ -1,4 +1,4 @@
-//! Starts a node again when it ends by itself, as systemd or Kubernetes would.
+//! Restarts a node automatically when it exits, as systemd or Kubernetes would.
 //!
 //! The supervisor is a shell in the node's process group. So it works in every phase of a run, and each fault
 //! hits it together with the node: after a kill, the node stays down until the fault is healed.
@@ -18,19 +18,20 @@ use nemesis_net::Launch;
 use super::{Cluster, POLL, RESTART};
 use crate::cluster::addresses::Endpoints;
 
-/// The file in a node's folder that has a line with the exit code for each restart.
+/// The file in a node's directory that records the exit code before each automatic restart, one per line.
 const EXITS: &str = "supervised-exits";
 
-/// A node that has failed counts as recovered when it has stayed up for so long.
+/// How long a node must stay up after a failure to count as recovered.
 const STABLE: Duration = Duration::from_secs(3);
 
-/// A signal reaches the whole group. The shell handles it only when the node has ended, and then ends, too.
+/// The shell script that restarts a node in a loop. A stop signal reaches both the shell and the node. The
+/// shell runs its trap only after the node has exited, and then exits too.
 const SUPERVISOR: &str = r#"
 exits=$1; shift
 trap 'exit $?' HUP INT QUIT TERM USR1 USR2
 while :; do "$@"; echo $? >>"$exits"; sleep 0.5; done"#;
 
-/// How to start this node under a supervisor.
+/// Wraps `launch` in the supervisor script, which restarts the node whenever it exits.
 pub(super) fn supervised(launch: Launch, endpoints: &Endpoints) -> Launch {
     let exits = endpoints.folder.join(EXITS);
     let mut arguments: Vec<OsString> = ["-c", SUPERVISOR, "supervisor"].map(OsString::from).into();
@@ -39,11 +40,12 @@ pub(super) fn supervised(launch: Launch, endpoints: &Endpoints) -> Launch {
     Launch { program: "/bin/sh".into(), arguments, ..launch }
 }
 
-/// Records an exit before a restart, for a supervisor other than the shell. `directory` belongs to the node.
+/// Appends an exit code to the `EXITS` file in a node's `directory`. Used for containers, which are restarted
+/// without the shell script.
 pub(super) fn record_exit(directory: &Path, status: ExitStatus) {
     let code = status.code().or(status.signal().map(|signal| 128 + signal)).unwrap_or_default();
     let file = File::options().append(true).create(true).open(directory.join(EXITS));
-    // The record only adds a note to the report.
+    // Ignore write errors. At worst, the report misses this restart.
     let _ = file.and_then(|mut file| writeln!(file, "{code}"));
 }
 
@@ -73,7 +75,7 @@ impl Cluster {
         has_failed && age.is_ok_and(|age| age < STABLE)
     }
 
-    /// A sentence for each node that its supervisor has started again.
+    /// Returns a message for each node that was restarted automatically.
     pub(crate) fn supervised_restarts(&self) -> Vec<String> {
         let describe = |node| {
             let exits = fs::read_to_string(self.members.get(&node)?.endpoints.folder.join(EXITS)).ok()?;

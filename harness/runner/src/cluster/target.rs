@@ -16,7 +16,8 @@ use super::places::NodeProcess;
 use super::{Cluster, POLL, STOP};
 
 impl Cluster {
-    /// Stops all these nodes first, so that none keeps working while a fault deals with the others.
+    /// Freezes these nodes before a kill or a pause, so that none keeps working while the fault is applied to
+    /// the others.
     fn halt(&mut self, nodes: &Nodes) -> io::Result<()> {
         for node in nodes {
             if let Some(process) = &mut self.member(*node)?.process {
@@ -65,7 +66,9 @@ impl Target for Cluster {
         let mut deaths = Vec::new();
         for (node, mut process, earlier) in killing {
             let ending = process.wait(earlier)?;
-            let (pid, status, killed) = (process.pid(), describe(ending.status), ending.killed());
+            let pid = process.pid();
+            let status = describe(ending.status);
+            let killed = ending.killed();
             if !killed {
                 self.note_exit(node, ending.status);
             }
@@ -94,7 +97,9 @@ impl Target for Cluster {
         let mut deaths = Vec::new();
         for ((node, process), ending) in asked.into_iter().zip(endings) {
             let ending = ending?;
-            let (pid, status, killed) = (process.pid(), describe(ending.status), ending.stopped());
+            let pid = process.pid();
+            let status = describe(ending.status);
+            let killed = ending.stopped();
             self.upgrade(node);
             if ending.earlier {
                 self.note_exit(node, ending.status);
@@ -140,7 +145,8 @@ impl Target for Cluster {
 
     fn pause(&mut self, nodes: &Nodes) -> io::Result<Vec<ProcessState>> {
         self.halt(nodes)?;
-        // Signal first, so that a node whose disk call is being held stops as soon as that call returns.
+        // Send the stop signal before unblocking syncs, so that a node that is blocked in a disk call stops
+        // as soon as the call returns.
         for (node, member) in self.members.iter_mut().filter(|(node, _)| nodes.contains(node)) {
             if let Some(process) = member.process.as_mut().filter(|_| self.mounted.get(*node).is_some()) {
                 process.suspend()?;

@@ -26,7 +26,7 @@ use crate::cluster::membership::{Membership, Removed, since};
 /// The timeout for removing a member. etcd rejects removals until all members have been connected for five
 /// seconds.
 const REMOVE: Duration = Duration::from_secs(8);
-/// How long a new member may take until it can vote.
+/// The timeout for adding a new member and promoting it to a voter.
 const JOIN: Duration = Duration::from_secs(30);
 /// The minimum interval between restarts of a member that exits while joining.
 const PAUSE: Duration = Duration::from_millis(500);
@@ -85,10 +85,12 @@ impl Membership for Members {
                 return Ok((None, Vec::new()));
             }
         };
-        let (added, took) = (Instant::now(), since(began));
+        let added = Instant::now();
+        let took = since(began);
         cluster.slots.empty.remove(&node);
         let mut births = vec![ProcessStart { node, pid: cluster.start_new_member(node)? }];
-        let (runtime, mut may_start) = (cluster.runtime.clone(), Instant::now());
+        let runtime = cluster.runtime.clone();
+        let mut may_start = Instant::now();
         let watch = || {
             if Instant::now() >= may_start && cluster.has_ended(node)? {
                 may_start = Instant::now() + PAUSE;
@@ -99,7 +101,8 @@ impl Membership for Members {
         let promoted = runtime.block_on(members.promote(member.id, deadline, watch))?;
         let votes = matches!(promoted, Changed::Done(_));
         if let Changed::Refused(why) | Changed::Unknown(why) = promoted {
-            let (named, seconds) = (number(member.id), JOIN.as_secs());
+            let named = number(member.id);
+            let seconds = JOIN.as_secs();
             let doubt = format!("member {named} on {node} did not become a voter within {seconds} s: {why}");
             cluster.slots.doubts.push(doubt);
         }
@@ -109,7 +112,7 @@ impl Membership for Members {
     }
 }
 
-/// A client for all other nodes, the leader first.
+/// Creates a membership client that contacts all nodes except `without`, starting with the leader.
 fn membership_client(cluster: &Cluster, without: NodeId, leader: Option<NodeId>) -> MembershipClient {
     let mut others: Vec<_> = cluster.addresses().into_iter().filter(|(node, _)| *node != without).collect();
     others.sort_by_key(|(node, _)| Some(*node) != leader);

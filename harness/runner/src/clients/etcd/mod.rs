@@ -150,7 +150,7 @@ impl Protocol for Etcd {
     }
 }
 
-/// A client of one node, with a connection of its own.
+/// An etcd client that sends ops to one node over its own connection.
 #[derive(Debug)]
 struct Client {
     node: Channel,
@@ -220,7 +220,7 @@ impl Client {
         let Some(namespace) = self.namespace.clone() else {
             return self.call(call, serializable, token).await;
         };
-        let call = namespace.confine(call).expect("a workload that needs the whole store is refused");
+        let call = namespace.confine(call).expect("workloads that need the whole store are rejected");
         let mut result = self.call(call, serializable, token).await;
         match &mut result {
             Ok(Ok(reply)) => namespace.strip(&mut reply.answer),
@@ -296,7 +296,7 @@ fn done(header: Option<wire::etcdserverpb::ResponseHeader>) -> Reply {
     Reply { revision: messages::revision(header.as_ref()), answer: Answer::Done }
 }
 
-/// Converts an error that workloads treat as a regular result, such as a missing lease.
+/// Converts a gRPC error into a regular result if workloads expect that error, such as a missing lease.
 fn answer_in(status: &Status) -> Option<Answer> {
     match (status.code(), status.message()) {
         (Code::NotFound, "etcdserver: requested lease not found") => Some(Answer::NoLease),
@@ -307,7 +307,8 @@ fn answer_in(status: &Status) -> Option<Answer> {
     }
 }
 
-/// Records the outcome of an op whose call ended with this error.
+/// Records the op as `fail` or `info` after one of its calls returned `status`. `changes` is true if that
+/// call was a write.
 fn classify(pending: &mut dyn PendingOp, changes: bool, status: &Status) {
     if !was_sent(status) {
         pending.failed(format!("not sent: {}", root(status)));

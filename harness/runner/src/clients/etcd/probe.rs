@@ -15,7 +15,7 @@ use crate::clients::grpc::{MEMBER_LIST, RANGE, STATUS, describe, probe_call};
 use crate::cluster::interface::client_entry::Identity;
 use crate::cluster::interface::protocol::{self, NodeStatus};
 
-/// A probe of one node.
+/// Checks the status and readiness of one etcd node.
 pub(super) struct Probe(Channel);
 
 impl Probe {
@@ -59,7 +59,8 @@ pub(super) async fn identify(address: SocketAddr) -> io::Result<Identity> {
     };
     Ok(match list.header.map_or(0, |header| header.cluster_id) {
         0 => Identity::Unknown,
-        // The ID is a hash of the configuration, so unrelated servers with the default settings share it.
+        // Ignore the cluster ID of a single server. The ID is a hash of the configuration, so unrelated
+        // servers with default settings share it.
         _ if list.members.len() == 1 => Identity::Independent,
         id => Identity::Cluster(format!("the cluster ID {id:x}")),
     })

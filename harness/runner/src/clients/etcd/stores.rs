@@ -27,7 +27,8 @@ pub(super) async fn disagreement(addresses: &BTreeMap<NodeId, SocketAddr>) -> Op
     let revisions = now.iter().filter_map(|(_, answer)| Some(answer.header.as_ref()?.revision));
     let revision = revisions.min()?;
     let (one, other, sentence) = differing(revision, &hashes(addresses, revision).await)?;
-    // A key that differs helps more than two hashes. If the keys cannot be read, the hashes are enough.
+    // Try to name a key that differs, which is more useful than two hashes. If the keys can't be read, report
+    // only the hashes.
     let all = join_all([one, other].map(|node| all_at(addresses[&node], revision))).await;
     let key = match all.as_slice() {
         [Some(here), Some(there)] => oldest_difference((one, here), (other, there)),
@@ -38,7 +39,7 @@ pub(super) async fn disagreement(addresses: &BTreeMap<NodeId, SocketAddr>) -> Op
 
 /// Reads all keys at `revision` from the node's local state.
 async fn all_at(address: SocketAddr, revision: i64) -> Option<Vec<KeyValue>> {
-    // The range of all keys.
+    // In etcd's API, a range from `\0` to `\0` selects all keys.
     let request = RangeRequest {
         key: vec![0].into(),
         range_end: vec![0].into(),
@@ -82,8 +83,8 @@ async fn hashes(addresses: &BTreeMap<NodeId, SocketAddr>, revision: i64) -> Vec<
     join_all(all).await.into_iter().flatten().collect()
 }
 
-/// Finds a node whose hash differs from the first node's. Hashes are comparable only if both nodes have
-/// compacted to the same revision.
+/// Finds a node whose hash differs from the first node's, and returns both nodes and a message. Skips nodes
+/// that have compacted to a different revision, because their hashes aren't comparable.
 fn differing(revision: i64, answers: &[(NodeId, HashKvResponse)]) -> Option<(NodeId, NodeId, String)> {
     let (first, one) = answers.first()?;
     let same =

@@ -44,8 +44,8 @@ impl System for Raft {
                 ("disk", &["lossy"]),
                 ("n1:sync-delay", &["0", "25"]),
                 ("n2:sync-delay", &["0", "25"]),
-                // A vote takes two syncs on each side. With three slow disks, that can exceed every election
-                // timeout.
+                // Keep one disk fast. A vote takes two syncs on both the candidate and the voter, so with
+                // three slow disks every election could time out.
                 ("n3:sync-delay", &["0", "5"]),
             ]),
             Variation::of(&[

@@ -100,7 +100,7 @@ async fn lost_connection_means_info_for_writes() {
     let address = listener.local_addr().unwrap();
     tokio::spawn(async move {
         while let Ok((stream, _)) = listener.accept().await {
-            let mut greeting = [0; 24]; // the client's preface: the connection stands
+            let mut greeting = [0; 24]; // the HTTP/2 preface, sent once the client has connected
             let _ = stream.readable().await;
             let _ = stream.try_read(&mut greeting);
             drop(stream);
@@ -131,14 +131,15 @@ async fn timeout_means_info_for_writes_and_fail_for_reads() {
     }
 }
 
-/// The response to a call.
+/// How the mock node responds to a transaction.
 enum Said {
     This(TxnResponse),
     That(Status),
     Nothing,
 }
 
-/// A mock node with no keys, which responds to its first transaction with `says`.
+/// A mock node with no keys, which responds to its first transaction with `says`. If `looks` is false, reads
+/// time out.
 struct Node {
     looks: bool,
     says: Mutex<Option<Said>>,

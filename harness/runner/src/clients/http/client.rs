@@ -1,4 +1,5 @@
-//! One user of a service: the requests of its ops, its login, and what each response says about the op.
+//! Simulates one user of an HTTP service: logs in, sends each op's requests, and maps the responses to the
+//! op's outcome.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -31,9 +32,9 @@ pub(super) struct Client {
     options: Placeholders,
     connection: Option<Connection>,
     cookies: Cookies,
-    /// The answer to its login, while that lasts.
+    /// The result of the client's latest login, if that login succeeded.
     login: Option<Value>,
-    /// A redirect to one of these pages ends that login.
+    /// The service's login pages. A redirect to one of them suggests that the session has expired.
     login_pages: Vec<Target>,
 }
 
@@ -41,9 +42,9 @@ pub(super) struct Client {
 struct Exchange<'a> {
     f: &'a str,
     arguments: &'a Value,
-    /// The time for each request.
+    /// The timeout for each request.
     limit: Duration,
-    /// The parts that the op has taken from its responses so far.
+    /// The values extracted from the op's responses so far, by their names in the `take` table.
     taken: Map<String, Value>,
     visits: Vec<Visit>,
 }
@@ -56,13 +57,14 @@ pub(super) struct Failure {
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Cause {
-    /// The request has certainly had no effect.
+    /// The request definitely had no effect.
     NoEffect,
-    /// The same, and the data is the cause.
+    /// The request had no effect, because a healthy service rejected it based on its data, as with 409
+    /// Conflict.
     Refusal,
-    /// The same, and the login has ended.
+    /// The request had no effect, because the client isn't logged in.
     Logout,
-    /// It may have had an effect.
+    /// The request may have taken effect.
     Unknown,
 }
 
@@ -112,7 +114,8 @@ impl Client {
         if self.is_login(f) {
             return self.log_in(exchange).await;
         }
-        // A client that follows the leader is replaced when that changes.
+        // Fail the op if it needs a login and this client has none. For example, a leader change replaces the
+        // leader's clients with new ones, which haven't logged in yet.
         if self.service.api.login_ends.is_some() && self.login.is_none() {
             return Err(Cause::Logout.because("not sent: the client has not logged in at this node"));
         }
@@ -124,13 +127,13 @@ impl Client {
     }
 
     async fn log_in(&mut self, mut exchange: Exchange<'_>) -> Result<Value, Failure> {
-        // A login begins as a new user would.
+        // Discard the previous session, so that every login starts from scratch.
         self.login = None;
         self.cookies = Cookies::default();
         exchange.limit = exchange.limit.max(self.service.login_timeout);
         let answer = self.send_all(&mut exchange).await?;
 
-        // The result goes into the history, so anything in it that could be a token becomes a secret.
+        // The result goes into the history, so mark anything in it that could be a token for redaction.
         let Service { api, secrets, .. } = &*self.service;
         secrets.suspect_words(&answer.to_string());
         for_each_scalar(&answer, &mut |part| secrets.suspect(part.as_str().unwrap_or_default()));
@@ -146,7 +149,8 @@ impl Client {
         Ok(answer)
     }
 
-    /// Sends the requests of an op in their order. The answer is what they take, or else the last body.
+    /// Sends an op's requests in order. Returns the values that their `take` tables extract, or the last
+    /// response body if there are none.
     async fn send_all(&mut self, exchange: &mut Exchange<'_>) -> Result<Value, Failure> {
         let service = Arc::clone(&self.service);
         let requests = &service.api.ops[exchange.f];
@@ -158,7 +162,8 @@ impl Client {
         Ok(if exchange.taken.is_empty() { last_body } else { mem::take(&mut exchange.taken).into() })
     }
 
-    /// Sends one request, adds to what the op has taken, and returns the body.
+    /// Sends one request, adds the values extracted from the response to `exchange.taken`, and returns the
+    /// response body.
     async fn send(&mut self, kind: &HttpRequest, exchange: &mut Exchange<'_>) -> Result<Value, Failure> {
         let limit = exchange.limit;
         let deadline = Instant::now() + limit;
@@ -185,7 +190,8 @@ impl Client {
         Ok(body)
     }
 
-    /// Decides whether a request has succeeded. If so, adds to what the op has taken, and returns the body.
+    /// Checks whether a response means success. If so, adds the extracted values to `exchange.taken` and
+    /// returns the body.
     fn read(
         &self,
         kind: &HttpRequest,
@@ -193,7 +199,8 @@ impl Client {
         redirect: Option<&Target>,
         exchange: &mut Exchange<'_>,
     ) -> Result<Value, Failure> {
-        // An error may quote the response, so its tokens must be known first.
+        // Register any tokens in the response for redaction first, because the error messages below may quote
+        // the response.
         let secrets = &self.service.secrets;
         let has_credentials =
             self.is_login(exchange.f) || kind.take.iter().any(|(name, _)| secrets.is_named(name));
@@ -258,7 +265,8 @@ impl Client {
         let host = self.service.transport.host(self.address).to_string();
         let mut request = request::build(kind, &values.into(), &host)?;
 
-        // A service may repeat what lets a client in, for example in an error.
+        // Register the credentials in the headers for redaction, because the service may echo them, for
+        // example in an error.
         for header in kind.headers.iter().filter(|header| header.has_credentials()) {
             let value = request.headers().get(&header.name).map(header_text).unwrap_or_default();
             let secrets = &self.service.secrets;
@@ -284,8 +292,9 @@ impl Client {
         Ok(request)
     }
 
-    /// Whether a placeholder is only in headers for all ops, which are also for the requests that lead to its
-    /// value.
+    /// True if the request can be sent although this placeholder has no value yet. The placeholder must occur
+    /// only in headers that all ops share. For example, a shared `Authorization` header is omitted from the
+    /// login request that obtains the token.
     fn may_lack(&self, kind: &HttpRequest, name: &str, origin: &Origin) -> bool {
         let is_early = matches!(origin, Origin::Cookie(_) | Origin::DecodedCookie(_)) || self.login.is_none();
         is_early && !kind.required.contains(name)
@@ -302,12 +311,13 @@ impl Client {
         }
     }
 
-    /// None if the request has succeeded.
+    /// Classifies a response by its status and redirect. Returns `None` if the request succeeded.
     fn cause_of(&self, kind: &HttpRequest, status: StatusCode, leads_to_login: bool) -> Option<Cause> {
         let is_listed = |statuses: &[u16]| statuses.contains(&status.as_u16());
         let ends_login = self.service.api.login_ends.as_deref().is_some_and(is_listed);
         if leads_to_login && is_listed(&kind.ok) {
-            // A form that changes the password leads there after it has succeeded, too.
+            // The outcome is unknown, because a successful request, such as a password change, may also
+            // redirect to the login page.
             Some(Cause::Unknown)
         } else if leads_to_login || self.login.is_some() && ends_login && !is_listed(&kind.ok) {
             Some(Cause::Logout)
@@ -325,7 +335,8 @@ fn value_of(cookie: &str) -> &str {
     pair.map_or("", |(_, value)| value.trim().trim_matches('"'))
 }
 
-/// What the failure of the request at this position means for the whole op.
+/// Converts the failure of `requests[position]` into the failure of the whole op. For example, the op's
+/// outcome is unknown if an earlier request was a write.
 fn of_op(failure: Failure, requests: &[HttpRequest], position: usize) -> Failure {
     if requests.len() == 1 {
         return failure;
@@ -339,8 +350,8 @@ fn of_op(failure: Failure, requests: &[HttpRequest], position: usize) -> Failure
     cause.because(format_args!("step {}: {}", position + 1, failure.why))
 }
 
-/// Whether a failure with this status comes from a service that works. Errors of the server, of the login and
-/// of rate limits do not, and neither do redirects.
+/// True if this status means that a healthy service rejected the request because of its data, as with 404
+/// or 409. False for server errors, authentication errors, rate limits and redirects.
 fn is_about_data(status: StatusCode) -> bool {
     let is_about_access = [401, 403, 405, 407, 408, 421, 429].contains(&status.as_u16());
     status.is_success() || (status.is_client_error() && !is_about_access)

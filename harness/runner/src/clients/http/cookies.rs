@@ -1,4 +1,4 @@
-//! The cookies of one client. Their library takes long to build, so it needs the feature `cookies`.
+//! A client's cookie jar. It is behind the `cookies` feature, because `cookie_store` is slow to compile.
 
 #[cfg(not(feature = "cookies"))]
 pub(super) use self::absent::Cookies;
@@ -14,8 +14,8 @@ mod stored {
 
     use super::super::request::Request;
 
-    /// A cookie may have any bytes, but the store takes strings. So each byte above 127 is stored as the
-    /// character at this offset, in a private use area.
+    /// The start of a Unicode private use area. Cookies may contain any bytes but the store takes strings, so
+    /// a byte `b` above 127 is stored as the character `HIGH_BYTES + b`.
     const HIGH_BYTES: u32 = 0xe000;
 
     #[derive(Default)]
@@ -26,18 +26,19 @@ mod stored {
     }
 
     impl Cookies {
-        /// Returns the header `Cookie` for the next request; empty if there is none.
+        /// Returns the value of the `Cookie` header for this request, which is empty if no cookie applies.
         pub(crate) fn header_for(&mut self, request: &Request) -> Vec<u8> {
-            // A service that is set up for a proxy with TLS marks its cookies as `Secure`.
+            // Always use an `https` URL, so that `Secure` cookies are sent too. A service that normally runs
+            // behind a TLS proxy sets such cookies even over plain HTTP.
             let host = request.headers()[HOST].to_str().unwrap_or_default();
             self.url = format!("https://{host}{}", request.uri()).parse().ok();
             let cookies = self.url.iter().flat_map(|url| self.store.get_request_values(url));
             to_bytes(&cookies.map(|(name, value)| format!("{name}={value}")).join("; "))
         }
 
-        /// Stores a header `Set-Cookie` of the response to that request. As in a browser, a malformed cookie
-        /// is ignored, and so is a cookie for another domain. For the latter, this returns a hint for the
-        /// user.
+        /// Stores a `Set-Cookie` header from the response to the latest request. Like a browser, ignores
+        /// malformed cookies and cookies for other domains. Returns a hint for the user if the domain is
+        /// wrong.
         pub(crate) fn set(&mut self, header: &[u8]) -> Option<String> {
             let url = self.url.as_ref()?;
             let cookie = RawCookie::parse(to_text(header)).ok()?;
@@ -69,9 +70,9 @@ mod stored {
     }
 }
 
-/// A run that needs cookies does not begin with this one.
+/// A no-op cookie jar for builds without the `cookies` feature. Such builds reject runs that need cookies.
 #[cfg(not(feature = "cookies"))]
-#[expect(clippy::unused_self, reason = "it stands for a type with state")]
+#[expect(clippy::unused_self, reason = "the methods must match the real cookie jar")]
 mod absent {
     use super::super::request::Request;
 

@@ -43,7 +43,7 @@ impl Target {
         let decode = |text: &str| percent_decode_str(text).decode_utf8_lossy().into_owned();
         let mut segments = Vec::new();
         for segment in path.split('/') {
-            // Servlet containers append `;jsessionid=…`.
+            // Ignore path parameters, such as the `;jsessionid=…` that servlet containers append.
             match segment.split(';').next().unwrap_or_default() {
                 "" | "." => {}
                 ".." => drop(segments.pop()),
@@ -60,25 +60,26 @@ impl Target {
         Target { segments: self.segments.clone(), parameters: BTreeSet::new() }
     }
 
-    /// True if it has the path of this page, and all its parameters.
+    /// True if this URL has the same path as `page`, and includes all of `page`'s query parameters.
     pub(super) fn is_at(&self, page: &Target) -> bool {
         self.segments == page.segments && self.parameters.is_superset(&page.parameters)
     }
 }
 
-/// A request that has got a response.
+/// A successful request, and the target of its redirect, if any.
 pub(super) struct Visit {
     pub(super) method: Method,
     pub(super) target: Target,
     pub(super) redirect: Option<Target>,
 }
 
-/// Returns the login pages that the requests of a successful login show.
+/// Infers the service's login pages from the requests of a successful login.
 pub(super) fn login_pages(visits: &[Visit]) -> Vec<Target> {
     let last_post = visits.iter().rposition(|visit| !visit.method.is_safe());
     let (before, after) = visits.split_at(last_post.unwrap_or(visits.len()));
 
-    // A login may fetch the home page only for a cookie. If it also ends there, so may any successful op.
+    // Exclude the pages that the login finally redirects to. For example, a login may fetch the home page for
+    // a cookie and also end there, but then successful ops may redirect there too.
     let landing_pages = after.iter().filter_map(|visit| visit.redirect.as_ref());
     let landing_pages = landing_pages.map(Target::without_query).collect_vec();
     let visited = before.iter().flat_map(|visit| visit.redirect.iter().chain([&visit.target]));

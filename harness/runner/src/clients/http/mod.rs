@@ -37,7 +37,7 @@ type AnyError = Box<dyn std::error::Error + Send + Sync>;
 /// Returns the values of the system file's options for a node.
 pub(crate) type OptionsOf = Box<dyn Fn(NodeId, &Endpoints) -> Placeholders + Send + Sync>;
 
-/// The protocol, with the requests of one system file.
+/// The HTTP protocol, configured with the requests that a system file defines.
 pub(crate) struct Http {
     pub(crate) service: Arc<Service>,
     /// The node that is assumed to lead.

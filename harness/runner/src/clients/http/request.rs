@@ -46,7 +46,8 @@ pub(super) fn build(kind: &HttpRequest, values: &Value, host: &str) -> Result<Re
 }
 
 fn path_of(kind: &HttpRequest, values: &Value) -> Result<String, AnyError> {
-    // A link may name any host, but the request still goes to the client's node.
+    // A template without a leading `/` expands to a link. Keep only the link's path and query, so that the
+    // request goes to the client's node whatever host the link names.
     if !kind.path.starts_with('/') {
         let link = fill_arguments(&kind.path, values, text_of);
         let uri = link.parse::<Uri>().ok();

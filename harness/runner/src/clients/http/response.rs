@@ -1,4 +1,5 @@
-//! Reads a response: its body, the parts that an op takes, and a description for errors.
+//! Parses HTTP responses: decodes the body, extracts the values that an op needs, and describes a response
+//! for error messages.
 
 use http::header::{CONTENT_LENGTH, CONTENT_TYPE, LINK, LOCATION, SET_COOKIE, TRANSFER_ENCODING};
 use http::{HeaderValue, Method, StatusCode};
@@ -14,10 +15,10 @@ use crate::settings::secrets::{Secrets, for_each_scalar};
 
 pub(super) type Response = http::Response<String>;
 
-/// A longer word in the title of a page may be a token.
+/// The maximum length of an ordinary word in a page title. A longer word may be a secret token.
 const MAX_WORD: usize = 14;
 
-/// The fields in which services explain an error.
+/// The JSON fields that commonly hold error messages. They stay visible when other values are hidden.
 const MESSAGE_FIELDS: [&str; 6] = ["detail", "error", "error_description", "errors", "message", "reason"];
 
 /// Returns the body as JSON if it is JSON, and otherwise as a string.
@@ -30,7 +31,7 @@ fn body_text(response: &Response) -> &str {
     response.body().trim_start_matches('\u{feff}')
 }
 
-/// A header may have any bytes, which `to_str` rejects.
+/// Converts a header value to a string. Unlike `HeaderValue::to_str`, this accepts non-ASCII bytes.
 pub(super) fn header_text(value: &HeaderValue) -> String {
     String::from_utf8_lossy(value.as_bytes()).into_owned()
 }
@@ -40,7 +41,7 @@ pub(super) fn location(response: &Response) -> Option<String> {
     response.headers().get(LOCATION).filter(|_| response.status().is_redirection()).map(header_text)
 }
 
-/// Returns this part of a response, if it has one.
+/// Extracts a JSON field, a header or a regex capture from a response. Returns `None` if it is missing.
 pub(super) fn take(part: &Take, response: &Response) -> Option<Value> {
     match part {
         Take::Field(path) => part_of(&body_of(response), path).cloned(),
@@ -70,14 +71,15 @@ pub(super) fn body_error(request: &HttpRequest, response: &Response) -> Option<&
     if !has_length && may_be_json && error.is_eof() {
         return Some("the connection closed before its JSON body was complete");
     }
-    // An op that takes only headers and patterns doesn't depend on the syntax.
+    // Tolerate malformed JSON if the op extracts only headers and regex captures.
     let needs_json =
         request.take.is_empty() || request.take.iter().any(|(_, part)| matches!(part, Take::Field(_)));
     let is_malformed = needs_json && is_json(response) && !text.is_empty();
     is_malformed.then_some("its body is not the valid JSON that its Content-Type promises")
 }
 
-/// True for a single JSON document. Types such as `application/x-ndjson` have several.
+/// True if the `Content-Type` announces a single JSON document. False for streams such as
+/// `application/x-ndjson`.
 fn is_json(response: &Response) -> bool {
     let content_type = response.headers().get(CONTENT_TYPE).map(header_text).unwrap_or_default();
     let media_type = content_type.split(';').next().unwrap_or_default().trim().to_ascii_lowercase();
@@ -100,7 +102,7 @@ pub(super) fn pagination(response: &Response) -> Pagination {
     pagination
 }
 
-/// Learns the tokens in a response that may carry credentials, whether or not the request has succeeded.
+/// Registers anything in the response that could be a token for redaction, even if the request failed.
 pub(super) fn learn_credentials(response: &Response, secrets: &Secrets) {
     for (name, value) in response.headers() {
         if name == LOCATION || name == SET_COOKIE || is_credential_name(name.as_str()) {
@@ -108,7 +110,7 @@ pub(super) fn learn_credentials(response: &Response, secrets: &Secrets) {
         }
     }
 
-    // Serializing the body again removes the escapes that would split a token.
+    // Scan the re-serialized body, because JSON escapes such as `\/` in the original could split a token.
     let body = body_of(response);
     secrets.suspect_words(&text_of(&body));
     if !is_error(response) {
@@ -140,13 +142,14 @@ pub(super) fn describe_unexpected(
     format!("got {}, expected {}{content}", response.status().as_u16(), expected.iter().join(" or "))
 }
 
-/// Returns the part of a description that follows the status. It is empty if the response has no body.
+/// Describes a response's redirect target or body. Returns an empty string if it has neither.
 ///
-/// If a login succeeds at the service but not for the harness, as after a typo in `take`, its response has a
-/// live token. That token may look like anything, so only the structure of such a response is shown.
+/// If the response may hold credentials and has no error status, only its structure is shown. For example, a
+/// login that fails only because of a typo in `take` still returns a live token, which could look like
+/// anything.
 fn describe_content(response: &Response, has_credentials: bool, secrets: &Secrets) -> String {
     let hides_values = has_credentials && !is_error(response);
-    // Secrets are replaced first, because one that is cut off would not be recognized.
+    // Redact before truncating, because a truncated secret wouldn't be recognized.
     if let Some(target) = location(response) {
         let target = if hides_values { target.split(['?', '#']).next().unwrap_or_default() } else { &target };
         return format!("; it redirects to {:.200}", secrets.concealed(target));
@@ -172,7 +175,8 @@ fn describe_content(response: &Response, has_credentials: bool, secrets: &Secret
     }
 }
 
-/// Many services label any plain message as HTML, so the body decides.
+/// True if the body looks like an HTML page. Ignores `Content-Type`, because many services label plain text
+/// as HTML.
 fn is_html(response: &Response) -> bool {
     let text = body_text(response).trim_start();
     let start = text[..text.floor_char_boundary(512)].to_ascii_lowercase();
@@ -180,7 +184,7 @@ fn is_html(response: &Response) -> bool {
 }
 
 fn page_title(page: &str) -> Option<String> {
-    // ASCII lowercase keeps all offsets.
+    // ASCII lowercasing preserves byte offsets, so positions in `lowercase` are valid in `page`.
     let lowercase = page.to_ascii_lowercase();
     let tag = lowercase.find("<title")?;
     let start = tag + lowercase[tag..].find('>')? + 1;

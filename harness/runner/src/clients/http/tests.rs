@@ -1,4 +1,4 @@
-//! A client against a server that sends fixed responses.
+//! Tests the HTTP client against a mock server that sends canned responses.
 
 use std::sync::Mutex;
 
@@ -10,7 +10,7 @@ use tokio::net::TcpListener;
 use super::*;
 use crate::testing::DEADLINE;
 
-/// A client of a file with these keys, and the requests that its server has received.
+/// An HTTP client, and the requests that its mock server has received.
 struct Session {
     client: Client,
     service: Arc<Service>,
@@ -18,7 +18,8 @@ struct Session {
 }
 
 impl Session {
-    /// Each response begins after `HTTP/1.0`, and ends when the server closes the connection.
+    /// Starts a mock server, and creates a client from a system file with the TOML in `keys`. The server
+    /// sends one of `responses` per connection, prefixed with `HTTP/1.0`.
     async fn new(keys: &str, responses: &[&[u8]]) -> Session {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
@@ -34,7 +35,8 @@ impl Session {
                 }
                 received.lock().unwrap().push(head);
                 stream.write_all(&response).await.unwrap();
-                // Closing a connection with unread data would reset it.
+                // Drain the rest of the request, because closing a connection with unread data would reset
+                // it.
                 stream.shutdown().await.unwrap();
                 drop(stream.read_to_end(&mut Vec::new()).await);
             }
@@ -59,7 +61,7 @@ impl Session {
         }
     }
 
-    /// Returns the result as JSON, or the cause and the message of the failure.
+    /// Executes an op. Returns its result as JSON, or the cause and message of its failure.
     async fn execute(&mut self, op: &str) -> String {
         let outcome = self.client.carry_out(op, &json!({}), DEADLINE).await;
         outcome

@@ -1,4 +1,5 @@
-//! The client for a system file that has a password. `KurrentDB` expects it with every call.
+//! Basic authentication for `KurrentDB`, which expects the credentials with every call. Used if the system
+//! file sets a password.
 
 use std::sync::Arc;
 

@@ -54,13 +54,13 @@ use crate::settings::plan::Reads;
 
 /// How long a read of all events may take.
 const LONG: std::time::Duration = std::time::Duration::from_secs(20);
-/// The maximum duration of a subscription. The next constant limits its number of events.
+/// How long a `follow` op may keep its subscription open.
 const SUBSCRIPTION_TIMEOUT: std::time::Duration = std::time::Duration::from_millis(500);
 const MAX_SUBSCRIPTION_EVENTS: usize = 2000;
 /// The largest message that a client accepts.
 const MAX_MESSAGE_SIZE: usize = 64 << 20;
 
-/// The protocol of event stores.
+/// The `KurrentDB` gRPC protocol, with the workloads that a particular server supports.
 pub struct Kurrent {
     workloads: &'static [workload::Name],
     /// Whether the server can check its own data, as only `event-store` does.
@@ -168,7 +168,8 @@ impl Client {
         Client {
             streams: StreamsClient::new(authorized.clone()).max_decoding_message_size(MAX_MESSAGE_SIZE),
             reads,
-            // Only the bundled `event-store` runs the workload with projections, and it has no users.
+            // Projection calls need no credentials. They go only to the bundled `event-store`, which has no
+            // authentication.
             read_models: ReadModels::new(channel, reads),
             positions: topic::Positions::new(),
             queue: queue::Queue::new(authorized),
@@ -209,7 +210,7 @@ impl Client {
                 let patience = if stream.as_str() == ALL { LONG.max(limit) } else { limit };
                 match timeout(patience, self.read(&stream, read(&stream, *last))).await {
                     Ok(Ok(events)) => Heard::Answer(Ret::Events(Arc::new(events?))),
-                    // A read changes nothing.
+                    // A read changes nothing, so any error is a definite failure.
                     Ok(Err(status)) => Heard::Refusal(told(&status)),
                     Err(_elapsed) => Heard::Refusal(format!("no response within {patience:?}")),
                 }
@@ -306,7 +307,9 @@ impl Client {
         let answer = timeout_at(deadline, self.streams.read(request)).await;
         let late = |_| Status::deadline_exceeded("no response to the subscription");
         let mut messages = answer.map_err(late)??.into_inner();
-        let (mut events, mut upto, mut caught_up) = (Vec::new(), after, false);
+        let mut events = Vec::new();
+        let mut upto = after;
+        let mut caught_up = false;
         while events.len() < MAX_SUBSCRIPTION_EVENTS
             && let Ok(message) = timeout_at(deadline, messages.message()).await
             && let Some(message) = message?

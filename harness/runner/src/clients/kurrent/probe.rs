@@ -24,7 +24,7 @@ use crate::clients::grpc::{STATUS, describe, probe_call};
 use crate::cluster::interface::client_entry::Identity;
 use crate::cluster::interface::protocol::{self, NodeStatus};
 
-/// A probe of one node.
+/// Checks the status and readiness of one event store node.
 pub(super) struct Probe {
     channel: Channel,
     credentials: Credentials,
@@ -36,7 +36,8 @@ impl Probe {
         Probe { channel: channel(address), credentials, port: address.port() }
     }
 
-    /// `event-store` has the same status call as `raft-node`; other servers have the gossip API.
+    /// Reads the node's status with etcd's `Status` call, which `event-store` implements. Falls back to the
+    /// gossip API for other servers.
     async fn read_status(&self) -> Option<NodeStatus> {
         match STATUS.call(&self.channel, StatusRequest {}).await {
             Ok(answer) => Some(answer.into()),
@@ -96,7 +97,8 @@ impl protocol::Probe for Probe {
     }
 }
 
-/// Asks a node which cluster it belongs to. The API has no cluster ID, so the members identify the cluster.
+/// Asks a node which cluster it belongs to. The API has no cluster ID, so the lowest ID of a live member
+/// identifies the cluster.
 pub(super) async fn identify(address: SocketAddr) -> io::Result<Identity> {
     let mut gossip = GossipClient::new(channel(address));
     let members = match probe_call(gossip.read(Empty {})).await {

@@ -1,9 +1,9 @@
-//! The workload `queue`, on a persistent subscription.
+//! Runs the `queue` workload on a persistent subscription.
 //!
-//! An enqueue writes an order and its payment, to two new streams in one step. Consumers share the category
-//! of orders, and check that each order has its payment. They park some events and let some time out, and
-//! they replay the parked ones. Only the leader serves consumers, so the dequeues of the other nodes' clients
-//! fail.
+//! An enqueue atomically writes an order and its payment to two new streams. Consumers compete for the events
+//! of all order streams, and check that each order has its payment. To exercise redelivery, they let some
+//! events time out, and park and later replay others. Only the leader serves consumers, so dequeues fail on
+//! other nodes.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -32,23 +32,26 @@ use crate::clients::etcd::was_sent;
 use crate::cluster::interface::protocol::{ClientError, PendingOp};
 
 const GROUP: &str = "workers";
-/// How many events a consumer can have.
+/// The maximum number of unacknowledged events per consumer.
 const BUFFER: i32 = 4;
 /// A dequeue finds the queue empty if no event arrives for this long.
 const EMPTY_AFTER: Duration = Duration::from_millis(100);
-/// In each cycle of this many events, a consumer parks two, and replays the parked ones once.
+/// For every `CYCLE` events that it receives, a consumer parks up to two events and replays the parked events
+/// once.
 const CYCLE: u64 = 32;
-/// The first delivery of a message times out if its number is a multiple of this. These messages are not
-/// parked, since a replay would make the next delivery a first one: a message must not stay hidden for so
-/// long that it counts as lost.
+/// Consumers let the first delivery of a message time out if its number is a multiple of this value.
+///
+/// These messages are never parked. A replay resets the retry count, so the message would time out again, and
+/// could be delayed long enough to count as lost.
 const TIMED_OUT: u64 = 64;
 
-/// What a client has for this workload.
+/// A client's state for the `queue` workload.
 pub(super) struct Queue {
     appends: StreamsServiceClient<AuthorizedChannel>,
     groups: PersistentSubscriptionsClient<AuthorizedChannel>,
     consumer: Option<Consumer>,
-    /// Counts the events that have arrived, from a random start: a client may not live for a whole cycle.
+    /// Counts received events, to decide when to park and replay. Starts at a random value, because a client
+    /// may receive fewer than `CYCLE` events in its lifetime.
     arrived: u64,
 }
 
@@ -56,7 +59,7 @@ pub(super) struct Queue {
 struct Consumer {
     answers: mpsc::Sender<ReadReq>,
     events: Streaming<ReadResp>,
-    /// The id by which to acknowledge each message that it has taken.
+    /// The event ID to acknowledge for each dequeued message, by message number.
     taken: BTreeMap<u64, Uuid>,
 }
 
@@ -75,8 +78,8 @@ fn orders() -> StreamIdentifier {
 
 impl Queue {
     pub(super) fn new(channel: AuthorizedChannel) -> Queue {
-        let (appends, groups) =
-            (StreamsServiceClient::new(channel.clone()), PersistentSubscriptionsClient::new(channel));
+        let appends = StreamsServiceClient::new(channel.clone());
+        let groups = PersistentSubscriptionsClient::new(channel);
         Queue { appends, groups, consumer: None, arrived: rand::random_range(0..CYCLE) }
     }
 
@@ -98,7 +101,8 @@ impl Queue {
         }
     }
 
-    /// Creates the group, with checkpoints that follow closely, so that a failover shows a wrong one.
+    /// Creates the subscription group unless it exists. Checkpoints are frequent, so that a failover is
+    /// likely to expose an incorrect checkpoint.
     async fn create(&mut self) -> Result<(), Status> {
         let settings = Settings {
             resolve_links: true,
@@ -138,7 +142,8 @@ impl Queue {
         Ok(Consumer { answers, events, taken: BTreeMap::new() })
     }
 
-    /// The open subscription, or a new one. The caller puts it back unless it fails.
+    /// Takes the open subscription out of `self`, or opens a new one. The caller puts it back after using it
+    /// without an error.
     async fn take_consumer(&mut self) -> Result<Consumer, Status> {
         if let Some(consumer) = self.consumer.take() {
             return Ok(consumer);
@@ -165,7 +170,8 @@ impl Queue {
         let mut consumer = self.take_consumer().await?;
         let message = loop {
             let Ok(response) = timeout(EMPTY_AFTER, consumer.events.message()).await else {
-                // This also shows that the silence was that of a leader.
+                // Replay parked events before reporting an empty queue. The call also confirms that this node
+                // is still the leader.
                 self.replay_parked().await?;
                 break None;
             };
@@ -200,7 +206,8 @@ impl Queue {
         Ok(Ok(message))
     }
 
-    /// The server does not answer an ack, so it is only sent.
+    /// Acknowledges a dequeued message. The server doesn't confirm acks, so the op succeeds as soon as the
+    /// ack is queued for sending.
     fn acknowledge(&mut self, message: u64) -> Heard<Value> {
         let sent = self.consumer.as_mut().and_then(|consumer| {
             let ids = vec![consumer.taken.remove(&message)?];
@@ -214,7 +221,7 @@ impl Queue {
 }
 
 impl Client {
-    /// Carries out an `enqueue`, `dequeue` or `ack`.
+    /// Executes an `enqueue`, `dequeue` or `ack`.
     pub(super) async fn carry_out_on_queue(
         &mut self,
         Asked { f, value }: &Asked,
@@ -239,7 +246,8 @@ impl Client {
     }
 
     async fn dequeue_paid_order(&mut self) -> Result<Heard<Value>, InvalidResponse> {
-        // A failure ends the subscription, which gives back all that it has.
+        // An error is a definite failure, because it closes the subscription, and the server then redelivers
+        // all unacknowledged messages.
         let message = match self.queue.dequeue().await {
             Ok(message) => message?,
             Err(status) => return Ok(Heard::Refusal(told(&status))),

@@ -39,7 +39,7 @@ sum.balance = "data.amount"
 
 /// How long to wait for every transfer to get a receipt.
 const RECEIPT_TIMEOUT: Duration = Duration::from_secs(10);
-/// After this many queries, a client replaces the projection.
+/// The number of queries between a client's replacements of the projection.
 const REPLACED_EVERY: u64 = 100;
 
 /// The gRPC clients for the projection services.
@@ -164,7 +164,7 @@ impl Client {
         }
     }
 
-    /// All transfers, by position, and the position of the first one without a receipt.
+    /// Reads all transfers, and checks that their receipts appear in the same order.
     async fn transfers_and_receipts(&mut self) -> Result<Result<Receipts, InvalidResponse>, Status> {
         let request = Request::new(read(&Key::new(ALL), None));
         let mut messages = self.streams.read(request).await?.into_inner();
@@ -192,10 +192,10 @@ impl Client {
     }
 }
 
-/// All transfers, by position, and the position of the first one without a receipt.
+/// All transfers with their log positions, and the position of the first transfer that has no receipt.
 type Receipts = (Vec<(u64, Transfer)>, Option<u64>);
 
-/// Whether the projection has emitted this event.
+/// True if this event is a receipt, which the `balances` projection emits for each transfer.
 fn is_receipt(recorded: &RecordedEvent) -> bool {
     let stream = recorded.stream_identifier.as_ref().map(|stream| &stream.stream_name[..]);
     stream.is_some_and(|stream| stream.starts_with(b"emitted-balances-"))

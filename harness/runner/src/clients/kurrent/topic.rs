@@ -1,4 +1,5 @@
-//! The workload `topic`: each log is a stream, a message is an event, and its offset is its revision.
+//! Runs the `topic` workload on an event store. Each log is a stream, each message is an event, and a
+//! message's offset is the event's revision.
 
 use std::collections::BTreeMap;
 

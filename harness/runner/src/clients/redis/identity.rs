@@ -9,7 +9,8 @@ use workload::redis::Reply;
 use super::probe::{Fields, ask_as, text};
 use crate::cluster::interface::client_entry::Identity;
 
-/// Tries several commands, because a hardened server or a proxy may lack any of them.
+/// Finds out which cluster a server belongs to. Tries several commands, because a hardened server or a proxy
+/// may lack any of them.
 pub(super) async fn identify(login: &Login, address: SocketAddr) -> io::Result<Identity> {
     if let Some(Ok(reply)) = ask_as(address, login, ["CLUSTER", "NODES"]).await {
         let nodes = text(&reply).unwrap_or_default();
@@ -19,7 +20,8 @@ pub(super) async fn identify(login: &Login, address: SocketAddr) -> io::Result<I
     }
     if let Some(Ok(reply)) = ask_as(address, login, ["INFO"]).await {
         let info = Fields::of_lines(&text(&reply).unwrap_or_default());
-        // A replica adopts its primary's ID. That doesn't hold for other roles, such as an active replica.
+        // A replica adopts its primary's replication ID, so the ID identifies the cluster. That doesn't hold
+        // for other roles, such as an active replica.
         return Ok(match (info.get("role"), info.get("master_replid")) {
             (Some("master" | "slave"), Some(id)) => Identity::Cluster(format!("the replication ID {id}")),
             _ => Identity::Unknown,

@@ -1,4 +1,4 @@
-//! The Redis client of a system file, whose servers may need a password.
+//! The Redis protocol with optional authentication, for servers that a system file defines.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;

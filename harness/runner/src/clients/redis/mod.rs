@@ -218,7 +218,8 @@ impl Client {
                 return Ok(None);
             }
         };
-        // `cache-server` needs no role check, because its replicas reject reads.
+        // Redis replicas serve stale reads, so a linearizable read must also check the server's role.
+        // `cache-server` needs no such check, because its replicas reject reads.
         let may_be_replica = self.dialect == Dialect::Redis && self.reads == Reads::Linearizable;
         let watches = command.words[0] == "WATCH";
         let only_at_primary = !command.changes && !watches && may_be_replica;
@@ -240,8 +241,8 @@ impl Client {
             }
         };
         let mut response = timeout_at(deadline, answer).await;
-        // An older release may need a different command. This isn't a retry, because the node has executed
-        // nothing.
+        // If an older `cache-server` release doesn't support the command, send the workload's fallback
+        // command. This is safe, because the node has executed nothing.
         if self.dialect == Dialect::Cache
             && let Ok(Ok(Answer::Error(error))) = &response
             && let Some(fallback) = pending.fallback(error)
@@ -253,7 +254,8 @@ impl Client {
             Ok(Ok(Answer::Reply(_))) if watches => {
                 return self.transact(address, connection, &command.words[1..], deadline, pending).await;
             }
-            // The node may close this connection next, which would leave the next write's outcome unknown.
+            // Drop the connection. The node may be about to close it, which would leave the next write's
+            // outcome unknown.
             Ok(Ok(Answer::Error(error))) if self.is_standalone && is_failover(&error) => {
                 self.kept.forget(address);
                 pending.failed(error);
@@ -267,7 +269,8 @@ impl Client {
                     Answer::Error(said) => pending.unanswered(command.changes, said),
                 }
             }
-            // The connection is dropped, so no more invalidations will arrive for this server's values.
+            // Evict the values cached from this server, because their invalidations would have arrived on the
+            // failed connection.
             failed if keeps_values => {
                 self.kept.forget(address);
                 let why = failed.map_or_else(

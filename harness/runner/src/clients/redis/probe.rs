@@ -22,11 +22,11 @@ use workload::redis::{Answer, Reply, moved};
 use super::Connection;
 use crate::cluster::interface::protocol::{self, NodeStatus};
 
-/// A probe of one node.
+/// Checks the status and readiness of one Redis node.
 pub(super) struct Probe {
     node: NodeId,
     redis: Server,
-    /// Its Sentinel, if it has one.
+    /// The node's Sentinel, which may not be running.
     sentinel: Server,
     /// True for a Compose service. Its stack may have no Sentinels, or too few nodes for a failover.
     in_compose: bool,
@@ -65,7 +65,7 @@ impl Server {
     async fn send(&self, words: &[&'static str]) -> io::Result<Answer> {
         let words: Vec<Bytes> = words.iter().map(|word| Bytes::from_static(word.as_bytes())).collect();
         let login = &self.login;
-        let idle = self.idle.lock().expect("it is only swapped").take();
+        let idle = self.idle.lock().expect("no panic while locked").take();
         let call = async {
             // Try the idle connection first, and reconnect if the server has closed it.
             if let Some(mut connection) = idle
@@ -78,7 +78,7 @@ impl Server {
             io::Result::Ok((connection, answer))
         };
         let (connection, answer) = timeout(login.transport.probe_timeout(), call).await??;
-        *self.idle.lock().expect("it is only swapped") = Some(connection);
+        *self.idle.lock().expect("no panic while locked") = Some(connection);
         Ok(answer)
     }
 
@@ -139,7 +139,7 @@ impl Probe {
                 version,
             });
         };
-        // Sentinels know nodes by their addresses.
+        // Derive member IDs from addresses, because that is how Sentinels identify nodes.
         let own = SocketAddr::new(
             self.redis.address.ip(),
             if announced == 0 { self.redis.address.port() } else { announced },
@@ -153,22 +153,22 @@ impl Probe {
         })
     }
 
-    /// Returns the address of the primary that belongs to the Sentinel's current epoch.
+    /// Returns the host and port of the primary in the Sentinel's current epoch.
     async fn primary_of(&self, watched: &Fields) -> Option<(String, u16)> {
         if !watched.get("flags")?.contains("failover_in_progress") {
             return Some((watched.get("ip")?.to_owned(), watched.get("port")?.parse().ok()?));
         }
-        // The Sentinel that runs a failover already has the new epoch, but lists the old primary until it is
-        // done.
+        // Ask for the address explicitly. During a failover, `SENTINEL MASTERS` already shows the new epoch,
+        // but still lists the old primary.
         let words = ["SENTINEL", "GET-MASTER-ADDR-BY-NAME", watched.get("name")?];
         let Reply::List(address) = ask(self.sentinel.address, words).await?.ok()? else { return None };
         Some((text(address.first()?)?, text(address.get(1)?)?.parse().ok()?))
     }
 
-    /// The port that the node announces to Sentinels, or 0.
+    /// Returns the node's `replica-announce-port` setting, or 0 if it isn't set.
     async fn announced(&self) -> io::Result<u16> {
         let answer = self.redis.send(&["CONFIG", "GET", "replica-announce-port"]).await?;
-        // A hardened server has no `CONFIG` command.
+        // Treat an error as "not set", because a hardened server has no `CONFIG` command.
         let Answer::Reply(reply) = answer else { return Ok(0) };
         let port =
             Fields::of_list(&reply).and_then(|fields| fields.get("replica-announce-port")?.parse().ok());
@@ -182,9 +182,9 @@ impl Probe {
     }
 
     /// Checks that a primary serves clients, a replica is connected to its primary, and the Sentinel is
-    /// ready. The server may reject any command except `GET`.
+    /// ready. Works even if the server has disabled every command except `GET`.
     async fn check(&self) -> Result<(), NotReadyError> {
-        // Clients need new connections, so an idle one would prove too little.
+        // Use a new connection, to check that clients can connect too.
         let fresh =
             Server { address: self.redis.address, login: self.redis.login.clone(), idle: Mutex::default() };
         let answer = fresh.send(&["GET", "health"]).await?;
@@ -219,7 +219,8 @@ impl Probe {
         let mut replicas = watched.number("quorum").unwrap_or(0).saturating_sub(1);
         let mut sentinels = replicas;
         if self.in_compose {
-            // Wait only for the nodes that exist.
+            // A Compose stack may have fewer nodes than the quorum needs, so expect only the nodes that
+            // exist.
             let is_replica = info.get("role") == Some("slave");
             let existing = if is_replica { 1 } else { info.number("connected_slaves").unwrap_or(0) };
             replicas = replicas.min(existing);
@@ -247,7 +248,7 @@ fn member_id(name: impl Hash) -> u64 {
     BuildHasherDefault::<DefaultHasher>::new().hash_one(name)
 }
 
-/// A node of Redis Cluster that has slots.
+/// A Redis Cluster node that owns hash slots.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Primary {
     epoch: u64,
@@ -255,7 +256,7 @@ pub(super) struct Primary {
     slots: String,
 }
 
-/// The primaries that a node of Redis Cluster knows.
+/// Lists the primaries of a Redis Cluster, as seen by the node at `address`.
 pub(super) async fn primaries(address: SocketAddr, login: &Login) -> Option<BTreeSet<Primary>> {
     let primary = |line: &str| match line.splitn(9, ' ').collect::<Vec<_>>()[..] {
         [id, _address, _flags, _primary, _ping, _pong, epoch, _link, slots] => {

@@ -13,14 +13,16 @@ use workload::redis::Reply;
 use super::probe::{Fields, ask_as, primaries, text};
 use crate::cluster::interface::protocol::NoAgreement;
 
-/// The first offset seen for each replication ID. Other clients may keep a primary ahead of its replicas
-/// forever, but all of the run's writes precede this offset.
+/// The offset that replicas must reach, by replication ID. This is the first offset that the check saw on the
+/// primary, which covers all of the run's writes. The current offset wouldn't work, because unrelated clients
+/// may keep advancing it.
 #[derive(Default)]
 pub(super) struct Marks(Mutex<BTreeMap<String, u64>>);
 
 impl Marks {
     fn hold_back(&self, primary: &mut Fields) -> Option<()> {
-        let (history, offset) = (primary.get("master_replid")?, primary.number("master_repl_offset")?);
+        let history = primary.get("master_replid")?;
+        let offset = primary.number("master_repl_offset")?;
         let mut marks = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let mark = *marks.entry(history.to_owned()).or_insert(offset);
         primary.set("master_repl_offset", mark.to_string());
@@ -79,7 +81,8 @@ async fn states(
 fn difference(before: &[(NodeId, Fields)], now: &[(NodeId, Fields)], has_sentinels: bool) -> Option<String> {
     let primaries: Vec<_> = before.iter().filter(|(_, info)| info.get("role") == Some("master")).collect();
     let replicas: Vec<_> = now.iter().filter(|(_, info)| info.get("role") == Some("slave")).collect();
-    // In other systems with this protocol, every node may call itself a primary.
+    // Report two primaries only if there are Sentinels or replicas. In other Redis-compatible systems, every
+    // node may call itself a primary.
     if let [(one, info), (other, _), ..] = primaries[..]
         && info.get("cluster_enabled") != Some("1")
         && (has_sentinels || !replicas.is_empty())

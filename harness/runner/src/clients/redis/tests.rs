@@ -110,8 +110,8 @@ async fn refused_connection_means_fail_and_wrong_data_is_invalid() {
     assert!(error.to_string().ends_with("other than a number that a client wrote: `\"abc\"`"), "{error}");
 }
 
-/// Adds 7 to a set and then reads the set, on a server that has one string and rejects other commands with
-/// `error`.
+/// Adds 7 to a set and then reads the set. The mock server supports only `APPEND` and `GET`, and rejects
+/// other commands with `error`.
 async fn add_and_read_without_sets(dialect: Dialect, error: &'static str) -> Outcome<set::Ret> {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let endpoints = Endpoints::at(listener.local_addr().unwrap());
@@ -142,7 +142,8 @@ async fn add_and_read_without_sets(dialect: Dialect, error: &'static str) -> Out
 #[tokio::test]
 async fn set_is_a_string_only_on_a_cache_that_started_without_sets() {
     let _clock = stop_clock();
-    // The errors before, during and after an upgrade.
+    // These are the errors that set commands get before, during and after an upgrade from a release without
+    // sets.
     for error in [
         "ERR unknown command 'SADD'",
         "ERR unknown command 'SADD': cache-server has strings and hashes, and no sets",

@@ -175,9 +175,11 @@ async fn begin_query(session: &mut dyn Session, dialect: Dialect) -> Result<(), 
     if dialect != Dialect::Postgres {
         return Ok(());
     }
-    // This bypasses no policy. The server reports an error where it would otherwise hide rows.
+    // Turning `row_security` off doesn't bypass any policy. It makes the server report an error instead of
+    // hiding rows.
     match session.run("SET LOCAL row_security = off").await {
-        // Other databases with the same protocol have no such policies.
+        // A PostgreSQL-compatible database may lack this setting. The error aborts the transaction, so begin
+        // again without the setting.
         Err(Failure::Refused { code, .. }) if ["42704", "0A000"].contains(&code.as_str()) => {
             session.run("ROLLBACK").await?;
             session.run(BEGIN).await.map(drop)

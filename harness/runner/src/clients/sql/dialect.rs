@@ -16,11 +16,11 @@ pub(crate) enum Dialect {
 /// A row to insert, or to update if it already exists.
 pub(super) struct Upsert<'a> {
     pub(super) table: &'a str,
-    /// The columns of the primary key; the column `value` follows.
+    /// The primary key's column names, separated by commas.
     pub(super) key: &'a str,
-    /// The values of the key.
+    /// The primary key's values, as SQL literals separated by commas.
     pub(super) row: &'a str,
-    /// The value of a new row.
+    /// The expression for the `value` column of a new row.
     pub(super) new: &'a str,
     /// The expression for the new value of an existing row.
     pub(super) changed: &'a str,
@@ -89,7 +89,7 @@ impl Dialect {
         format!("INSERT INTO {table} ({key}, value) VALUES ({row}, {new}) {conflict} value = {changed}")
     }
 
-    /// Inserts a row unless there is one with this key.
+    /// Returns a statement that inserts a row unless its primary key already exists.
     pub(super) fn insert_new(self, table: &str, row: &str) -> String {
         match self {
             Dialect::Postgres => format!("INSERT INTO {table} VALUES ({row}) ON CONFLICT DO NOTHING"),

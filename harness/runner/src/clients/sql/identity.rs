@@ -13,11 +13,12 @@ use super::setup::{QUERY_TIMEOUT, within};
 use super::survey::{is_on, is_replica};
 use crate::cluster::interface::client_entry::Identity;
 
-/// The name of an ID, and the query that returns it. A server rejects the queries for other databases.
+/// A label for a cluster or server ID, and the query that returns the ID. Queries that a server rejects are
+/// skipped.
 type IdQuery = (&'static str, &'static str);
 
 const POSTGRES_CLUSTER: [IdQuery; 2] = [
-    // The nodes of one YugabyteDB cluster don't share a control file.
+    // Exclude YugabyteDB, whose nodes have different system identifiers even within one cluster.
     (
         "system identifier",
         "SELECT system_identifier FROM pg_control_system() WHERE version() NOT LIKE '%-YB-%'",
@@ -29,7 +30,8 @@ const MYSQL_CLUSTER: [IdQuery; 3] = [
     ("replication group", "SELECT @@group_replication_group_name"),
     ("lowest TiDB server ID", "SELECT MIN(ddl_id) FROM information_schema.tidb_servers_info"),
 ];
-/// Several proxies may lead to the same server.
+/// The queries that identify a single MySQL server. They detect several addresses, such as proxies, that lead
+/// to the same server.
 const MYSQL_SERVER: [IdQuery; 2] =
     [("server UUID", "SELECT @@server_uuid"), ("host name", "SELECT @@hostname")];
 
@@ -49,7 +51,7 @@ async fn identify_mysql(session: &mut dyn Session) -> Result<Identity, Failure> 
     if identity != Identity::Unknown {
         return Ok(identity);
     }
-    // An application's user may not be allowed to see the replication status.
+    // Check `read_only` too, because the user may lack the privilege to see the replication status.
     if is_replica(session).await? || is_on(session, "SELECT @@read_only").await? {
         return Ok(Identity::Replica);
     }
@@ -59,7 +61,7 @@ async fn identify_mysql(session: &mut dyn Session) -> Result<Identity, Failure> 
 async fn first_id(session: &mut dyn Session, queries: &[IdQuery]) -> Result<Identity, Failure> {
     for (name, query) in queries {
         let id = value(session, query).await?.unwrap_or_default();
-        // A feature that is turned off has an empty ID or the nil UUID.
+        // Skip an empty ID or the nil UUID, which means that this kind of clustering is turned off.
         if !id.trim_matches(['0', '-']).is_empty() {
             return Ok(Identity::Cluster(format!("the {name} {id}")));
         }

@@ -16,7 +16,7 @@ use super::dialect::{Dialect, Upsert, quoted};
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Reads {
     Plain,
-    /// `FOR UPDATE`.
+    /// A `SELECT … FOR UPDATE`, which locks the row.
     Locking,
     /// A condition that can't use an index, which forces a full scan.
     Scanning,
@@ -51,7 +51,7 @@ impl Style {
     }
 }
 
-/// The lists as clients last saw them.
+/// The last value that any client saw for each list. [`Reads::Comparing`] uses it as the expected value.
 #[derive(Default)]
 pub(super) struct Known(Mutex<HashMap<String, String>>);
 
@@ -59,7 +59,7 @@ pub(super) struct Known(Mutex<HashMap<String, String>>);
 const MAX_KNOWN_LISTS: usize = 1000;
 
 impl Known {
-    /// The elements, with a space before each.
+    /// Returns the last seen value of a list, such as `" 1 2"`.
     pub(super) fn get(&self, key: &str) -> Option<String> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).get(key).cloned()
     }

@@ -290,7 +290,7 @@ struct Client {
     login: Login,
     shared: Arc<Shared>,
     session: Option<Box<dyn Session>>,
-    /// Present if the system file defines the ops.
+    /// The SQL statements of each op, if the system file defines its own ops.
     statements: Option<Statements>,
 }
 
@@ -326,7 +326,7 @@ impl Client {
         let outcome = if let Some(statements) = &self.statements {
             application::carry_out(&mut transaction, &statements[&asked.f], asked).await.map_err(Stop::from)
         } else {
-            let terms = terms.expect("a plan with another workload is refused");
+            let terms = terms.expect("workloads without SQL support are rejected");
             ops::carry_out(&mut transaction, &terms, &key, &asked, &self.shared).await
         };
         match outcome {
@@ -365,7 +365,8 @@ impl Client {
     async fn connect(&self) -> Result<Box<dyn Session>, Failure> {
         let mut session = open(self.dialect, self.address, &self.login).await?;
         for sql in self.dialect.session_defaults() {
-            // Other databases with the same protocol may not have the setting.
+            // `probe::value` ignores a rejected statement, which matters because a compatible database may
+            // lack the setting.
             probe::value(&mut *session, sql).await?;
         }
         Ok(session)

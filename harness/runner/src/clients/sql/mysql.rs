@@ -35,7 +35,7 @@ impl Session for Conn {
     }
 }
 
-/// Connects as this user.
+/// Connects to the server and logs in.
 pub(super) async fn open(address: SocketAddr, login: &Login) -> Result<Conn, Failure> {
     let destination = login.transport.destination(address);
     let options = OptsBuilder::default()

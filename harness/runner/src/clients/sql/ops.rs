@@ -74,7 +74,8 @@ pub(super) async fn carry_out(
             let moves = bank.overdraft || balance(from) >= amount;
             if moves && from != to {
                 for (account, balance) in [(from, balance(from) - amount), (to, balance(to) + amount)] {
-                    let (row, balance) = (format!("{}, {account}", quoted(key)), balance.to_string());
+                    let row = format!("{}, {account}", quoted(key));
+                    let balance = balance.to_string();
                     let upsert = Upsert {
                         table: &tables.accounts,
                         key: "id, account",
@@ -96,7 +97,9 @@ async fn register(on: &mut Transaction<'_>, table: &str, key: &str, asked: &Aske
     match &*asked.f {
         "read" => read(one(&on.run(&select(table, key)).await?)?.into()),
         "cas" => {
-            let (from, to, key) = (&asked.value[0], &asked.value[1], quoted(key));
+            let from = &asked.value[0];
+            let to = &asked.value[1];
+            let key = quoted(key);
             let sql = format!("UPDATE {table} SET value = {to} WHERE id = {key} AND value = {from}");
             let changed = on.alone(&sql).await?.changed;
             done(asked, changed > 0)
@@ -166,7 +169,8 @@ async fn read_list(
     reads: Reads,
     shared: &Shared,
 ) -> Result<(), Stop> {
-    let (table, key) = (&shared.tables.lists, key_of(step));
+    let table = &shared.tables.lists;
+    let key = key_of(step);
     let expected = shared.lists.get(&key).filter(|_| reads == Reads::Comparing);
     let is_expected = match &expected {
         Some(text) => on.run(&lists::compare(table, &key, text)).await?.changed == 0,
@@ -183,7 +187,8 @@ async fn read_list(
         shared.lists.insert(&key, text);
     }
     if reads == Reads::Comparing && !is_expected {
-        // Roll back, so that every committed transaction of this style has read through the upsert alone.
+        // The list's value had to be read with a `SELECT`. Roll back, because a committed `Comparing`
+        // transaction must have read only through its upsert.
         return Err(Failure::RolledBack("the list was not as the client expected").into());
     }
     Ok(())
@@ -198,7 +203,9 @@ async fn lock(
     fencing: bool,
 ) -> Outcome {
     let Tables { locks, registers, .. } = tables;
-    let (id, number, now) = (quoted(key), &asked.value, on.dialect.now());
+    let id = quoted(key);
+    let number = &asked.value;
+    let now = on.dialect.now();
     match &*asked.f {
         "acquire" => {
             on.begin().await?;
@@ -226,8 +233,8 @@ async fn lock(
         }
         _ => {
             let id = quoted(&format!("{key}-register"));
-            // Insert first. Rows are never deleted, so if the row exists, the update alone decides the
-            // outcome.
+            // A fenced write: store the token unless the register holds a higher one. Try the insert first.
+            // Rows are never deleted, so if the row exists, the update alone decides the outcome.
             let new = on.dialect.insert_new(registers, &format!("{id}, {number}"));
             let mut changed = on.alone(&new).await?.changed;
             if changed == 0 {

@@ -42,7 +42,7 @@ impl Session for Connection {
 }
 
 impl Connection {
-    /// Connects as this user.
+    /// Connects to the server and logs in.
     pub(super) async fn open(address: SocketAddr, login: &Login) -> Result<Connection, Failure> {
         let Secured { stream, certificate, .. } = connect(&login.transport, address).await?;
         let mut connection = Connection { stream, read: BytesMut::new(), version: String::new() };
@@ -136,7 +136,7 @@ impl Connection {
                 Message::DataRow(row) => answer.rows.push(texts(&row)?),
                 Message::CommandComplete(body) => {
                     let tag = body.tag()?;
-                    // `BEGIN` and `COMMIT` have no count.
+                    // The tag ends with the row count, as in `UPDATE 1`. `BEGIN` and `COMMIT` have no count.
                     if let Some(count) = tag.rsplit(' ').next().and_then(|count| count.parse().ok()) {
                         answer.changed = count;
                     }

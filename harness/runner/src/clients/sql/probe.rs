@@ -20,7 +20,7 @@ const TIMELINE: &str = "SELECT CASE WHEN pg_is_in_recovery() THEN 'replica' ELSE
 /// The error codes of a server that is starting, stopping or outside its cluster.
 const UNAVAILABLE: [&str; 4] = ["57P01", "57P03", "1047", "1053"];
 
-/// A probe of one node.
+/// Checks the status and readiness of one SQL node.
 pub(super) struct Probe {
     pub(super) node: NodeId,
     pub(super) dialect: Dialect,
@@ -46,7 +46,8 @@ impl Probe {
         Ok(NodeStatus { member, term: term.unwrap_or(0), leader: term.map_or(0, |_| member), version })
     }
 
-    /// Returns the server's version and term. A replica has no term.
+    /// Returns the server's version and term. The term is the timeline ID for PostgreSQL, 0 for other
+    /// databases, and `None` for a replica.
     pub(super) async fn version_and_term(&self) -> Result<(String, Option<u64>), Failure> {
         if self.dialect == Dialect::Postgres {
             let mut connection = Connection::open(self.address, &self.login).await?;
@@ -57,7 +58,7 @@ impl Probe {
             ));
         }
         let session = &mut *open(self.dialect, self.address, &self.login).await?;
-        // A node of Galera lets clients log in before it has caught up with the others.
+        // Check Galera's sync state, because a node accepts logins before it has caught up.
         if let Some(state) = value(session, "SHOW STATUS LIKE 'wsrep_local_state_comment'").await?
             && state != "Synced"
         {

@@ -20,11 +20,11 @@ pub(super) struct Answer {
     pub(super) rows: Vec<Vec<Option<String>>>,
     /// How many rows were changed.
     pub(super) changed: u64,
-    /// The id that MySQL has chosen for a new row.
+    /// The auto-increment ID that MySQL assigned to a new row.
     pub(super) generated_id: Option<u64>,
     /// True if the server reported a rollback, which it can do in response to `COMMIT`.
     pub(super) is_rollback: bool,
-    /// The last warning.
+    /// The last warning that the server sent during the request.
     pub(super) warning: Option<String>,
 }
 

@@ -1,6 +1,6 @@
 //! Creates the tables of a run, finds out whether the database can be tested, and drops the tables again.
 //!
-//! None of this is part of the history, so it does not have the short timeout of clients.
+//! These statements aren't recorded in the history, and have longer timeouts than ops.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -41,7 +41,7 @@ pub(super) struct Server {
 impl Sql {
     /// Creates the tables on a primary, and waits until they are visible on all nodes.
     pub(super) async fn create_tables(&self, nodes: &Nodes) -> Result<(), String> {
-        // A cluster may serve reads before it has elected a primary.
+        // Wait for a primary, because a cluster may serve reads before it has elected one.
         let (node, address) = until_ok(|| self.primary(nodes)).await?;
         self.create_tables_at(address).await.map_err(|failure| format!("{node}: {}", failure.why()))?;
 
@@ -97,7 +97,7 @@ impl Sql {
         Err(format!("no node accepts writes ({})", states.join("; ")))
     }
 
-    /// The term of each node. A replica has none.
+    /// Queries each node's term, which is `None` for a replica.
     async fn terms(&self, nodes: &Nodes) -> Vec<(NodeId, Result<Option<u64>, Failure>)> {
         let terms = nodes.iter().map(async |(node, address)| {
             let status = within(QUERY_TIMEOUT, self.probe_of(*node, *address).version_and_term()).await;
@@ -112,8 +112,8 @@ impl Sql {
         for (node, term) in self.terms(nodes).await {
             match term {
                 Ok(Some(_)) if has_transactions => {
-                    // Single statements would still succeed, and the run would be valid without any
-                    // transaction.
+                    // Reject a server that doesn't allow transactions. Single statements would still succeed,
+                    // so the run could pass without testing any transaction.
                     if let Some(refusal) = self.refusal_of_transaction(nodes[&node], plan).await {
                         let (level, workload) = (plan.isolation, plan.workload);
                         return Some(format!(

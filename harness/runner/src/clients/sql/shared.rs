@@ -8,7 +8,7 @@ use tokio::time::timeout;
 use super::lists::Known;
 use super::tables::Tables;
 
-/// A waiting transaction resumes if no other transaction commits for this long.
+/// `await_commits` gives up if no transaction commits for this long.
 const QUIET: Duration = Duration::from_millis(100);
 
 /// The commit counter, last seen lists and table names that all clients share.
@@ -33,7 +33,8 @@ impl Shared {
     /// Waits until `count` more transactions have committed, or until commits stop. Returns the time spent
     /// waiting.
     pub(super) async fn await_commits(&self, count: u32) -> Duration {
-        let (began, mut commits) = (Instant::now(), self.commits.subscribe());
+        let began = Instant::now();
+        let mut commits = self.commits.subscribe();
         let until = *commits.borrow_and_update() + u64::from(count);
         while *commits.borrow_and_update() < until && timeout(QUIET, commits.changed()).await.is_ok() {}
         began.elapsed()

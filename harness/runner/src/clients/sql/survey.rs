@@ -1,4 +1,5 @@
-//! Looks for what would carry the tables of a run elsewhere, or act on them.
+//! Checks whether it is safe to create test tables in an external database. The risks are publications,
+//! change data capture and triggers that would pick up the tables.
 
 use connection::Login;
 
@@ -8,7 +9,8 @@ use super::session::{Answer, Failure, Session};
 use super::setup::{QUERY_TIMEOUT, within};
 use crate::cluster::interface::client_entry::{Survey, Surveyed};
 
-/// A query for the names of some objects of PostgreSQL. Every user may read these catalogues.
+/// A kind of PostgreSQL object that makes a test unsafe. `query` lists such objects from a system catalog
+/// that every user may read.
 struct Hazard {
     what: &'static str,
     query: &'static str,
@@ -29,7 +31,8 @@ const IN_POSTGRES: [Hazard; 4] = [
         effect: "includes all tables of this schema, and its subscribers would fail on the test tables; use \
              another database, or another schema with ?options=-csearch_path%3DNAME",
     },
-    // Only the plugin `pgoutput` keeps to publications.
+    // Slots that use `pgoutput` send only published tables, which the checks above cover. Other plugins can
+    // send any table.
     Hazard {
         what: "replication slot",
         query: "SELECT slot_name FROM pg_catalog.pg_replication_slots \
@@ -66,7 +69,8 @@ async fn of_postgres(session: &mut dyn Session) -> Result<Survey, Failure> {
             }
             // An older version, or another database with this protocol, has no such objects.
             Err(failure) if Dialect::Postgres.is_missing_table(&failure) => {}
-            // Any other refusal, such as a timeout, may hide a hazard.
+            // Only warn if a feature or privilege is missing. Any other error, such as a timeout, fails the
+            // check because it may hide a hazard.
             Err(Failure::Refused { code, message }) if is_permanent(&code) => {
                 survey
                     .doubts
@@ -78,13 +82,13 @@ async fn of_postgres(session: &mut dyn Session) -> Result<Survey, Failure> {
     Ok(survey)
 }
 
-/// Whether an error of PostgreSQL says that a feature or a privilege is missing.
+/// True if this PostgreSQL error code means that a feature or a privilege is missing.
 fn is_permanent(code: &str) -> bool {
     code.starts_with("42") || code.starts_with("0A")
 }
 
-/// MySQL has no triggers on new tables, and replicas create them as well. Only the binary log reaches
-/// further.
+/// Checks a MySQL server for two hazards: it is a writable replica, or something other than a replica reads
+/// its binary log. `listed` is the number of nodes that the user named.
 async fn of_mysql(session: &mut dyn Session, listed: usize) -> Result<Survey, Failure> {
     let mut survey = Survey::default();
     if listed == 1 && is_replica(session).await? && !is_on(session, "SELECT @@read_only").await? {
@@ -98,11 +102,13 @@ async fn of_mysql(session: &mut dyn Session, listed: usize) -> Result<Survey, Fa
         return Ok(survey);
     }
 
-    // A reader of the binary log that has not registered as a replica captures changes, as Debezium does.
+    // Compare the binary log's readers with the registered replicas. Any extra reader is a change data
+    // capture tool, such as Debezium.
     let readers = "SELECT CONCAT(user, '@', host) FROM information_schema.processlist WHERE command LIKE 'Binlog Dump%'";
     let readers = first_allowed(session, &[readers]).await?;
     let replicas = first_allowed(session, &["SHOW REPLICAS", "SHOW SLAVE HOSTS"]).await?;
-    // Without this privilege, the list of connections has only the user's own, and this statement fails.
+    // Test for the `PROCESS` privilege, which this statement needs. Without it, the process list shows only
+    // the user's own connections.
     let sees_all = first_allowed(session, &["SHOW ENGINE INNODB MUTEX"]).await?.is_some();
     match readers.zip(replicas) {
         Some((readers, replicas)) if readers.rows.len() > replicas.rows.len() => {
@@ -124,7 +130,7 @@ pub(super) async fn is_replica(session: &mut dyn Session) -> Result<bool, Failur
     let status = ["SHOW ALL SLAVES STATUS", "SHOW REPLICA STATUS", "SHOW SLAVE STATUS"];
     match first_allowed(session, &status).await? {
         Some(sources) => Ok(!sources.rows.is_empty()),
-        // MariaDB tells this to every user.
+        // Fall back to a status variable that MariaDB shows even to unprivileged users.
         None => is_on(session, "SHOW STATUS LIKE 'Slave_running'").await,
     }
 }
@@ -133,7 +139,7 @@ pub(super) async fn is_on(session: &mut dyn Session, query: &str) -> Result<bool
     Ok(matches!(super::probe::value(session, query).await?.as_deref(), Some("1" | "ON")))
 }
 
-/// The answer to the first statement that this version knows and this user may run.
+/// Tries the statements in order, and returns the result of the first one that the server accepts.
 async fn first_allowed(session: &mut dyn Session, statements: &[&str]) -> Result<Option<Answer>, Failure> {
     for statement in statements {
         match session.run(statement).await {

@@ -48,7 +48,7 @@ impl Tables {
         }
     }
 
-    /// All tables.
+    /// Returns the definitions of all tables.
     pub(super) fn definitions(&self, dialect: Dialect) -> [Definition<'_>; 7] {
         let number = "id VARCHAR(64) PRIMARY KEY, value BIGINT NOT NULL";
         let account = "id VARCHAR(64), account INT, value BIGINT NOT NULL, PRIMARY KEY (id, account)";

@@ -10,12 +10,12 @@ use workload::store::InvalidResponse;
 use super::dialect::Dialect;
 use super::session::{Answer, Failure, Session};
 
-/// The transactions of one op.
+/// Runs one op's statements on a session, and tracks whether they may have committed.
 pub(super) struct Transaction<'a> {
     session: &'a mut dyn Session,
     pub(super) dialect: Dialect,
     level: Isolation,
-    /// When the client gives up.
+    /// The time at which the op times out.
     deadline: Instant,
     /// The op's timeout, for error messages.
     limit: Duration,
@@ -71,7 +71,8 @@ impl<'a> Transaction<'a> {
         if self.is_open {
             return self.send(sql).await;
         }
-        // An error skips the rest of the request, which may leave its transaction open.
+        // Mark the transaction as open until the request succeeds, because an error skips the request's
+        // `COMMIT`.
         self.is_open = true;
         let answer = self.send(&self.dialect.single(self.level, sql)).await?;
         self.is_open = false;

@@ -21,10 +21,10 @@ const LIBRARY: &str = "faketime/libfaketimeMT.so.1";
 /// The directories in which distributions install the library.
 const LIBRARY_DIRS: [&str; 5] =
     ["/usr/lib/x86_64-linux-gnu", "/usr/lib/aarch64-linux-gnu", "/usr/lib64", "/usr/lib", "/usr/local/lib"];
-/// The file with the offset.
+/// The name of the file from which libfaketime reads the clock offset.
 const OFFSET: &str = "faketime";
 
-/// Says how to install the library, if it is missing.
+/// Returns an error message with an installation hint if libfaketime is missing.
 pub(crate) fn missing_library() -> Option<String> {
     library().is_none().then(|| "libfaketime is not installed (apt-get install libfaketime)".to_owned())
 }
@@ -53,7 +53,7 @@ pub(in crate::cluster) fn preload(mut launch: Launch, folder: &Path) -> io::Resu
         ("LD_PRELOAD".into(), Some(libraries)),
         ("FAKETIME_TIMESTAMP_FILE".into(), Some(folder.join(OFFSET).into())),
         ("FAKETIME_NO_CACHE".into(), Some("1".into())),
-        ("FAKETIME_DISABLE_SHM".into(), Some("1".into())), // it would outlast a killed node
+        ("FAKETIME_DISABLE_SHM".into(), Some("1".into())), // a killed node would leak shared memory
         ("FAKETIME_DONT_FAKE_MONOTONIC".into(), Some("1".into())),
     ]);
     Ok(launch)
@@ -68,7 +68,7 @@ fn set_offset(folder: &Path, offset: i64) -> io::Result<()> {
     fs::rename(next, folder.join(OFFSET))
 }
 
-/// The file from which programs with the library read their offset.
+/// The file from which libfaketime reads the clock offset, and an inotify watch that counts those reads.
 pub(in crate::cluster) struct OffsetFile {
     folder: PathBuf,
     opened: Inotify,
@@ -137,7 +137,7 @@ mod tests {
         let skew = Skew::Jump { by: Shift::millis(-1_000_000) };
         let injected = evidence(clocks.skew(&of, skew).unwrap());
         let files = ClockFiles::open(folder.path()).unwrap();
-        // A background thread records reads of the skewed clock, so wait for it too.
+        // Wait until `date` sees the skewed clock and the background thread has recorded that read.
         while ahead() > -900 * second || files.used().unwrap().offsets.wall == 0 {
             assert!(begin.elapsed() < Duration::from_mins(1), "the clock is right");
         }

@@ -3,7 +3,7 @@
 //! An offset is added whenever the program reads the time. [libfaketime](crate::cluster::clocks::faketime)
 //! adds it if the program uses libc, and a [vDSO patch](wrong_clock) does otherwise. A harness thread updates
 //! the offset as described in [`machine::clock`], and records the program's clock reads as evidence. The
-//! bundled servers do both themselves.
+//! bundled servers don't need this module, because they skew their own clocks.
 //!
 //! A script may start either kind of program, so it gets both mechanisms, and the patch skips programs that
 //! use libc. In virtual time, the tracer adds the offset instead.
@@ -30,7 +30,7 @@ use crate::paths::find_program_of;
 
 /// The interval at which the offset is updated and clock reads are counted.
 const UPDATE_INTERVAL: Duration = Duration::from_millis(5);
-/// The file that patched programs map.
+/// The name of the memory-mapped file that passes the clock offset to programs with the vDSO patch.
 const PATCHED_CLOCK: &str = "clock.vdso";
 /// Shells and wrappers, which only start other programs.
 const SHELLS: [&str; 5] = ["sh", "bash", "dash", "zsh", "env"];
@@ -55,7 +55,8 @@ pub(crate) fn bypasses_libc(program: &Path) -> bool {
     program != THIS_PROGRAM && wrong_clock::bypasses_libc(&find_program_of(program)).unwrap_or(false)
 }
 
-/// Which processes of a node with this program are patched, if any.
+/// Decides which of a node's processes get the vDSO patch, based on the program that starts the node. Returns
+/// `None` if the patch isn't needed or doesn't work on this machine.
 pub(in crate::cluster) fn patch_scope(program: &Path) -> Option<Scope> {
     let scope = if bypasses_libc(program) {
         Scope::All
@@ -153,7 +154,8 @@ struct Keeper {
 
 impl Keeper {
     fn open(folder: &Path) -> io::Result<Keeper> {
-        let (files, used) = (ClockFiles::open(folder)?, ClockUse::default());
+        let files = ClockFiles::open(folder)?;
+        let used = ClockUse::default();
         Ok(Keeper {
             files,
             library: None,
@@ -200,8 +202,11 @@ impl Keeper {
             }
             self.counted = readings.count;
         }
-        // The tracer only sees clock reads while the clock is skewed.
-        if let Some(host) = self.traced_host.filter(|_| self.offset != 0) {
+        // Collect the tracer's read count by sending the same offset again. The tracer sees clock reads only
+        // while the offset is nonzero.
+        if self.offset != 0
+            && let Some(host) = self.traced_host
+        {
             count += Request::ShiftClock(host, self.offset).send::<u64>()?;
         }
         Ok(count)

@@ -23,10 +23,10 @@ const READ_TIMEOUT: Duration = Duration::from_millis(500);
 /// The polling interval while waiting for a node.
 const POLL: Duration = Duration::from_millis(1);
 
-/// The clocks of a cluster.
+/// Injects and heals clock faults on a cluster's nodes.
 #[derive(Debug, Default)]
 pub(crate) struct Clocks {
-    /// Each affected node's clock use at the start of the fault.
+    /// Each affected node's counts of timestamps and timers at the start of the fault.
     before: BTreeMap<NodeId, ClockUse>,
 }
 
@@ -59,19 +59,22 @@ impl Clocks {
         let mut changed = Vec::new();
         for (node, folder) in of {
             let files = ClockFiles::open(folder)?;
-            let (wrong, used, now) = (files.wrong()?, files.used()?, now()?);
+            let wrong = files.wrong()?;
+            let used = files.used()?;
+            let now = now()?;
             let clocks = change(&wrong, now);
             files.set_wrong(&clocks)?;
             let begun = self.before.get(node).copied().unwrap_or_default();
             let reading = ClockReading {
                 before: offsets(used.offsets),
-                // The fallback for a node that is paused or down, which sees the change when it resumes.
+                // Start with the expected offsets. They are replaced below by the observed ones, unless the
+                // node doesn't read its clocks in time, for example because it is paused.
                 after: offsets(clocks.offsets(now)),
                 jumps: wrong.jumps(now),
                 stamps: used.stamps - begun.stamps,
                 timers: used.timers - begun.timers,
             };
-            // A node that read its clocks between `now` and the write still got the old ones.
+            // Take a new timestamp, because only reads after the write are sure to see the new offsets.
             let written = self::now()?;
             changed.push((*node, files, written, reading));
         }
@@ -143,7 +146,7 @@ mod tests {
         let jump = Skew::Jump { by: Shift::millis(-300) };
         let drift = Skew::Drift { percent: 40 };
         let strobe = Skew::Strobe { by: Shift::millis(5), every: nemesis::Span::millis(2) };
-        // Each case waits a second for the node to read its clocks, so they run side by side.
+        // Run the cases concurrently, because each one spends a second waiting for `READ_TIMEOUT` twice.
         let effects = thread::scope(|scope| {
             let cases = [
                 scope.spawn(|| takes_effect(jump, stamps)),

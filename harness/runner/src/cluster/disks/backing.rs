@@ -12,11 +12,11 @@ use super::traced::{DiskRequest, TracedDisk};
 
 pub(crate) enum Backing {
     Mounted(Disk),
-    /// This disk supports no fault other than a power failure.
+    /// A real directory whose writes the virtual-time tracer tracks. It supports only power failures.
     Traced(TracedDisk),
 }
 
-/// Keeps the syncs of a disk from completing until it is dropped.
+/// A guard that blocks a disk's syncs until the guard is dropped.
 pub(super) enum HeldSyncs {
     Mounted { _guard: Guard },
     Traced(TracedDisk),
@@ -49,7 +49,8 @@ impl Backing {
         }
     }
 
-    /// Says why the disk itself has stopped working, if it has.
+    /// Returns an error message if the FUSE file system or the tracer has failed, as opposed to an injected
+    /// fault.
     pub(super) fn failure(&self) -> Option<String> {
         match self {
             Backing::Mounted(disk) => disk.failure(),
@@ -70,7 +71,7 @@ impl Backing {
         }
     }
 
-    /// Makes everything durable.
+    /// Marks all writes so far as synced, so that a power failure can't lose them.
     pub(super) fn settle(&self) {
         match self {
             Backing::Mounted(disk) => disk.settle(),
@@ -95,8 +96,8 @@ impl Backing {
         }
     }
 
-    /// Loses unsynced data in the power failure with this number, and saves what is left in the directory
-    /// `record`.
+    /// Simulates the node's `number`th power failure, which may lose unsynced data. Saves a copy of the
+    /// surviving files in the directory `record`.
     pub(super) fn cut_power(&self, number: u32, rng: &mut impl Rng, record: &Path) -> io::Result<Damage> {
         match self {
             Backing::Mounted(disk) => {

@@ -19,7 +19,7 @@ const PATTERNS: [(Pattern, u32); 4] =
 /// kept.
 const LAST_STATES_KEPT: u32 = 2;
 
-/// Returns the pattern for the power failure with this number, which counts from 1.
+/// Chooses how much unsynced data a node loses in its `number`th power failure, counting from 1.
 pub(crate) fn choose_pattern(number: u32, rng: &mut impl Rng) -> Pattern {
     let (sampled, _) =
         PATTERNS.choose_weighted(rng, |(_, weight)| *weight).expect("the weights are positive");
@@ -31,14 +31,15 @@ pub(crate) fn choose_pattern(number: u32, rng: &mut impl Rng) -> Pattern {
 pub(crate) struct Damage {
     /// The files that lost bytes. The greatest loss comes first.
     pub(super) files: Vec<String>,
-    /// Each loss in words, in the same order, followed by the lost names.
+    /// A description of each loss: first the data lost from each of `files`, then the lost directory changes.
     pub(super) losses: Vec<String>,
     pub(super) bytes: u64,
     pub(super) names: u64,
 }
 
 impl Damage {
-    /// Saves the files that a power failure has left, and the list of its losses, in the directory `record`.
+    /// Summarizes a power failure. Also saves the surviving files and a list of the losses in the directory
+    /// `record`.
     pub(crate) fn record(outcome: &Outcome, number: u32, record: &Path) -> io::Result<Damage> {
         let data =
             outcome.lost_data.iter().sorted_by_key(|lost| std::cmp::Reverse(lost.bytes())).collect_vec();
@@ -66,8 +67,8 @@ impl Damage {
     }
 }
 
-/// Describes a loss, as the object of "lost". Many servers handle a log that ends early, but not one that
-/// ends in zeros.
+/// Describes lost data in a phrase that follows the word "lost". Mentions zeroed bytes explicitly, because
+/// many servers tolerate a truncated log but not a zero-filled one.
 fn describe(lost: &LostData) -> String {
     match lost.zeroed {
         0 => lost.to_string(),

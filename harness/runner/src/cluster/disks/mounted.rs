@@ -25,16 +25,16 @@ use crate::cluster::addresses::Endpoints;
 /// The RNG stream for disks, which is separate from the schedule's streams.
 const STREAM: u64 = 1 << 50;
 
-/// How many files and names the report lists for each power failure.
+/// The maximum number of losses that the report lists for each power failure.
 pub(super) const MAX_LISTED: usize = 3;
 
 /// A recursive directory listing. A file maps to its length and modification time, and a directory to `None`.
 type Listing = BTreeMap<PathBuf, Option<(u64, SystemTime)>>;
 
-/// The disks of a cluster. It has none unless the run needs them.
+/// The faulty disks of a cluster's nodes. Empty unless the run needs them.
 pub(crate) struct MountedDisks {
     settings: Option<Settings>,
-    /// True if a tracer follows the real directories, so that nothing is mounted.
+    /// True in virtual time, where the tracer tracks writes to the real directories and nothing is mounted.
     is_traced: bool,
     pub(super) nodes: BTreeMap<NodeId, NodeDisk>,
     pub(super) rng: ChaCha8Rng,
@@ -56,15 +56,15 @@ pub(crate) struct NodeDisk {
     syncs_at_last_error: u64,
     /// The last flipped bit.
     flip: Option<Flip>,
-    /// The number of syncs during a startup whose writes the harness made durable anyway.
+    /// The sync count at the end of startup, or 0 with `--lose-startup-writes`.
     pub(super) startup_syncs: u64,
-    /// The number of syncs between that startup and the first power failure.
+    /// The sync count at the first power failure, minus `startup_syncs`.
     pub(super) syncs_before_power_failure: Option<u64>,
     pub(super) power_failures: u32,
     /// The files that lost bytes in the latest power failure, largest loss first. Cleared once reported.
     pub(super) damaged_files: Vec<String>,
-    /// The files that were written at startup and never synced, but that its first power failure did not
-    /// damage.
+    /// The files that survived the node's first power failure although they were written at startup and never
+    /// synced.
     pub(super) spared_files: Vec<String>,
     /// The state of the node's recovery from its latest power failure.
     pub(super) recovery: Option<Recovery>,
@@ -129,7 +129,8 @@ impl MountedDisks {
     pub(crate) fn launch(&mut self, node: NodeId, mut launch: Launch) -> Launch {
         let Some(own) = self.nodes.get_mut(&node) else { return launch };
         own.at_start = own.disk.counts();
-        // A start script can then sync the files that it creates, without slowing down other runs.
+        // Tell start scripts about the faulty disk, so that they can sync the files they create only when it
+        // matters.
         launch.environment.push(("HARNESS_FAULTY_DISK".into(), Some("yes".into())));
         let Some(disk) = own.disk.mounted() else { return launch };
         let name = launch.name.as_deref().unwrap_or(launch.program.as_os_str());
@@ -141,7 +142,8 @@ impl MountedDisks {
         }
     }
 
-    /// Applies a guard to the disk of each of these nodes.
+    /// Calls `guard`, such as `Disk::pass_syncs`, on each node's mounted disk. The effect lasts until the
+    /// returned guards are dropped.
     pub(crate) fn guards(&self, nodes: &Nodes, guard: fn(&Disk) -> Guard) -> Vec<Guard> {
         nodes.iter().filter_map(|node| self.get(*node)?.disk.mounted()).map(guard).collect()
     }
@@ -170,14 +172,14 @@ impl MountedDisks {
         (!files.is_empty()).then(|| format!("files that lost bytes: {listed}{more}"))
     }
 
-    /// Counts the syncs of the nodes that lost power, up to that moment. Returns `None` if no node lost
-    /// power.
+    /// Returns the total number of syncs that nodes made before their first power failure, or `None` if no
+    /// node lost power.
     pub(crate) fn syncs_before_power_failure(&self) -> Option<u64> {
         self.nodes.values().filter_map(|own| own.syncs_before_power_failure).sum1()
     }
 
-    /// Names the nodes that lost power but never synced. Their real data may be elsewhere, where nothing is
-    /// lost.
+    /// Returns a warning about nodes that lost power but never synced. They may keep their data outside the
+    /// faulty disk, where a power failure has no effect.
     pub(crate) fn note_on_syncs(&self) -> Option<String> {
         let unsynced =
             self.nodes.iter().filter(|(_, own)| own.power_failures > 0 && own.disk.counts().syncs == 0);
@@ -190,8 +192,8 @@ impl MountedDisks {
         })
     }
 
-    /// Reports a file system that has failed, or that has hidden a file change from its node. The node's
-    /// behavior then doesn't count as a finding.
+    /// Reports a problem with a faulty disk itself: its file system failed, or another program changed the
+    /// underlying directory, which the node can't see. In both cases the node isn't to blame for misbehaving.
     pub(crate) fn failure(&self) -> Option<String> {
         self.nodes.iter().find_map(|(node, own)| {
             if let Some(why) = own.disk.failure() {
@@ -297,7 +299,8 @@ impl NodeDisk {
         now.refused > self.at_start.refused || now.failed_syncs > self.at_start.failed_syncs
     }
 
-    /// Whether anything but a power failure has ever damaged its data.
+    /// True if the disk has had a fault other than a power failure: a failed write or sync, a bit flip, or a
+    /// lack of space.
     pub(super) fn is_damaged(&self) -> bool {
         let now = self.disk.counts();
         now.refused > 0 || now.failed_syncs > 0 || self.explains_exit()
@@ -307,13 +310,13 @@ impl NodeDisk {
         self.flip.is_some()
     }
 
-    /// The last flipped bit, if the node's process has read one.
+    /// Returns the most recent bit flip, if the node's current process has read corrupted data.
     pub(super) fn flip_that_was_read(&self) -> Option<Rot> {
         let was_read = self.disk.counts().flipped_reads > self.at_start.flipped_reads;
         self.flip.as_ref().filter(|_| was_read).map(rot)
     }
 
-    /// Deletes all files, for a new member.
+    /// Deletes all files, so that a replacement member starts with an empty disk.
     pub(crate) fn erase(&mut self) {
         if let Some(disk) = self.disk.mounted() {
             disk.erase();

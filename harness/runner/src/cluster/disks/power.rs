@@ -1,4 +1,4 @@
-//! Power failures: holds syncs, kills the nodes, loses unsynced data, and keeps a record of what was lost.
+//! Injects power failures: blocks syncs, kills the nodes, discards unsynced data, and records what was lost.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -22,7 +22,7 @@ const HOLD: Duration = Duration::from_millis(200);
 pub(crate) struct PowerLoss {
     pub(crate) at: Instant,
     pub(crate) node: NodeId,
-    /// Counts the power failures of this node, from 1.
+    /// The sequence number of this power failure on this node, starting at 1.
     pub(crate) number: u32,
     /// The greatest losses, such as "bytes 0 to 1113 of `nodes.conf`".
     pub(crate) lost: String,

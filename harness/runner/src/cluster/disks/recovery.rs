@@ -23,7 +23,7 @@ use crate::cluster::failures::NodeFailure;
 
 /// The interval between readiness checks. Each check may start a program.
 const POLL: Duration = Duration::from_millis(250);
-/// How many lines of its output the report shows for a node that does not start.
+/// The number of output lines that the report shows for a node that doesn't start.
 const LAST_LINES: usize = 6;
 
 /// The attempts of a node to start after a power failure.
@@ -37,7 +37,7 @@ pub(super) struct Recovery {
 /// A node that does not start after a power failure.
 pub(crate) struct FailedRecovery {
     pub(crate) failure: NodeFailure,
-    /// The end of its output.
+    /// The last lines of the node's output.
     pub(crate) output: Vec<String>,
 }
 
@@ -56,7 +56,8 @@ impl Cluster {
             return;
         };
         recovery.attempts += 1;
-        let (probes, has_served) = (self.probes.clone(), Arc::clone(&recovery.has_served));
+        let probes = self.probes.clone();
+        let has_served = Arc::clone(&recovery.has_served);
         recovery.watch = Some(AbortOnDropHandle::new(self.runtime.spawn(async move {
             while !probes.of(node).serves().await {
                 tokio::time::sleep(POLL).await;
@@ -108,9 +109,9 @@ impl Cluster {
         Ok(read)
     }
 
-    /// The nodes that have stopped writing since a full disk or a failed sync. Many servers stay read-only by
-    /// design, until an operator restarts them. A node that has resumed writing is not listed: a restart
-    /// could hide another bug.
+    /// Returns the nodes that haven't synced anything since a full disk or a failed sync. They need a
+    /// restart, because many servers stay read-only by design after such errors. Nodes that resumed writing
+    /// are left out, because a restart could hide a bug.
     pub(crate) fn nodes_stalled_by_disk_errors(&self) -> Nodes {
         let affected = self.mounted.nodes.iter().filter(|(_, own)| own.has_stopped_writing());
         affected.map(|(node, _)| *node).collect()
@@ -162,7 +163,8 @@ impl Cluster {
         self.begin_restart(nodes).map(drop)
     }
 
-    /// A node that has failed to start twice since a power failure, on a disk without any other damage.
+    /// Finds a node that has failed to start twice since a power failure. Ignores nodes whose disk had other
+    /// faults too.
     pub(crate) fn failed_recovery(&mut self) -> Option<FailedRecovery> {
         let (node, status) = self.ended().into_iter().find(|(node, _)| {
             let is_intact = self.mounted.get(*node).is_some_and(|own| !own.is_damaged());
@@ -178,7 +180,8 @@ impl Cluster {
         Some(FailedRecovery { failure, output: self.end_of_output(node) })
     }
 
-    /// The end of the output of each of these nodes that has not served since a power failure.
+    /// Returns report lines for each given node that is running but hasn't served since a power failure,
+    /// including the end of its output.
     pub(crate) fn unfinished_recoveries(&mut self, nodes: &[NodeId]) -> Vec<String> {
         let ended: Nodes = self.ended().into_iter().map(|(node, _)| node).collect();
         let mut lines = Vec::new();

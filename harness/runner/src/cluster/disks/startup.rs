@@ -1,4 +1,4 @@
-//! Files that nodes write before the clients start.
+//! Decides whether a power failure can lose the files that nodes write before the clients start.
 //!
 //! By default a power failure never loses them, because installers and start scripts often skip syncs on
 //! purpose, as `initdb --no-sync` does. But a server that forgets to sync its ID file has a real bug. So the
@@ -8,11 +8,12 @@ use itertools::Itertools as _;
 
 use super::mounted::MountedDisks;
 
-/// The number of files that the note names.
+/// The maximum number of unsynced files to list in the report.
 const MAX_NAMED: usize = 5;
 
 impl MountedDisks {
-    /// Ends the startup of the nodes. Their writes so far become durable, unless `may_lose_writes`.
+    /// Marks the end of the startup phase on all disks. Unless `may_lose_writes` is set, all writes so far
+    /// become durable.
     pub(crate) fn end_startup(&mut self, may_lose_writes: bool) {
         for own in self.nodes.values_mut() {
             own.disk.end_startup();
@@ -28,8 +29,8 @@ impl MountedDisks {
         let files =
             self.nodes.iter().flat_map(|(node, own)| own.spared_files.iter().map(move |path| (path, node)));
         let nodes_by_file = files.into_group_map();
-        // Files near the top of the data directory are the most likely to be the server's identity or
-        // metadata.
+        // List the least deeply nested files first, because they are the most likely to hold the server's
+        // identity or metadata.
         let files = nodes_by_file.into_iter().sorted_by_key(|(path, _)| (path.matches('/').count(), *path));
         let files =
             files.map(|(path, nodes)| format!("`{}` on {}", path.escape_debug(), nodes.iter().join(" ")));

@@ -1,5 +1,5 @@
-//! The disk of a node in virtual time. Its crash model is in the [machine](crate::virtual_time), which sees
-//! the node's system calls.
+//! Controls a node's disk in virtual time. The [tracer](crate::virtual_time) sees the node's system calls and
+//! tracks its unsynced data, so this module only sends requests to the tracer.
 
 use std::io;
 use std::net::Ipv4Addr;
@@ -10,21 +10,21 @@ use serde::{Deserialize, Serialize};
 
 use crate::cluster::places::traced::Request;
 
-/// A request for the disk of one host. The response is a `Result`.
+/// A request to the tracer about one host's disk. The response is a `Result`.
 #[derive(Serialize, Deserialize)]
 pub(crate) enum DiskRequest {
-    /// Starts to follow the changes to this directory.
+    /// Starts tracking writes to this directory.
     Open(PathBuf),
     HoldSyncs(bool),
     /// Returns the number of syncs so far.
     Syncs,
     EndStartup,
-    /// Makes everything durable.
+    /// Marks all writes so far as synced.
     Settle,
     /// Returns the files that were written at startup and never synced.
     SparedFiles,
-    /// Returns the [`Damage`](super::damage::Damage), and saves the remaining files in the directory
-    /// `record`.
+    /// Simulates a power failure, and returns the [`Damage`](super::damage::Damage). Saves a copy of the
+    /// surviving files in the directory `record`.
     CutPower {
         number: u32,
         seed: u64,
@@ -41,7 +41,8 @@ impl TracedDisk {
         Request::Disk(self.0, request).send::<Result<T, String>>()?.map_err(io::Error::other)
     }
 
-    /// Sends a request whose error can be ignored, because it makes every later request fail too.
+    /// Sends a request and ignores any error. The error isn't lost, because all later requests for this disk
+    /// fail too.
     pub(super) fn notify(self, request: DiskRequest) {
         let _ = self.request::<()>(request);
     }

@@ -22,12 +22,12 @@ pub(crate) type FindClient = fn(&str) -> Option<&'static ClientEntry>;
 /// The SQL statements of each op of a system file.
 pub(crate) type Statements = Arc<BTreeMap<String, Vec<String>>>;
 
-/// A built-in client, for the key `protocol` of a system file.
+/// A built-in client, which a system file selects with its `protocol` key.
 #[derive(Debug)]
 pub struct ClientEntry {
     pub(crate) name: &'static str,
     pub(crate) description: &'static str,
-    /// The user and the database that a new installation has, if the client logs in.
+    /// The default user and database of a fresh installation, if the client needs a login.
     pub(crate) login: Option<(&'static str, &'static str)>,
     pub(crate) create: fn(Login) -> Box<dyn Protocol>,
     /// Asks a server which cluster it belongs to.
@@ -36,7 +36,7 @@ pub struct ClientEntry {
     pub(crate) compose_probe: Option<CreateProbe>,
     /// Support for external clusters, if the client has it.
     pub(crate) for_running: Option<ForRunning>,
-    /// The client for the statements and queries of a system file, if it speaks SQL.
+    /// Support for user-defined SQL ops and invariants, if the client speaks SQL.
     pub(crate) for_sql: Option<ForSql>,
 }
 
@@ -45,13 +45,14 @@ pub struct ClientEntry {
 pub(crate) struct ForSql {
     /// Creates a client whose ops are these transactions.
     pub(crate) create: fn(Login, Statements) -> Box<dyn Protocol>,
-    /// Creates the query of an invariant, with a limit for its rows.
+    /// Creates an invariant's query from a login, the SQL and the maximum number of rows.
     pub(crate) query: fn(Login, &str, usize) -> Box<dyn Query>,
-    /// Creates a probe for a database that no client or invariant uses, which may therefore reject the login.
+    /// Creates a probe that accepts a rejected login as a sign of life. It is for databases that no client or
+    /// invariant logs in to.
     pub(crate) probe_unused: fn(Login, NodeId, SocketAddr) -> Arc<dyn Probe>,
 }
 
-/// The check that the Compose services that clients use form one cluster.
+/// The settings for checking that the Compose services under test form a single cluster.
 #[derive(Debug)]
 pub(crate) struct IdentityCheck {
     pub(crate) client: &'static ClientEntry,
@@ -65,11 +66,11 @@ pub(crate) struct IdentityCheck {
 pub(crate) enum Identity {
     /// A description that all servers of one cluster share, such as "the cluster ID 5f0c".
     Cluster(String),
-    /// The server replicates no other server, and has no ID that tells it apart.
+    /// The server isn't a replica, and has no usable cluster ID.
     Independent,
     /// The server is a replica, but shares no ID with its primary.
     Replica,
-    /// The server supports none of the queries.
+    /// The server supports none of the queries for a cluster ID.
     Unknown,
 }
 
@@ -94,7 +95,7 @@ impl ClientEntry {
         self.description
     }
 
-    /// The client with its default login.
+    /// Creates the client's protocol with the default login.
     pub fn protocol(&self) -> Box<dyn Protocol> {
         (self.create)(self.default_account().unwrap_or_default().into())
     }
@@ -105,23 +106,23 @@ impl ClientEntry {
     }
 }
 
-/// The free memory, in bytes, that a store with a memory limit needs. A full store rejects writes or evicts
-/// keys.
+/// The minimum free space, in bytes, that an external store with a memory limit or quota must have before a
+/// run. A full store rejects writes or evicts keys.
 pub(crate) const MIN_FREE_BYTES: u32 = 64 << 20;
 
-/// A node to check for hazards.
+/// A node of an external cluster, which is checked before the run writes to it.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Surveyed {
     pub(crate) address: SocketAddr,
-    /// How many nodes the user has listed, this one included.
+    /// The total number of nodes that the user listed for this cluster.
     pub(crate) listed: usize,
 }
 
 /// The result of checking one node. Each entry is a message for the user.
 #[derive(Default, Debug)]
 pub(crate) struct Survey {
-    /// Ways in which the run's data and the cluster would harm each other, each with a fix. Any hazard
-    /// prevents the run.
+    /// The reasons why a run would be unsafe, such as a trigger that would fire on the test tables. Any
+    /// hazard prevents the run.
     pub(crate) hazards: Vec<String>,
     /// Possible hazards that the server doesn't let us confirm. They become warnings.
     pub(crate) doubts: Vec<String>,

@@ -12,12 +12,12 @@ use system_file::{Durability, OpField, Scope};
 
 use super::pagination::LatestPages;
 
-/// An invariant of one cluster.
+/// A user-defined invariant, ready to be checked against a running cluster.
 #[derive(Debug)]
 pub(crate) struct Invariant {
     pub(crate) name: String,
     pub(crate) subject: Subject,
-    /// How long after the last op it may take to become true.
+    /// The grace period after the last op, if the invariant only has to hold eventually.
     pub(crate) eventually: Option<Duration>,
 }
 
@@ -55,9 +55,9 @@ impl BoundQuery {
     }
 }
 
-/// A query for violations returns at most this many rows.
+/// The row limit for a query that lists an invariant's violations.
 pub(crate) const MAX_ROWS: usize = 200;
-/// A query for the values that have survived returns at most this many rows.
+/// The row limit for a durability query, which lists the stored values.
 pub(crate) const MAX_LISTED_ROWS: usize = 5_000_000;
 
 /// A result row: each column's name and value, with `None` for `NULL`.
@@ -69,7 +69,7 @@ pub(crate) trait Query: Debug + Send + Sync {
     fn at(&self, address: SocketAddr) -> Box<dyn QuerySession + '_>;
 }
 
-/// A query with a connection of its own.
+/// Runs one query, possibly many times, over a dedicated connection.
 pub(crate) trait QuerySession: Send {
     /// Runs the query once, with `limit` as the timeout.
     fn rows(&mut self, limit: Duration) -> BoxFuture<'_, Result<Vec<Row>, QueryError>>;
@@ -81,7 +81,7 @@ pub(crate) enum QueryError {
     /// A transient error that a fault can explain, such as a timeout.
     #[error("{0}")]
     Unavailable(String),
-    /// The query or the data is wrong.
+    /// The server rejected the query, for example because of a syntax error or a missing table.
     #[error("{0}")]
     Refused(String),
 }

@@ -1,7 +1,7 @@
-//! What systems and clients implement, so that the cluster and the course of a run need not know any of them.
+//! The traits that systems and clients implement, so that the runner doesn't depend on any particular system.
 //!
-//! These interfaces are part of the cluster because their released signatures name it: a
-//! [`System`](system::System) has a [`Protocol`](protocol::Protocol), which replaces the members of a
+//! They live in the `cluster` module because their public signatures refer to it. A
+//! [`System`](system::System) has a [`Protocol`](protocol::Protocol), whose membership methods take a
 //! [`Cluster`](super::Cluster).
 
 pub(crate) mod client_entry;

@@ -1,4 +1,5 @@
-//! The signs that a response is only one page of a list. A write that is missing from one page is not lost.
+//! Detects HTTP responses that hold only one page of a longer list, so that a durability check doesn't report
+//! the entries on other pages as lost.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -33,7 +34,7 @@ pub(crate) struct Pagination {
 }
 
 impl Pagination {
-    /// Reads the fields of a JSON body that are outside of its lists.
+    /// Looks for pagination fields in a JSON body. Searches nested objects, but not arrays.
     pub(crate) fn from_body(body: &Value) -> Pagination {
         let mut pagination = Pagination::default();
         pagination.add_fields(body);
@@ -61,7 +62,7 @@ impl Pagination {
         }
     }
 
-    /// Returns the reason to believe that the list has more than this many entries, if there is one.
+    /// Describes the evidence, if any, that the full list has more than `entries` entries.
     pub(crate) fn sign_of_more_than(self, entries: usize) -> Option<String> {
         match self.total {
             Some(total) if total > entries => {
@@ -72,8 +73,8 @@ impl Pagination {
     }
 }
 
-/// The pagination of the latest HTTP response to some ops. The history has no headers, so the client passes
-/// it on here. Clones share their state.
+/// The pagination of the latest HTTP response to each watched op. Clients record it here for the durability
+/// check, because the history doesn't include headers. Clones share their state.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct LatestPages(Arc<Mutex<BTreeMap<String, Pagination>>>);
 
@@ -83,7 +84,8 @@ impl LatestPages {
         self.lock().insert(op.to_owned(), Pagination::default());
     }
 
-    /// Calls `read` only if the op is watched, since reading a large response takes time.
+    /// Stores the result of `read` if the op is watched. Otherwise `read` isn't called, because parsing a
+    /// large response is slow.
     pub(crate) fn update(&self, op: &str, read: impl FnOnce() -> Pagination) {
         if let Some(pagination) = self.lock().get_mut(op) {
             *pagination = read();

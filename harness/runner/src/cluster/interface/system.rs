@@ -210,9 +210,8 @@ pub trait System: Send + Sync {
         Ok(())
     }
 
-    /// Does the work that needs the machine's own network, such as building images. It is called before the
-    /// process enters a private network, and may be called more than once. Returns the ID of each service's
-    /// image.
+    /// Does any setup that needs the host's network, such as building images. It is called before the process
+    /// enters a private network, and may be called more than once. Returns the ID of each service's image.
     fn prepare(&self, _plan: &Plan) -> Result<BTreeMap<String, String>, Error> {
         Ok(BTreeMap::new())
     }
@@ -281,22 +280,22 @@ pub(crate) struct Stage {
     pub(crate) nodes: Nodes,
     /// The command to run on each node before its first start.
     pub(crate) prepare: BTreeMap<NodeId, Launch>,
-    /// A command to run on the first node.
+    /// The `setup` command, which runs once on the host of the stage's first node.
     pub(crate) setup: Option<Launch>,
-    /// The state of the nodes that `setup` waits for. A database accepts connections before it has started
-    /// up.
+    /// The readiness that the nodes must reach before `setup` runs. An open port may not be enough, because a
+    /// database accepts connections while it is still starting.
     pub(crate) before_setup: Readiness,
 }
 
-/// How far a node has started.
+/// A level of readiness that a starting node can reach.
 #[derive(Default)]
 pub(crate) enum Readiness {
-    /// It accepts connections.
+    /// The node accepts TCP connections.
     #[default]
     Listening,
-    /// It serves this client, whose login may differ from the login of the workload.
+    /// The node passes this protocol's probe, which may use a different login from the workload.
     ServingClient(Box<dyn Protocol>),
-    /// It serves the clients of the workload.
+    /// The node serves the workload's clients.
     Serving,
 }
 

@@ -99,8 +99,7 @@ pub(crate) trait Place: Send + Sync {
         probe
     }
 
-    /// Returns the containers whose scheduled health checks have yet to pass, each with how long that may
-    /// take.
+    /// Returns the containers with pending health checks, each with the maximum time to wait for its check.
     fn health_waits(&self) -> Vec<(NodeId, Duration)> {
         Vec::new()
     }
@@ -108,7 +107,7 @@ pub(crate) trait Place: Send + Sync {
     /// Runs the health check of a node ahead of its schedule.
     fn check_health_early(&self, _node: NodeId) {}
 
-    /// Discards the results of health checks that faults may have outdated.
+    /// Discards earlier health check results, because faults may have made them stale.
     fn refresh_health(&self) {}
 
     /// Describes the last health check of a node, if it has failed.
@@ -126,7 +125,7 @@ pub(crate) trait Place: Send + Sync {
         Vec::new()
     }
 
-    /// Returns notes on the failures that this environment can't produce.
+    /// Returns report notes about real-world failures that this environment can't test.
     fn limits(&self) -> Vec<String> {
         Vec::new()
     }
@@ -177,7 +176,8 @@ pub(crate) trait Place: Send + Sync {
         None
     }
 
-    /// Records that a fault was injected directly into that network.
+    /// Records that a fault was injected directly through [`Place::private_network`], bypassing this trait's
+    /// fault methods.
     fn note_fault(&self) {}
 
     /// Cuts these links.

@@ -8,7 +8,8 @@ use nemesis_net::Process;
 use nemesis_net::process::Ending;
 use nix::sys::signal::Signal;
 
-/// A group of processes or a container. [`Process`] documents the methods that have the same name there.
+/// A running node, which is either a process group or a container. See [`Process`] for the methods that have
+/// no docs here.
 pub(crate) trait NodeProcess: Send + Sync {
     fn pid(&self) -> u32;
 

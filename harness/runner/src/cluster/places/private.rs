@@ -34,7 +34,7 @@ pub(super) struct Private {
 }
 
 impl Private {
-    /// Opens a network with the settings of the run. It has no hosts for processes yet.
+    /// Opens a private network with the run's settings. `hosts` is left empty for the caller to fill.
     pub(super) fn with_network(
         Opening { settings, folder, .. }: Opening<'_>,
         open: impl FnOnce(Settings) -> io::Result<private_net::Network>,
@@ -42,8 +42,8 @@ impl Private {
         let plan = &settings.plan;
         let capture = plan.capture.then(|| folder.create_file(CAPTURE)).transpose()?;
         let network = open(Settings { delay: plan.link_delay, seed: plan.seed, capture }).map_err(failed)?;
-        // A connection must be followed from its start, because it may prepare statements long before it uses
-        // them.
+        // If faults are triggered by requests, start decoding traffic now. A connection may prepare a
+        // statement long before executing it, so it must be decoded from its start.
         if settings.faults.needs_requests() {
             let roles = settings.layout.roles.clone();
             let earlier = settings.overrides.earlier_requests.rows();
@@ -64,7 +64,8 @@ impl Private {
             private_net::Network::open(&nodes, folder.path(), settings)
         })?;
         for node in nodes {
-            let (at, folder) = (|port| SocketAddr::from((address(node), port)), folder.node(node)?);
+            let at = |port| SocketAddr::from((address(node), port));
+            let folder = folder.node(node)?;
             let settings = process::Settings::on(plan.cores).deleting_sockets_in(folder.clone());
             let supervisor =
                 place.network.within(node, || Supervisor::start_with(settings)).map_err(failed)??;
@@ -108,7 +109,8 @@ impl Place for Private {
         })
     }
 
-    /// Outside the private network, the same addresses may belong to unrelated machines.
+    /// Always false, because outside the private network the nodes' addresses may belong to unrelated
+    /// machines.
     fn addresses_outlive_run(&self) -> bool {
         false
     }

@@ -31,8 +31,8 @@ struct Hosts {
     /// The host and cluster of each external node.
     running: BTreeMap<NodeId, (Host, Remote)>,
     supervisor: Supervisor,
-    /// Dropped after the run, so that cleanup doesn't block on a transaction whose connection a proxy is
-    /// holding.
+    /// The proxies between clients and external nodes. `close` drops them, so that cleanup doesn't block on a
+    /// transaction whose connection a proxy keeps open.
     proxies: Option<Network>,
     /// The ports stay reserved for the whole run, so that a restarted node can bind them again.
     _ports: Vec<Port>,

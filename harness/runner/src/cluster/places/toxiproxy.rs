@@ -232,7 +232,7 @@ impl Toxiproxy {
     ) -> io::Result<BTreeMap<Link, ConnectionCounts>> {
         let used = self.end(Work::Conditions, network, links)?;
         let mut counts = network.calm(links)?;
-        // All of these links got the same conditions.
+        // Taking the maximum is enough, because all of these links got the same number of toxics.
         let expected = links.iter().filter_map(|link| self.toxics.remove(link)).max().unwrap_or_default();
         self.on_each(links, &async |client, proxy| {
             let found = client.proxy(proxy).await?.toxics;

@@ -1,8 +1,8 @@
-//! Nodes on the hosts of a cluster in virtual time.
+//! Runs the nodes in virtual time, each on its own simulated host.
 //!
-//! The whole run is traced there: nodes, clients, faults and checks. So it is the same code as in real time,
-//! and repeats with them. Only the network is outside, in the [machine](crate::virtual_time), which this
-//! place asks to cut links.
+//! The whole run executes under the [tracer](crate::virtual_time), including clients, faults and checks. It
+//! therefore uses the same code as a real-time run, but is deterministic. The tracer owns the network, so
+//! this module sends it requests to cut and restore links.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -28,13 +28,13 @@ use crate::cluster::disks::traced::DiskRequest;
 use crate::error::Error;
 use crate::settings::overrides::Overrides;
 
-/// The faults that a cluster in virtual time can have.
+/// The faults that are supported in virtual time.
 pub const VIRTUAL_FAULTS: &[Kind] =
     &[Kind::Partition, Kind::Kill, Kind::Pause, Kind::Restart, Kind::Power, Kind::Clock];
-/// Where a run keeps its files inside the machine: the file system, the group and the name. Nodes print that
-/// path and hash it, so it is the same for all runs.
+/// The components of the run directory's path under the tracer. The path is the same for all runs, because
+/// nodes print and hash it, so a varying path would break determinism.
 pub(crate) const RUN_FOLDER: [&str; 3] = ["/dev/shm", "harness", "run"];
-/// How a line of the standard output begins that is a [`Request`].
+/// The prefix that marks a line on stdout as a [`Request`] to the tracer.
 pub(crate) const REQUEST: &str = "?";
 
 pub(super) const ENTRY: PlaceEntry = PlaceEntry {
@@ -53,53 +53,53 @@ pub(super) const CAPABILITIES: Capabilities = Capabilities {
     has_own_network: true,
 };
 
-/// True if the user has chosen this place.
+/// True if the user asked for virtual time.
 pub(super) fn is_selected(overrides: &Overrides) -> bool {
     overrides.is_virtual
 }
 
-/// What a run asks its machine. The answer is a line of the standard input.
+/// A request from a traced run to its tracer. It is sent as a JSON line on stdout, and the response arrives
+/// as a line on stdin.
 #[derive(Serialize, Deserialize)]
 pub(crate) enum Request {
-    /// From here on, the run must depend only on its settings.
+    /// Marks the start of the deterministic part of the run.
     Begin,
     Cut {
         from: Ipv4Addr,
         to: Ipv4Addr,
         resets: bool,
     },
-    /// Answered with the numbers of refused connections, held connections and held bytes.
+    /// Restores a link. Returns the numbers of rejected connections, held connections and held bytes.
     Restore {
         from: Ipv4Addr,
         to: Ipv4Addr,
     },
-    /// Answered with the sender, the receiver and the fields of [`LinkTraffic`] for each link that has been
-    /// used.
+    /// Returns the sender, the receiver and the fields of [`LinkTraffic`] for each link that has been used.
     Traffic,
-    /// Answered with addresses.
+    /// Returns the addresses on which this host is listening.
     Listening(Ipv4Addr),
     Disk(Ipv4Addr, DiskRequest),
-    /// Sets a wall clock this many nanoseconds ahead. Answered with the number of wrong readings since the
-    /// last request.
+    /// Sets the offset of a host's wall clock, in nanoseconds. Returns the number of skewed clock reads since
+    /// the previous such request.
     ShiftClock(Ipv4Addr, i64),
-    /// Answered with the paths of all executables that have run.
+    /// Returns the paths of all executables that have run.
     Programs,
-    /// Answered with an [`Inspection`].
+    /// Returns an [`Inspection`].
     Inspect,
 }
 
-/// What only the machine knows.
+/// The tracer's diagnostics about a run.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Inspection {
-    /// What a program needs, and cannot have in virtual time.
+    /// A feature that a program needs but virtual time doesn't support.
     pub(crate) obstacle: Option<String>,
-    /// Describes a node that may be hanging because of something that it cannot have.
+    /// Describes a node that may be hanging because of an unsupported feature.
     pub(crate) suspected_hang: Option<String>,
     /// The unsupported features that nodes have tried to use, each with the names of those nodes.
     pub(crate) gaps: BTreeMap<String, BTreeSet<String>>,
-    /// What may have let real time or chance in, and how often.
+    /// The possible sources of nondeterminism, each with the number of times it occurred.
     pub(crate) leaks: BTreeMap<String, u64>,
-    /// When the machine was started, in real time.
+    /// When the tracer started, in real time.
     pub(crate) started: SystemTime,
 }
 
@@ -114,7 +114,7 @@ impl Inspection {
 
 impl Request {
     pub(crate) fn send<T: DeserializeOwned>(&self) -> io::Result<T> {
-        // The lock keeps the answers of two threads apart.
+        // Hold the stdout lock until the response arrives, so that no other thread can receive it.
         let mut output = io::stdout().lock();
         writeln!(output, "{REQUEST}{}", serde_json::to_string(self)?)?;
         let mut answer = String::new();
@@ -160,7 +160,8 @@ impl Place for Traced {
         let mut environment = vec![("TMPDIR".into(), Some(folder.join("tmp").into()))];
         environment
             .extend(launch.environment.into_iter().map(|(name, value)| (variable_on_host(name), value)));
-        // The helper stays on the harness's host, where preparing the directories takes no virtual time.
+        // Set the virtual host only for the node's program, not for the helper that launches it. The helper
+        // then runs on the harness's host, where preparing directories takes no virtual time.
         environment
             .push((variable_for_program(VIRTUAL_HOST.as_ref()), Some(address(node).to_string().into())));
 

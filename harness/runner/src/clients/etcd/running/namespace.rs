@@ -49,7 +49,7 @@ pub(in crate::clients::etcd) struct Namespace {
 
 impl Namespace {
     pub(super) fn new(login: Login, prefix: &str) -> Namespace {
-        // Positive, and a multiple of 2^24, so that the leases of two runs do not overlap.
+        // Pick a random positive multiple of 2^24, so that two runs use different ranges of lease IDs.
         let lease_offset = (RandomState::new().hash_one(()) >> 26 << 24).cast_signed();
         let prefix = Bytes::copy_from_slice(prefix.as_bytes());
         Namespace { login, prefix, lease_offset, token: Mutex::default() }
@@ -108,7 +108,7 @@ impl Namespace {
         }
     }
 
-    /// The token for requests, if they need one. The first call logs in at this node.
+    /// Returns the auth token, or `None` if requests need none. Logs in at `node` if no token is cached.
     pub(in crate::clients::etcd) async fn token(
         &self,
         node: &Channel,

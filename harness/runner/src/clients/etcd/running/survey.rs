@@ -1,4 +1,5 @@
-//! Looks for what would act on the keys of a run, or suffer from them. etcd tells that only in its metrics.
+//! Checks whether it is safe to write test keys to an external etcd cluster. The risks are a nearly full
+//! quota and other clients' watches, and this module reads both from etcd's metrics.
 
 use std::io;
 use std::net::SocketAddr;
@@ -9,7 +10,7 @@ use tokio::time::timeout;
 
 use crate::cluster::interface::client_entry::{MIN_FREE_BYTES, Survey, Surveyed};
 
-/// The longest page of metrics that is read, in bytes.
+/// The maximum number of bytes to read from `/metrics`.
 const MAX_PAGE: u64 = 16 << 20;
 
 pub(in crate::clients::etcd) async fn survey(login: &Login, node: Surveyed) -> Result<Survey, String> {
@@ -23,7 +24,7 @@ fn of_metrics(page: &str) -> Survey {
     };
     let mut survey = Survey::default();
 
-    // The quota counts the file, including its free pages.
+    // Use the total size of the database file, because its free pages also count toward the quota.
     match metric("etcd_server_quota_backend_bytes").zip(metric("etcd_mvcc_db_total_size_in_bytes")) {
         Some((quota, size)) if quota > 0.0 && quota - size < f64::from(MIN_FREE_BYTES) => survey.hazards.push(format!(
             "it has less than {} MiB of its quota free, and the alarm NOSPACE would stop all writes to the cluster",
@@ -41,7 +42,7 @@ fn of_metrics(page: &str) -> Survey {
     survey
 }
 
-/// HTTP/1.0 has no chunks, and the server closes the connection after the page.
+/// Fetches `/metrics`. Uses HTTP/1.0, so that the response isn't chunked and ends when the connection closes.
 async fn metrics(transport: &Transport, address: SocketAddr) -> io::Result<String> {
     let mut stream = transport.connect(address).await?;
     stream.write_all(b"GET /metrics HTTP/1.0\r\n\r\n").await?;

@@ -16,12 +16,12 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 /// The pause between two comparisons.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// A shard on one node.
+/// One node's replica of a shard.
 struct Copy {
     shard: u16,
     /// The sequence number of the last applied record.
     seq: u64,
-    /// The digest of its content.
+    /// The digest of the replica's data.
     digest: String,
 }
 
@@ -54,7 +54,7 @@ pub(super) async fn disagreement(addresses: &BTreeMap<NodeId, SocketAddr>) -> Op
 enum Difference {
     /// One node has applied fewer records than the other.
     Lag(String),
-    /// Both have applied the same records, and hold different data.
+    /// Two nodes have applied the same number of records, but hold different data.
     Content(String),
 }
 

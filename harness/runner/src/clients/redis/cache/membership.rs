@@ -28,7 +28,8 @@ pub(crate) struct Members;
 impl Membership for Members {
     fn remove(&self, cluster: &mut Cluster, node: NodeId, _: Option<NodeId>) -> io::Result<Removed> {
         let deadline = Instant::now() + LEAVE;
-        let (mut named, mut is_asked) = (None, false);
+        let mut named = None;
+        let mut is_asked = false;
         let mut last = "no other node responds".to_owned();
         while Instant::now() < deadline {
             for address in others(cluster, node) {
@@ -45,7 +46,7 @@ impl Membership for Members {
                         match cluster.wait_for(ask(address, ["CLUSTER", "FORGET", &id])) {
                             Some(Ok(_)) => is_asked = true,
                             Some(Err(why)) => {
-                                // An earlier request may have taken effect.
+                                // Stop retrying if the error shows that an earlier request took effect.
                                 is_asked = why.contains("leaving already");
                                 last = why;
                             }
@@ -88,7 +89,8 @@ impl Membership for Members {
         }
         cluster.slots.empty.remove(&node);
         let mut starts = vec![ProcessStart { node, pid: cluster.start_new_member(node)? }];
-        let (mut may_start, mut learned) = (Instant::now() + RESTART_DELAY, None);
+        let mut may_start = Instant::now() + RESTART_DELAY;
+        let mut learned = None;
         while Instant::now() < deadline {
             if Instant::now() >= may_start && cluster.has_ended(node)? {
                 may_start = Instant::now() + RESTART_DELAY;
@@ -143,7 +145,7 @@ fn others(cluster: &Cluster, node: NodeId) -> Vec<std::net::SocketAddr> {
     cluster.addresses().into_iter().filter(|(other, _)| *other != node).map(|(_, address)| address).collect()
 }
 
-/// The ID of the member that has this slot's client address.
+/// Returns the ID of the member that has `node`'s client address.
 fn member_at(members: &Lines, cluster: &Cluster, node: NodeId) -> Option<String> {
     let address = cluster.addresses().get(&node)?.to_string();
     members.members().find(|(_, at)| *at == address).map(|(id, _)| id.to_owned())

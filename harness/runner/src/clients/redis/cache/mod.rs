@@ -60,8 +60,8 @@ impl System for Cache {
         true
     }
 
-    /// Replacing a node is slow: it must hand off all its shards before it leaves, and it remains their
-    /// primary for a few seconds.
+    /// Allows extra time for replacing a node. The old node must hand off all its shards before it leaves,
+    /// and it remains their primary for a few seconds.
     fn replacement(&self) -> Duration {
         Duration::from_secs(15)
     }

@@ -10,7 +10,7 @@ use workload::redis::Reply;
 use crate::clients::redis::probe::{call, text};
 use crate::cluster::interface::protocol::{self, NodeStatus};
 
-/// A probe of one node.
+/// Checks the status and readiness of one `cache-server` node.
 pub(super) struct Probe {
     pub(super) node: NodeId,
     pub(super) address: SocketAddr,
@@ -31,15 +31,15 @@ impl Probe {
         let info = Lines(text(&call(self.address, &["INFO"]).await?)?);
         let version = info.get("cache_version")?.to_owned();
         let Some(member) = info.get("cache_node") else {
-            // A single node has no cluster.
+            // A standalone server has no cluster status, so report it as its own leader.
             let member = self.node.0.into();
             return Some(NodeStatus { member, term: 0, leader: member, version });
         };
         let member = member.parse().ok()?;
         let status = status(self.address).await?;
         let number = |name| status.get(name)?.parse().ok();
-        // Only an unsharded cluster reports a primary. Clients depend on that node rather than on Raft's
-        // leader.
+        // An unsharded cluster has a single primary. Report it as the leader, because clients depend on it
+        // rather than on the Raft leader.
         let (leader, term) = match number("primary") {
             Some(primary) => (primary, number("primary_term")?),
             None => (number("leader")?, number("term")?),

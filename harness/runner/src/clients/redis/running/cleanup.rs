@@ -34,8 +34,8 @@ async fn delete_keys_at(address: SocketAddr, login: &Login, prefix: &str) -> Res
     if session.info().await?.get("role") == Some("slave") {
         return Ok(false);
     }
-    // Check that the user may run `DEL`. Before the run there are no keys, so the loop below wouldn't test
-    // that.
+    // Check that the user may run `DEL`. This function also runs before the test starts, when the loop below
+    // finds no keys to delete.
     match session.call(&["DEL".into(), prefix.to_owned().into()]).await {
         Err(why) if moved(&why).is_none() => return Err(why),
         _ => {}

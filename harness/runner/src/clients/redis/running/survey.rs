@@ -1,4 +1,5 @@
-//! Looks for what would act on the keys of a run, or suffer from them.
+//! Checks whether it is safe to write test keys to an external Redis. The risks include low memory, keyspace
+//! notifications and modules that react to new keys.
 
 use bytes::Bytes;
 use connection::Login;
@@ -8,7 +9,7 @@ use super::session::Session;
 use crate::clients::redis::probe::{Fields, text};
 use crate::cluster::interface::client_entry::{MIN_FREE_BYTES, Survey, Surveyed};
 
-/// Commands of modules that list what they do with new keys.
+/// Redis module commands that list objects which may react to new keys, each with a name for those objects.
 const OF_MODULES: [(&str, &str); 3] = [
     ("FT._LIST", "search indexes"),
     ("RG.DUMPREGISTRATIONS", "registrations of RedisGears"),
@@ -51,8 +52,8 @@ fn lack_of_memory(info: &Fields) -> Option<String> {
         .then(|| format!("it has less than {} MiB free, so {effect}", MIN_FREE_BYTES >> 20))
 }
 
-/// Keyspace notifications tell subscribers of each key. Redis lists the channels that have one, but only
-/// counts patterns.
+/// Adds a hazard or a warning to `survey` if subscribers may get keyspace notifications about the test keys.
+/// Redis lists subscribed channels by name, but reports only a count for pattern subscriptions.
 async fn find_listeners(session: &mut Session<'_>, info: &Fields, database: &str, survey: &mut Survey) {
     let patterns = info.number("pubsub_patterns").unwrap_or_default();
     if patterns == 0 && info.number("pubsub_channels") == Some(0) {
@@ -81,7 +82,7 @@ async fn find_listeners(session: &mut Session<'_>, info: &Fields, database: &str
     }
 }
 
-/// None if the user may not call this command.
+/// Runs a command that returns a list of strings. Returns `None` on any error, such as a missing permission.
 async fn texts(session: &mut Session<'_>, command: &str) -> Option<Vec<String>> {
     let Ok(Reply::List(items)) = session.call(&words(command)).await else { return None };
     items.iter().map(text).collect()

@@ -1,9 +1,8 @@
-//! The life of one container: it waits for its dependencies, runs, and is restarted if its policy says so.
+//! Manages one container: waits for its dependencies, runs it, and applies its restart policy.
 //!
-//! The engine's own restart policies can't be used, because a kill disables them, and their backoff grows to
-//! a minute. So each container has a thread that [supervises](Container::supervise) it until a fault ends it.
-//! That thread holds the lock on the state while it starts the container, so a fault never overlaps with a
-//! start.
+//! Docker's own restart policies can't be used, because a kill disables them and their backoff grows to a
+//! minute. Instead, a thread [supervises](Container::supervise) each container until a fault stops the
+//! container. The thread holds the state lock during a start, so a fault never overlaps with a start.
 
 use std::io;
 use std::net::{SocketAddr, TcpStream};
@@ -29,8 +28,8 @@ use crate::logs::quotes::excerpt;
 
 const RESTART_DELAY: Duration = Duration::from_millis(500);
 const DEPENDENCY_POLL: Duration = Duration::from_millis(100);
-/// How long a service waits for the port of a database that it depends on. The database may be waiting for
-/// the service.
+/// How long a service waits for a database that it depends on to open its port. The wait is limited because
+/// the database may itself be waiting for the service.
 const DATABASE_TIMEOUT: Duration = Duration::from_secs(30);
 const HOOK_TIMEOUT: Duration = Duration::from_mins(1);
 
@@ -38,18 +37,18 @@ pub(super) struct Container {
     pub(super) host: Host,
     pub(super) image: Image,
     pub(super) engine: Engine,
-    /// Its name in the engine.
+    /// The container's name in the container engine.
     pub(super) name: String,
     project: Arc<Project>,
     output: Output,
-    /// The client port, if it is a well-known database.
+    /// The client address, if the container runs a well-known database.
     database: Option<SocketAddr>,
-    /// True if nothing is known to connect to it, so that it may be a one-shot service.
+    /// True if the service has no known port, so it may be a one-time job that exits on purpose.
     may_finish: bool,
-    /// Shared by all containers of the run.
+    /// True once any fault has been injected. All of the run's containers share this flag.
     pub(super) has_had_fault: Arc<AtomicBool>,
-    /// True unless it has exited. The DNS server can't wait for the lock, because a container may look itself
-    /// up while it starts.
+    /// True if DNS should resolve the container's names, which stops when it exits. Kept outside `state`,
+    /// because a starting container may look itself up while that lock is held.
     resolves: Arc<AtomicBool>,
     state: Mutex<State>,
     pub(super) changed: Condvar,
@@ -58,29 +57,29 @@ pub(super) struct Container {
 #[derive(Default)]
 pub(super) struct State {
     pub(super) phase: Phase,
-    /// The machine's ID for its latest process, or 0 before its first start.
+    /// The host PID of the container's latest process, or 0 before the first start.
     pub(super) pid: u32,
     pub(super) starts: u32,
-    /// True once it has started and its `post_start` hooks have finished.
+    /// True once the container has started and its `post_start` hooks have succeeded.
     pub(super) is_initialized: bool,
-    /// True once a fault or the end of the run has asked it to exit.
+    /// True once a fault or the end of the run has asked the container to exit.
     pub(super) must_end: bool,
     pub(super) is_paused: bool,
-    /// `None` before its first start, or if it has no health check.
+    /// The state of the health check. `None` before the first start, or if the container has no health check.
     pub(super) health: Option<Health>,
-    /// The service that it is waiting for, as a sentence.
+    /// A message about the pending dependency, such as "app is waiting for db to start".
     waits_for: Option<String>,
-    /// Why the run can't go on.
+    /// An error that is fatal to the run, such as a failed `post_start` hook.
     pub(super) failure: Option<String>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
 pub(super) enum Phase {
-    /// It is about to start or restart.
+    /// The container is about to start or restart.
     #[default]
     Waiting,
     Running,
-    /// It was a one-shot service, and has done its work.
+    /// The container ran a one-time job, which succeeded.
     Finished,
     Exited(ExitStatus),
 }
@@ -130,14 +129,15 @@ impl Container {
         self.state().phase == Phase::Finished
     }
 
-    /// Returns the last line of output of its last health check, if that check has failed.
+    /// Returns a message with the last output line of the latest health check, if that check failed.
     pub(super) fn health_error(&self) -> Option<String> {
         let output = self.output.concealed(self.state().health.as_ref()?.last_failure()?);
         let line = history::printable(output.lines().last().unwrap_or("no output"));
         Some(format!("health check fails: {line}"))
     }
 
-    /// Returns the error of its health check as the end of a sentence.
+    /// Returns a message suffix such as ", whose health check fails: …", or an empty string if the check
+    /// hasn't failed.
     pub(super) fn health_note(&self) -> String {
         self.health_error().map_or(String::new(), |error| format!(", whose {error}"))
     }
@@ -146,7 +146,7 @@ impl Container {
         self.state().failure.clone()
     }
 
-    /// Says why its startup is not complete.
+    /// Describes what the container's startup is still waiting for, if anything.
     pub(super) fn pending(&self) -> Option<String> {
         let state = self.state();
         let is_unfinished = self.service().is_one_shot && state.phase != Phase::Finished;
@@ -155,12 +155,12 @@ impl Container {
         state.waits_for.clone().or(unfinished)
     }
 
-    /// Calls the engine's API for this container.
+    /// Returns the engine API path for an action on this container, such as `start`.
     pub(super) fn path(&self, action: &str) -> String {
         format!("/containers/{}/{action}", self.name)
     }
 
-    /// Runs the container until it has ended for good.
+    /// Waits for the dependencies, and then runs the container until it exits and won't be restarted.
     pub(super) fn supervise(self: &Arc<Self>, dependencies: &[(Arc<Container>, Condition)]) {
         let killed = Phase::Exited(ExitStatus::from_raw(Signal::SIGKILL as i32));
         let is_ready = dependencies.iter().all(|(other, condition)| self.await_dependency(other, *condition));
@@ -182,13 +182,16 @@ impl Container {
             }
             _ => None,
         };
-        if let Some(failure) = failure.filter(|_| !state.must_end) {
+        if !state.must_end
+            && let Some(failure) = failure
+        {
             state.failure = Some(self.output.concealed(&failure));
         }
         self.changed.notify_all();
     }
 
-    /// Returns its last phase, or `None` if it was asked to end while it wasn't running.
+    /// Runs the container and applies its restart policy. Returns the final phase, or `None` if the container
+    /// was asked to exit while it wasn't running.
     fn run_with_restarts(self: &Arc<Self>) -> io::Result<Option<Phase>> {
         let service = self.service();
         for restarts in 0.. {
@@ -198,7 +201,7 @@ impl Container {
                 return Ok(Some(Phase::Exited(status)));
             }
             let will_restart = service.restarts_after(status.success(), restarts);
-            // Without a fault, a service without a port can only have exited with 0 by design.
+            // If a service without a port exits with 0 before any fault, assume that it is a one-time job.
             let is_by_design =
                 !will_restart && self.may_finish && !self.has_had_fault.load(Ordering::Relaxed);
             if status.success() && (service.is_one_shot || is_by_design) {
@@ -271,7 +274,8 @@ impl Container {
         });
     }
 
-    /// Returns false if this container was asked to end in the meantime, or if the dependency is unhealthy.
+    /// Waits until `other` meets the condition. Returns false if this container was asked to exit meanwhile,
+    /// or if `other` must be healthy and has become unhealthy.
     fn await_dependency(&self, other: &Container, condition: Condition) -> bool {
         let goal = match condition {
             Condition::Started => "start",
@@ -301,7 +305,8 @@ impl Container {
         true
     }
 
-    /// `started` is when the caller first saw this container run.
+    /// True if this container meets a `depends_on` condition. `started` remembers, across calls, when the
+    /// container was first seen running.
     fn satisfies(&self, condition: Condition, started: &mut Option<Instant>) -> bool {
         if self.has_finished() {
             return true;
@@ -309,22 +314,22 @@ impl Container {
         if condition == Condition::Completed || !self.state().is_initialized {
             return false;
         }
-        // A database image first runs a temporary server without TCP, which already passes the usual health
-        // checks. A check with a short interval can see that server.
+        // For a database, also wait until its TCP port is open. Database images first run a temporary server
+        // without TCP, which can already pass the health check.
         let is_late = started.get_or_insert_with(Instant::now).elapsed() > DATABASE_TIMEOUT;
         let listens = |address| TcpStream::connect_timeout(&address, DEPENDENCY_POLL).is_ok();
         (is_late || self.database.is_none_or(listens))
             && (condition == Condition::Started || self.passes_health_check())
     }
 
-    /// Returns false if the container was asked to end before the time was up.
+    /// Sleeps for `time`. Returns false early if the container is asked to exit.
     fn sleep(&self, time: Duration) -> bool {
         let woken = self.changed.wait_timeout_while(self.state(), time, |state| !state.must_end);
         !woken.unwrap_or_else(PoisonError::into_inner).0.must_end
     }
 }
 
-/// The engine reports a fatal signal as a shell does, by adding 128.
+/// Converts a container's exit code to an `ExitStatus`. Like a shell, the engine reports signal N as 128 + N.
 pub(super) fn exit_status(code: i32) -> ExitStatus {
     match code {
         129..=159 => ExitStatus::from_raw(code - 128),

@@ -1,8 +1,8 @@
 //! Resolves the names of containers, as Docker's embedded DNS server does.
 //!
-//! Like that server, it forgets a container while the container is down. A `hosts` file would be simpler, but
-//! would hide real failures. For example, Redis Sentinel can't fail over if its primary's name stops
-//! resolving.
+//! Like that server, it stops resolving a container's names while the container is down. A `hosts` file would
+//! be simpler, but would hide real failures. For example, Redis Sentinel can't fail over if its primary's
+//! name stops resolving.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -18,7 +18,7 @@ use tokio::net::UdpSocket;
 
 use super::hosts::Host;
 
-/// Docker's value, in seconds.
+/// The TTL of DNS records, in seconds. Docker's DNS server uses the same value.
 const TTL: u32 = 600;
 const MAX_UNKNOWN_NAMES: usize = 10;
 
@@ -29,7 +29,7 @@ pub(super) struct DnsEntry {
 
 pub(super) struct Dns {
     entries: Vec<DnsEntry>,
-    /// The names that containers have asked for, and that no container has.
+    /// The queried names that match no container, for a hint in startup errors.
     unknown: Mutex<BTreeSet<String>>,
 }
 
@@ -38,8 +38,8 @@ impl Dns {
         Dns { entries, unknown: Mutex::default() }
     }
 
-    /// Returns a task that responds to the queries of one container. Only that container knows the aliases of
-    /// its `links`.
+    /// Returns a task that serves one container's DNS queries. `links` holds the `(service, alias)` pairs of
+    /// its Compose links, which other containers can't resolve.
     pub(super) fn serve(
         self: Arc<Dns>,
         socket: std::net::UdpSocket,
@@ -51,7 +51,7 @@ impl Dns {
             let mut query = [0; 1500];
             while let Ok((length, sender)) = socket.recv_from(&mut query).await {
                 if let Some(response) = self.respond(&query[..length], &links) {
-                    // Resolvers repeat a query whose response is lost.
+                    // Ignore send errors, because the resolver retries.
                     let _ = socket.send_to(&response, sender).await;
                 }
             }
@@ -82,9 +82,10 @@ impl Dns {
         if running.is_empty() {
             *response.rcode_mut() = RCODE::NameError;
         }
-        // Most programs use the first address, and must still reach every replica.
+        // Shuffle the addresses to spread connections across replicas, because most programs use only the
+        // first.
         running.shuffle(&mut rand::rng());
-        // Any other type, such as an IPv6 address, gets an empty response.
+        // Only A and PTR queries get records. Other types, such as AAAA, get an empty response.
         for DnsEntry { host, .. } in running {
             let data = match question.qtype {
                 QTYPE::TYPE(TYPE::A) => RData::A(host.address().into()),
@@ -97,7 +98,8 @@ impl Dns {
         response.build_bytes_vec_compressed().ok()
     }
 
-    /// Returns a line for an error about the startup, if a service has tried to reach the outside world.
+    /// Returns a note for startup errors that lists the unknown names that services looked up. Empty if there
+    /// were none.
     pub(super) fn hint(&self) -> String {
         let unknown = self.unknown.lock().unwrap_or_else(PoisonError::into_inner);
         if unknown.is_empty() {

@@ -33,7 +33,8 @@ impl Container {
         thread::Builder::new().name("health".to_owned()).spawn(run).map(drop)
     }
 
-    /// Runs checks until the process from this `start` of the container ends.
+    /// Runs health checks until the container exits or restarts. `start` is the value of `State::starts` for
+    /// the process to check.
     fn run_health_checks(&self, command: &Exec, start: u32) {
         let mut result = None;
         let mut state = self.state();
@@ -62,7 +63,7 @@ impl Container {
         }
     }
 
-    /// True if it has no health check, or if it is running and its last check has passed.
+    /// True if the container has no health check, or is running and passed its last check.
     pub(super) fn passes_health_check(&self) -> bool {
         let state = self.state();
         let is_running = state.phase == Phase::Running && !state.is_paused;
@@ -73,7 +74,8 @@ impl Container {
         self.state().health.as_ref().is_some_and(Health::is_unhealthy)
     }
 
-    /// If it is running and its check has yet to pass, returns how long that may take.
+    /// Returns the maximum time to wait for the health check to pass. `None` if there is no check, it already
+    /// passes, or the container isn't running.
     pub(super) fn health_wait(&self) -> Option<Duration> {
         let state = self.state();
         let health = state.health.as_ref()?;

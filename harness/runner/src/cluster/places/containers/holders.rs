@@ -1,7 +1,8 @@
 //! Starts the [holders](private_net::HeldHost) that own the containers' network namespaces.
 //!
-//! A holder is this program, mounted into an empty image together with its shared libraries. So no image has
-//! to be pulled, and the user's images need no tools.
+//! A holder is a sidecar container, like a Kubernetes pause container. It runs the harness binary, which is
+//! mounted into an empty image along with its shared libraries. So no image has to be pulled, and the user's
+//! images need no tools.
 
 use std::fs::{self, File, Permissions};
 use std::io::{self, ErrorKind};
@@ -22,15 +23,15 @@ use super::hosts::Host;
 use crate::containers::removal::LABEL;
 use crate::containers::{Engine, Service, copy_output};
 
-/// Paths inside a holder.
+/// The path inside a holder container of the Unix socket that leads to the harness.
 const SOCKET: &str = "/harness.sock";
 const LIBRARIES: &str = "/libraries";
 const START_TIMEOUT: Duration = Duration::from_secs(30);
 const POLL: Duration = Duration::from_millis(10);
 
-/// A running holder.
+/// A running sidecar container that owns a service's network namespace.
 pub(super) struct Holder {
-    /// The ID of its container.
+    /// The holder's container ID.
     pub(super) id: String,
     pub(super) host: HeldHost,
     pub(super) dns: UdpSocket,
@@ -46,8 +47,8 @@ pub(super) struct HolderImage<'a> {
 
 impl<'a> HolderImage<'a> {
     pub(super) fn new(engine: &'a Engine, image: &'a str, label: &'a str) -> io::Result<HolderImage<'a>> {
-        // With this variable, the dynamic linker lists the libraries and exits. A static program prints
-        // nothing.
+        // Find the harness's shared libraries as `ldd` does: `LD_TRACE_LOADED_OBJECTS` makes the dynamic
+        // linker list them and exit. A static binary prints nothing.
         let mut listing = Command::new("/proc/self/exe");
         let listing =
             listing.arg0(HOLDER).env("LD_TRACE_LOADED_OBJECTS", "1").stdin(Stdio::null()).output()?;
@@ -58,9 +59,10 @@ impl<'a> HolderImage<'a> {
         Ok(HolderImage { engine, image, label, mounts })
     }
 
-    /// Starts the holder of a host. Its socket is briefly in `directory`.
+    /// Starts the holder container for `host`, and waits for it to connect to a temporary Unix socket in
+    /// `directory`.
     pub(super) fn start(&self, host: &Host, service: &Service, directory: &Path) -> io::Result<Holder> {
-        // The path of a socket is limited to 108 bytes, so it is bound through the open directory.
+        // Bind through the directory's file descriptor, because a socket path is limited to 108 bytes.
         let name = format!("holder-{}.sock", host.id);
         let opened = File::open(directory)?;
         let listener = UnixListener::bind(format!("/proc/self/fd/{}/{name}", opened.as_raw_fd()))?;
@@ -82,7 +84,8 @@ impl<'a> HolderImage<'a> {
         listener: &UnixListener,
         socket: &Path,
     ) -> io::Result<(String, UnixStream)> {
-        // With user namespaces in the engine, the holder is not root on this machine.
+        // Let any user connect. If the engine uses user namespaces, the holder container isn't root on the
+        // host.
         fs::set_permissions(socket, Permissions::from_mode(0o666))?;
         let path = format!("/containers/create?name={}-holder-{}", self.label, host.id);
         let created = self.engine.post(&path, &self.request(host, service, socket))?;
@@ -110,11 +113,12 @@ impl<'a> HolderImage<'a> {
         }
     }
 
-    /// The service inherits the host name, `/etc/hosts` and `/etc/resolv.conf` from its holder.
+    /// Builds the request that creates a holder container. The host name and DNS settings go here, because
+    /// the service inherits them along with the holder's network namespace.
     fn request(&self, host: &Host, service: &Service, socket: &Path) -> Value {
         let mut extra_hosts = vec![format!("{}:{}", host.hostname, host.address())];
         extra_hosts.extend(service.extra_hosts.iter().cloned());
-        // In its own networks, the engine lets any user listen on any port.
+        // Let unprivileged users listen on low ports, as they can in Docker's own networks.
         let mut sysctls = service.network_sysctls.clone();
         sysctls.entry("net.ipv4.ip_unprivileged_port_start".to_owned()).or_insert("0".to_owned());
         let mounts = [self.mounts.clone(), vec![bind(socket, SOCKET)]].concat();
@@ -136,9 +140,9 @@ impl<'a> HolderImage<'a> {
                 "Mounts": mounts,
                 "Devices": [{ "PathOnHost": "/dev/net/tun", "PathInContainer": "/dev/net/tun", "CgroupPermissions": "rw" }],
                 "CapDrop": ["ALL"],
-                // The program may only be readable by its owner.
+                // `DAC_OVERRIDE` is needed because the harness binary may be readable only by its owner.
                 "CapAdd": ["NET_ADMIN", "NET_BIND_SERVICE", "DAC_OVERRIDE"],
-                // SELinux would block the TAP device.
+                // Disable SELinux labeling, which would block access to the TAP device.
                 "SecurityOpt": ["label=disable"],
                 "LogConfig": { "Type": "none" },
             },
@@ -150,12 +154,13 @@ fn bind(source: &Path, target: &str) -> Value {
     json!({ "Type": "bind", "Source": source.to_string_lossy(), "Target": target, "ReadOnly": true })
 }
 
-/// Parses the dynamic linker's list. Returns each library with its path in a holder.
+/// Parses `ldd`-style output. Returns each library's path on the host, and the path to mount it at in a
+/// holder container.
 pub(super) fn libraries(listing: &str) -> impl Iterator<Item = (&str, String)> {
     listing.lines().filter_map(|line| {
         let entry = line.trim().rsplit_once(" (0x")?.0;
         let (name, path) = entry.split_once(" => ").unwrap_or((entry, entry));
-        // The program finds the linker itself by its absolute path.
+        // Keep the dynamic linker at its absolute path, which is hard-coded in the binary.
         let target = if name.starts_with('/') { name.to_owned() } else { format!("{LIBRARIES}/{name}") };
         path.starts_with('/').then_some((path, target))
     })

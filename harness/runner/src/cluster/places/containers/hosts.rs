@@ -8,10 +8,11 @@ use nemesis::NodeId;
 use crate::containers::{Deployment, Service};
 use crate::error::Error;
 
-/// The switch knows the containers of one-shot services by numbers from here on, because they are not nodes.
+/// The first network ID for the containers of one-shot services. They aren't nodes, but the switch needs a
+/// `NodeId` for every host.
 const FIRST_ONE_SHOT: u16 = 100;
 
-/// One container in the network.
+/// The names and addresses of one container.
 #[derive(Clone, Debug)]
 pub(super) struct Host {
     pub(super) id: NodeId,
@@ -20,12 +21,12 @@ pub(super) struct Host {
     pub(super) name: String,
     /// The container's own host name.
     pub(super) hostname: String,
-    /// All names that resolve to it, in lower case.
+    /// All DNS names that resolve to this container, in lower case.
     pub(super) names: Vec<String>,
-    /// The aliases of links to it. The clients know them too, because a server may redirect them to such a
-    /// name.
+    /// The aliases that Compose `links` give this container. Clients can resolve them too, because a server
+    /// may redirect a client to an alias.
     pub(super) link_aliases: Vec<String>,
-    /// Names resolve to the first address.
+    /// The container's IP addresses. DNS returns the first one.
     pub(super) addresses: Vec<Ipv4Addr>,
 }
 
@@ -52,13 +53,14 @@ impl Hosts {
         let one_shots =
             one_shots.flat_map(|service| (1..=service.replicas).map(move |replica| (service, replica)));
 
-        // Stay inside the file's subnet, because services may only trust addresses from it.
+        // Stay inside the Compose file's subnet, because services may only trust addresses from it.
         let own_network = (Ipv4Addr::from(private_net::address(NodeId(1)).to_bits() - 1), 24);
         let (network, prefix_length) = project.subnet.unwrap_or(own_network);
         let host_bits = u32::MAX.checked_shr(prefix_length.into()).unwrap_or(0);
         let first = network.to_bits() & !host_bits;
         let taken = project.services.values().flat_map(|service| &service.static_addresses).collect_vec();
-        // Each interface has a prefix of 24 bits, in which the first and the last address are reserved.
+        // Skip addresses that end in 0 or 255, which are reserved because each interface is configured as a
+        // /24.
         let is_free =
             |address: &Ipv4Addr| !taken.contains(&address) && !matches!(address.octets()[3], 0 | 255);
         let mut free = (1..host_bits).map(|offset| Ipv4Addr::from(first + offset)).filter(is_free);
@@ -78,13 +80,15 @@ impl Hosts {
             all.push(host(id, service, replica, &project.name, addresses));
         }
 
-        // The commands of a system file may use `{node}` as a host name.
+        // Add node IDs such as `n1` as DNS names, because a system file's commands may use `{node}` as a host
+        // name.
         let used = all.iter().flat_map(|host| host.names.clone()).collect_vec();
         for host in all.iter_mut().filter(|host| deployment.nodes.contains_key(&host.id)) {
             host.names.extend(Some(host.id.to_string()).filter(|name| !used.contains(name)));
         }
 
-        // The clients only get the aliases that mean the same service everywhere.
+        // Let clients resolve the aliases of Compose links, except for aliases that are ambiguous or already
+        // in use.
         let links = project.services.values().flat_map(|service| &service.links);
         let links = links.map(|(target, alias)| (target, alias.to_lowercase())).unique().collect_vec();
         for (target, alias) in &links {
@@ -104,7 +108,7 @@ fn host(id: NodeId, service: &Service, replica: u16, project: &str, addresses: V
     let own = &service.name;
     let name = if service.replicas > 1 { format!("{own}-{replica}") } else { own.clone() };
     let hostname = service.hostname.clone().unwrap_or(name.clone());
-    // The two versions of Compose name containers differently.
+    // Include both forms of the container name: Compose v2 joins its parts with `-`, and v1 with `_`.
     let mut names = vec![
         hostname.clone(),
         own.clone(),
@@ -116,7 +120,7 @@ fn host(id: NodeId, service: &Service, replica: u16, project: &str, addresses: V
     let qualified =
         names.iter().cartesian_product(&service.networks).map(|(name, network)| format!("{name}.{network}"));
     names.extend(qualified.collect_vec());
-    // A name with white space would add lines to the clients' `hosts` file.
+    // Drop names that contain whitespace, which would corrupt the clients' `hosts` file.
     let names =
         names.iter().filter(|name| !name.contains(char::is_whitespace)).map(|name| name.to_lowercase());
     Host {

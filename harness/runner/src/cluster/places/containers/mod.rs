@@ -59,7 +59,8 @@ struct ComposePlace {
     deployment: Arc<Deployment>,
     /// The containers of the nodes, followed by the containers of one-shot services.
     containers: BTreeMap<NodeId, Arc<Container>>,
-    /// Dropped before the stack, so that nothing starts while it is being removed.
+    /// The one-shot services. Declared before `stack` so that they are dropped first, and none starts while
+    /// the containers are being removed.
     one_shots: Vec<ContainerProcess>,
     stack: Option<Stack>,
     network: Private,
@@ -74,13 +75,12 @@ struct ComposePlace {
 impl ComposePlace {
     fn open(run: Opening<'_>, map: &mut ClusterMap) -> Result<Box<dyn Place>, Error> {
         let Opening { settings, folder, cleanup, .. } = run;
-        let deployment =
-            Arc::clone(settings.layout.containers.as_ref().expect("this place was chosen for them"));
+        let deployment = Arc::clone(settings.layout.containers.as_ref().expect("the run has containers"));
         let prepared =
             deployment.project.prepare(&settings.plan.run_directories(), &settings.overrides.images)?;
         let hosts = Hosts::assign(&deployment)?;
 
-        // The services join the network namespaces of their holders, so the holders come first.
+        // Start the holder containers first, because they own the network namespaces that the services join.
         let stack = Stack::new(&prepared.engine, folder, cleanup)?;
         let holders = stack.start_holders(&hosts.all, &deployment.project, folder)?;
         let holder_ids = holders.iter().map(|holder| holder.id.clone()).collect_vec();
@@ -126,7 +126,8 @@ impl ComposePlace {
         Ok(Box::new(place))
     }
 
-    /// True if a probe or a service that has yet to start needs this container's health check to pass.
+    /// True if anything depends on this container's health check: either the node's probe, or a service that
+    /// is waiting to start.
     fn needs_health_check(&self, host: &Host) -> bool {
         let is_node = self.deployment.nodes.contains_key(&host.id);
         if is_node && !self.deployment.with_ready_check.contains(&host.service) {
@@ -159,7 +160,8 @@ fn add_endpoints(
     let at = |node: &NodeId, port| SocketAddr::from((containers[node].host.address(), port));
     let ports = &settings.layout.ports;
     for node in deployment.nodes.keys() {
-        // The Redis probe expects a Sentinel at a node's second address.
+        // Use the node's Sentinel, if any, as its `metrics` address, which is where the Redis probe looks for
+        // it.
         let sentinel = deployment.sentinels.get(node).map(|sentinel| at(sentinel, ports[sentinel].client));
         let endpoints = Endpoints {
             client: at(node, ports[node].client),
@@ -298,7 +300,8 @@ impl Place for ComposePlace {
         self.network.breakdown()
     }
 
-    /// If the engine fails, a node seems to have crashed.
+    /// Reports a failure to run a container, such as an engine error, so that it isn't mistaken for a node
+    /// crash.
     fn obstacle(&self) -> Option<String> {
         self.containers.values().find_map(|container| container.failure())
     }

@@ -1,7 +1,7 @@
 //! Generates the Compose model that creates a run's containers.
 //!
-//! The model refers to nothing of the user's except images and read-only paths. It has no network and no
-//! port, and all its volumes belong to the run.
+//! The model shares only images and read-only paths with the user's own deployment. It defines no networks,
+//! publishes no ports, and uses only volumes that the run creates.
 
 use std::collections::BTreeMap;
 
@@ -11,19 +11,20 @@ use serde_json::{Map, Value, json};
 use crate::containers::removal::LABEL;
 use crate::containers::{Copied, Mount, Prepared, Project, Service, Source};
 
-/// Compose copies these variables from the user's Docker configuration. The proxy is out of reach.
+/// The proxy variables that Compose copies from the user's Docker configuration. They are cleared, because
+/// containers can't reach the proxy.
 const PROXY_VARIABLES: [&str; 4] = ["all_proxy", "ftp_proxy", "http_proxy", "https_proxy"];
 
-/// The names that a run gives to what it creates.
+/// The inputs for generating a run's Compose configuration.
 pub(super) struct Model<'a> {
     pub(super) label: &'a str,
     pub(super) prepared: &'a Prepared,
-    /// The directory in which the engine keeps the copies of single files.
+    /// The host path of the volume that holds the copies of bind-mounted files.
     pub(super) files_directory: &'a str,
     pub(super) clears_proxies: bool,
 }
 
-/// Returns the volumes that a run needs, without the label that begins their names.
+/// Returns the names of the volumes that a run needs. The caller prefixes them with the run's label.
 pub(super) fn volumes(project: &Project, prepared: &Prepared) -> Vec<String> {
     let mounts = project.services.values().flat_map(|service| &service.mounts);
     let named = mounts.filter_map(|mount| match &mount.source {
@@ -38,7 +39,8 @@ fn named_volume(key: &str) -> String {
 }
 
 impl Model<'_> {
-    /// `containers` has the name, the service and the holder of each container.
+    /// Generates the Compose configuration. Each entry of `containers` has a container's name, its service,
+    /// and the ID of the container whose network namespace it joins.
     pub(super) fn generate(&self, project: &Project, containers: &[(String, &Service, &str)]) -> Value {
         let services: Map<String, Value> = containers
             .iter()
@@ -60,7 +62,7 @@ impl Model<'_> {
         entry["network_mode"] = format!("container:{holder}").into();
         entry["labels"] = json!({ LABEL: self.label });
         entry["volumes"] = service.mounts.iter().map(|mount| self.mount(mount)).collect();
-        // The harness attaches to the output, and runs the health check itself.
+        // Disable the engine's logging and health checks, because the harness does both itself.
         entry["logging"] = json!({ "driver": "none" });
         entry["healthcheck"] = json!({ "disable": true });
         if self.clears_proxies {
@@ -74,7 +76,8 @@ impl Model<'_> {
 
     fn mount(&self, mount: &Mount) -> Value {
         let mut entry = match (self.prepared.copies.replacement(mount), &mount.source) {
-            // A bind mount hides what the image has at its target, but a new volume would be filled with it.
+            // Docker fills a new volume with the image's files at the target path, whereas a bind mount hides
+            // them. `nocopy` keeps the bind mount's behavior, except for data directories.
             (Some(Copied::Directory { volume, is_data }), _) => {
                 json!({ "type": "volume", "source": volume, "volume": { "nocopy": !is_data } })
             }

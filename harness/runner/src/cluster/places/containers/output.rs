@@ -8,7 +8,7 @@ use std::sync::Arc;
 use crate::containers::copy_output;
 use crate::settings::secrets::Secrets;
 
-/// A longer line is written in parts, so that it can't fill the memory.
+/// The maximum number of bytes to buffer for an unfinished line. A longer line is written in parts.
 const MAX_LINE: usize = 1 << 20;
 
 pub(super) struct Output {
@@ -16,7 +16,7 @@ pub(super) struct Output {
     pub(super) secrets: Arc<Secrets>,
 }
 
-/// Writes only whole lines, because a secret can be split across two reads.
+/// Buffers output and redacts it in whole lines, because a secret can be split across two reads.
 struct LineWriter<'a> {
     output: &'a Output,
     file: File,
@@ -32,7 +32,8 @@ impl Output {
         self.secrets.concealed_output(text)
     }
 
-    /// Appends a stream until it ends. A container with a terminal has only one stream, without headers.
+    /// Appends a container's output stream to the files until the stream ends. With a terminal, stdout and
+    /// stderr aren't multiplexed, so everything goes to `stdout`.
     pub(super) fn copy(&self, mut stream: impl BufRead, has_terminal: bool) -> io::Result<()> {
         let [stdout, stderr] = self.files().map(|path| File::options().append(true).create(true).open(path));
         let mut writers =
@@ -51,7 +52,7 @@ impl Output {
         }
     }
 
-    /// Adds a line of the harness to `stderr`.
+    /// Appends a message from the harness to the container's `stderr` file.
     pub(super) fn add_line(&self, line: &str) {
         let [_, stderr] = self.files();
         let _ = File::options().append(true).open(stderr).and_then(|mut file| writeln!(file, "{line}"));
@@ -71,8 +72,8 @@ impl LineWriter<'_> {
     fn flush(&mut self, length: usize) {
         let text = self.output.concealed(&String::from_utf8_lossy(&self.unfinished[..length]));
         self.unfinished.drain(..length);
-        // On a full disk, the stream must still be read, or the container would block. The run notices the
-        // shortage.
+        // Ignore write errors and keep reading, or the container would block. The run detects a full disk
+        // separately.
         let _ = self.file.write_all(text.as_bytes());
     }
 }

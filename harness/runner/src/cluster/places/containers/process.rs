@@ -16,21 +16,23 @@ use super::container::{Container, Phase, State};
 use crate::cluster::places::NodeProcess;
 use crate::containers::Condition;
 
-/// The letter of a process that is alive and not stopped.
+/// The `/proc` state letter to report for a running container.
 const RUNNING: char = 'S';
 /// How long a container may take to exit after the engine has confirmed the request.
 const EXIT_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// A container from one start by the harness until its next fault. Dropping it prevents any further start.
+/// A handle to a started container, until it is killed or stopped. Dropping the handle prevents further
+/// restarts.
 pub(super) struct ContainerProcess {
     container: Arc<Container>,
-    /// The engine only responds to a kill once the container has exited. Nodes must die together, so a thread
-    /// waits.
+    /// The pending kill or stop request. It blocks until the container exits, so it runs on its own thread to
+    /// let a fault kill several nodes together.
     request: Option<JoinHandle<io::Result<Value>>>,
 }
 
 impl ContainerProcess {
-    /// The first start happens in the background, after the `dependencies` are ready. A restart is immediate.
+    /// Starts the container. The first start waits for `dependencies` in the background. A restart ignores
+    /// them, and blocks until the container has started.
     pub(super) fn start(
         container: Arc<Container>,
         mut dependencies: Vec<(Arc<Container>, Condition)>,
@@ -80,7 +82,7 @@ impl ContainerProcess {
         self.container.has_had_fault.store(true, Ordering::Relaxed);
         let mut state = self.container.state();
         let was_paused = std::mem::replace(&mut state.is_paused, is_paused);
-        // The pause freezes a running health check too, which may then time out.
+        // Discard any health check in progress, because the pause freezes it too and may make it time out.
         if is_paused && let Some(health) = &mut state.health {
             health.cancel_check();
         }
@@ -90,13 +92,14 @@ impl ContainerProcess {
         }
         let path = self.container.path(if is_paused { "pause" } else { "unpause" });
         match self.container.engine.post(&path, &Value::Null) {
-            // The container may have exited just now. Engines report that in different ways.
+            // Ignore the error if the container has just exited. Check its state, because engines report this
+            // case with different errors.
             Err(_) if self.inspect()?.is_none() => Ok(()),
             result => result.map(drop),
         }
     }
 
-    /// Asks the engine for the state, as the kernel's letter for a process.
+    /// Returns the container's state as a `/proc` state letter, or `None` if it isn't running.
     fn inspect(&self) -> io::Result<Option<char>> {
         let state = &self.container.engine.get(&self.container.path("json"))?["State"];
         let letter = if state["Paused"] == true { ProcessState::STOPPED } else { RUNNING };
@@ -141,13 +144,15 @@ impl NodeProcess for ContainerProcess {
         }
     }
 
-    /// The engine applies the stop signal and the grace period of the Compose file or the image.
+    /// Stops the container. Ignores the arguments, because the engine uses the stop signal and grace period
+    /// from the Compose file or the image.
     fn stop_with(&mut self, _: Signal, _: Duration) -> io::Result<Ending> {
         let earlier = self.end("stop")?;
         self.wait(earlier)
     }
 
-    /// The data is about to be removed, and many containers ignore their stop signal.
+    /// Kills the container instead of stopping it gracefully. Its data is about to be removed anyway, and
+    /// many containers ignore their stop signal.
     fn shut_down(&mut self, _: Signal, _: Duration) -> io::Result<Ending> {
         self.kill()
     }

@@ -12,7 +12,8 @@ use tokio::task::JoinSet;
 use super::hosts::Host;
 use crate::containers::Project;
 
-/// Returns each published port with its target. Of several replicas, the first one gets the port.
+/// Maps each published port to its container address. If a service has several replicas, the first one gets
+/// the port.
 pub(super) fn ports(hosts: &[Host], project: &Project) -> BTreeMap<u16, SocketAddr> {
     let mut ports = BTreeMap::new();
     for host in hosts {

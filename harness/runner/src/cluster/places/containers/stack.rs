@@ -15,7 +15,7 @@ use crate::containers::{COPIES_DIRECTORY, ContainerError, Engine, FILES_VOLUME, 
 use crate::error::Error;
 use crate::folder::Folder;
 
-/// Everything that a run has created in the engine. Dropping it removes all of that.
+/// The containers, volumes and image that a run has created. They are removed when this value is dropped.
 pub(super) struct Stack {
     engine: Engine,
     label: String,
@@ -123,7 +123,8 @@ impl Stack {
         )?)
     }
 
-    /// The engine only writes to a volume through a container, which doesn't have to run.
+    /// Uploads the copies of bind-mounted files into the run's volumes. The engine can write to a volume only
+    /// through a container, so this creates one without starting it.
     fn unpack_copies(&self, prepared: &Prepared) -> io::Result<()> {
         let mount = |volume| {
             let target = format!("/{COPIES_DIRECTORY}/{volume}");

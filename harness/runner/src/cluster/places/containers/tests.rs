@@ -1,4 +1,4 @@
-//! The parts of a run with containers that need no engine.
+//! Tests the container support that works without a container engine.
 
 use std::fs;
 use std::net::Ipv4Addr;
@@ -64,7 +64,7 @@ fn model_has_nothing_writable_of_the_user() {
         assert!(!model.to_string().contains(word), "{word} is in {model}");
     }
 
-    // The live data isn't even read.
+    // The user's live data in `./data` must not be copied into the archive.
     let mut archive = tar::Archive::new(&prepared.copies.archive[..]);
     let paths = archive.entries().unwrap().map(|entry| entry.unwrap().path().unwrap().display().to_string());
     assert_eq!(paths.collect_vec(), ["copies/copy2", "copies/copy2/app.conf", "copies/files/5"]);
