@@ -25,9 +25,9 @@ pub enum Error {
     Start {
         /// The node.
         node: NodeId,
-        /// Its exit status.
+        /// The node's exit status.
         status: ExitStatus,
-        /// The file with its output.
+        /// The file that holds the node's output.
         stderr: PathBuf,
         /// The first and last lines of the output.
         output: String,
@@ -48,7 +48,7 @@ pub enum Error {
     NotReady {
         /// The time limit.
         seconds: u64,
-        /// The nodes that do not serve, or whatever else is missing.
+        /// A description of what isn't ready, such as the nodes that don't serve clients.
         missing: String,
     },
     /// A program could not be started.
@@ -168,7 +168,8 @@ impl Error {
             | Error::NotReady { missing: ref mut text, .. } => {
                 *text = redact(text);
             }
-            // The output in `Start`, `Setup` and `Fault` is redacted when it is read.
+            // Other variants need no redaction here. The output in `Start`, `Setup` and `Fault` was redacted
+            // when it was read.
             _ => {}
         }
         self

@@ -93,8 +93,8 @@ async fn start(
     let folder =
         if is_in_machine { begin_in_machine(&settings.plan)? } else { create_folder(SystemTime::now())? };
     let cleanup = Cleanup::new(folder.clone(), registry::client, Arc::clone(&settings.layout.secrets));
-    // The machine's caller saves the case, because nothing in the machine may depend on how the case was
-    // written.
+    // In virtual time, the parent process saves the case instead, so that the case file's formatting can't
+    // affect the deterministic run.
     if !is_in_machine {
         if let Some(case) = &settings.overrides.case_file {
             folder.write("case.json", case)?;
@@ -116,7 +116,8 @@ async fn start(
         } else {
             (outcome?, folder.clone())
         };
-        // The recorded schedule has the faults' actual durations, so a replay needs the extended time limit.
+        // Add any overtime, such as waits for failovers, to the time limit of the replay commands. The
+        // recorded schedule includes those waits.
         requested.time_limit += Duration::from_secs_f64(outcome.recorder.overtime().as_secs_f64().ceil());
         let Commands { check, same_faults, repeat } = Commands::of_run(&requested, &settings, folder.path());
         conclude(
@@ -165,7 +166,7 @@ fn save_system_file(settings: &Settings, folder: &Folder) -> Result<(), Error> {
     saved_file::save(Path::new(&settings.plan.system), &settings.layout.secrets, folder)
 }
 
-/// Begins a run in virtual time, and returns its directory inside the machine.
+/// Begins a run in virtual time, and returns the temporary run directory that is used under the tracer.
 fn begin_in_machine(plan: &Plan) -> Result<Folder, Error> {
     if !is_in_virtual_time() {
         return Err(Error::Plan("a run in virtual time must be made inside a machine".to_owned()));
@@ -176,8 +177,8 @@ fn begin_in_machine(plan: &Plan) -> Result<Folder, Error> {
     Folder::named(Path::new(files), group, name)
 }
 
-/// Copies the machine's run directory to a permanent one. Call this only after the deterministic part of the
-/// run.
+/// Copies the temporary directory of a virtual-time run to a permanent run directory. Call this only after
+/// the deterministic part of the run.
 fn leave_machine(
     outcome: Result<Outcome, Error>,
     folder: &Folder,
@@ -189,8 +190,8 @@ fn leave_machine(
     let obstacle = obstacle.or(suspected_hang);
     let lasting = create_folder(started)?.filled_from(folder)?;
     let explain = |error: Error| {
-        // Unless the tracer lacks something that the node needed, a crash is the same finding as in real
-        // time.
+        // Report a startup crash as in real time, unless a feature that the tracer doesn't support may have
+        // caused it.
         if obstacle.is_none() && error.is_crash_at_startup() {
             return error.moved(folder.path(), lasting.path());
         }

@@ -34,8 +34,8 @@ pub mod etcd {
     pub use crate::clients::etcd::{DEFINITE, Etcd};
 
     pub mod systems {
-        //! Our own system that speaks etcd's protocol. etcd itself is in the
-        //! [catalogue](crate::system::catalogue).
+        //! The bundled `raft-node` system, which speaks etcd's protocol. etcd itself is defined in
+        //! [`crate::system::catalogue`].
 
         pub use crate::clients::etcd::system::Raft;
         #[doc(hidden)]

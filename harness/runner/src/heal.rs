@@ -25,7 +25,8 @@ pub async fn heal(run_folder: &Path, tell: &(dyn Fn(&str) + Sync)) -> Result<(),
         tell("this run left nothing to heal or remove");
     }
     cleanup.undo_all(Duration::ZERO, tell).await;
-    // `latest` may now point to a newer run than the one that was killed.
+    // Also list other runs that need cleanup. If the user passed `latest`, it may point to a newer run than
+    // the one that was killed.
     for line in cleanup.of_other_runs() {
         tell(&line);
     }
@@ -49,7 +50,7 @@ pub fn helper(arguments: &[OsString]) -> Option<ExitCode> {
     if removal::guard(socket.as_ref(), &label).is_err() {
         return Some(ExitCode::FAILURE);
     }
-    // Otherwise later runs would ask the user to clean up.
+    // Remove the containers from `cleanup.json`, so that later runs don't ask the user to clean them up.
     let cleanup =
         Folder::open(run_folder.as_ref()).and_then(|folder| Cleanup::read(folder, registry::client));
     let _ = cleanup.and_then(|cleanup| cleanup.remove(&Item::Containers { socket: socket.into(), label }));

@@ -57,7 +57,7 @@ pub(crate) fn program_client(
     Box::new(Command::new(launch, programs, secrets, primary, start_timeout, has_own_ops))
 }
 
-/// Returns the built-in servers. Third-party systems are in the [catalog](crate::system::catalogue).
+/// Returns the built-in servers. Third-party systems are in [`crate::system::catalogue`].
 pub(crate) fn bundled() -> [Arc<dyn System>; 3] {
     [Arc::new(etcd::system::Raft), Arc::new(redis::cache::Cache), Arc::new(kurrent::EventStore)]
 }

@@ -1,8 +1,8 @@
-//! The traffic between the nodes of a system with several roles.
+//! Observes the traffic between the nodes of a system with several roles, as evidence that faults had an
+//! effect.
 //!
-//! A queue hides a paused worker from the clients, so the history can't show that the pause had an effect.
-//! The worker's own traffic can. Links to and from the clients' host are left out, because the probes use
-//! them too.
+//! For example, clients don't notice when a worker behind a queue is paused, but the worker's traffic stops.
+//! Links to and from the clients' host are left out, because the harness's probes use them too.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -19,7 +19,7 @@ use crate::settings::layout::Layout;
 #[derive(Default)]
 pub(crate) struct Traffic {
     links: BTreeMap<Link, LinkTraffic>,
-    /// The links whose sender has called the receiver.
+    /// The links on which the source node acts as a client of the target node.
     pub(crate) calls: Vec<Link>,
 }
 
@@ -30,7 +30,8 @@ impl Traffic {
             links.iter().filter(|(_, traffic)| traffic.is_call).map(|(link, _)| *link).collect();
         let roles = layout.roles.as_slice().iter().map(|role| role.nodes().clone()).collect();
         let bystanders = CallGraph::new(roles, &layout.clients, &calls).bystanders();
-        // The heartbeats within a cluster that nobody uses are not part of the application's work.
+        // Ignore nodes that the application doesn't use. Their traffic, such as heartbeats, is no evidence
+        // that a fault mattered.
         links.retain(|link, _| !bystanders.contains(&link.from));
         Traffic { links, calls }
     }
@@ -43,7 +44,8 @@ impl Traffic {
 
 impl Cluster {
     pub(crate) fn traffic(&self) -> Result<Traffic, Error> {
-        // A broken network is reported separately, and makes the verdict unknown.
+        // Return no traffic for a single role or a broken network. The latter is reported separately, and
+        // makes the verdict unknown.
         if self.layout.roles.as_slice().len() == 1 || self.breakdown().is_some() {
             return Ok(Traffic::default());
         }
@@ -54,17 +56,20 @@ impl Cluster {
         Ok(Traffic::new(&self.layout, links))
     }
 
-    /// Gives access to the traps in the switch. Returns `None` if the run has no faults at requests.
+    /// Calls `work` on the network switch's traps, which intercept matching requests to trigger faults.
+    /// Returns `None` if the run has no request-triggered faults.
     pub(crate) fn with_traps<T>(&self, work: impl FnOnce(&mut RequestTraps) -> T) -> Option<T> {
         self.place.private_network()?.with_traps(work)
     }
 
-    /// Records that a node may exit because of a fault at a request.
+    /// Tells the environment that a request-triggered fault was injected, which may explain a later node
+    /// exit.
     pub(crate) fn note_fault(&self) {
         self.place.note_fault();
     }
 
-    /// Releases the connection that the switch holds for a hit.
+    /// Releases the connection that the switch has been holding since it intercepted the request with the ID
+    /// `hit`.
     pub(crate) fn release(&self, hit: u64, how: Release) -> Result<(), Error> {
         let released = self.place.private_network().map_or(Ok(()), |network| network.release(hit, how));
         released.map_err(|source| Error::Machine { what: "releasing a connection", source })

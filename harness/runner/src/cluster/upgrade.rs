@@ -29,7 +29,7 @@ pub(super) struct Upgrade {
     done: BTreeMap<NodeId, Switch>,
 }
 
-/// The change from one program to another.
+/// One node's switch from the old program to the new one.
 struct Switch {
     old: PathBuf,
     new: PathBuf,
@@ -110,14 +110,15 @@ pub(crate) fn obstacle(plan: &Plan, system: &dyn System, to: &Path) -> Option<St
             "--upgrade-to needs the fault `upgrade`, or a schedule that restarts each node".to_owned(),
         );
     }
-    // The mechanism for clock faults depends on the program, and is chosen only once.
+    // Reject clock faults that are injected from outside. The mechanism is chosen once for the old program,
+    // and may not work for the new one.
     if faults.as_slice().contains(&Kind::Clock) && !system.reads_fault_dir() {
         return Some(format!(
             "--upgrade-to: {} does not support clock faults during an upgrade",
             system.name()
         ));
     }
-    // A bundled system wouldn't notice a missing program until it starts a node.
+    // Check that the program exists now, because a bundled system wouldn't notice until it starts a node.
     if system.is_bundled() && !is_program(&find_program_of(to)) {
         return Some(format!("--upgrade-to {}: there is no such program", to.display()));
     }
@@ -128,7 +129,7 @@ pub(crate) fn obstacle(plan: &Plan, system: &dyn System, to: &Path) -> Option<St
 }
 
 impl Cluster {
-    /// From now on, this node starts with the new program, if there is one.
+    /// Makes this node use the new program from its next start, if it has an upgrade pending.
     pub(super) fn upgrade(&mut self, node: NodeId) {
         let Some(new) = self.upgrade.pending.remove(&node) else { return };
         let Some(member) = self.members.get_mut(&node) else { return };
@@ -159,8 +160,8 @@ impl Cluster {
         self.real_upgrades().count() as u64
     }
 
-    /// A line for each node that was upgraded. `before` has the versions that the nodes reported at the
-    /// start.
+    /// Returns a report line for each upgraded node. `before` holds the versions that the nodes reported at
+    /// the start of the run.
     pub(crate) async fn upgrades(&self, before: &BTreeMap<NodeId, String>) -> Vec<String> {
         if self.upgrade.done.is_empty() {
             return Vec::new();

@@ -15,7 +15,7 @@ use super::{secrets, yaml};
 /// How many lines of a failed command's output are quoted.
 const MAX_QUOTED_LINES: usize = 15;
 
-/// The installed version of Compose.
+/// The installed Compose command.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Compose {
     /// `docker compose` or `docker-compose`.
@@ -30,7 +30,8 @@ impl Compose {
         if plugin.is_ok_and(|output| output.status.success()) {
             return Ok(Compose { words: &["docker", "compose"], secrets });
         }
-        // The old version takes half a second to start, so it is only looked up.
+        // Fall back to the standalone `docker-compose`. Only look for it in `PATH`, because running it takes
+        // half a second.
         let directories = std::env::var_os("PATH").unwrap_or_default();
         if std::env::split_paths(&directories).any(|directory| directory.join("docker-compose").is_file()) {
             return Ok(Compose { words: &["docker-compose"], secrets });
@@ -51,7 +52,8 @@ impl Compose {
         yaml::parse(&self.run(command, "config", "")?)
     }
 
-    /// Runs a subcommand on a generated model. The model has passwords, so it is never written to a file.
+    /// Runs a Compose subcommand on a generated configuration. `model` may contain passwords, so it is passed
+    /// on stdin instead of in a file.
     pub(crate) fn apply(
         &self,
         engine: &Engine,
@@ -62,13 +64,14 @@ impl Compose {
     ) -> Result<(), ContainerError> {
         let mut command = self.command();
         command.args(["--project-name", project_name, "--file", "-"]).args(arguments);
-        // All paths in the model are absolute. In the user's directory, Compose would read `.env` again.
+        // Run in `/`, so that Compose doesn't read the user's `.env` again. All paths in the model are
+        // absolute.
         command.current_dir(Path::new("/")).stdout(stdout);
         command.env("DOCKER_HOST", format!("unix://{}", engine.socket().display()));
         for name in ["DOCKER_CONTEXT", "DOCKER_TLS_VERIFY", "DOCKER_CERT_PATH", "COMPOSE_ENV_FILES"] {
             command.env_remove(name);
         }
-        // Ctrl-C must not stop the creation of containers halfway.
+        // Give `up` its own process group, so that Ctrl-C can't interrupt it while it creates containers.
         if arguments[0] == "up" {
             command.process_group(0);
         }
@@ -88,7 +91,7 @@ impl Compose {
         };
         command.stdin(Stdio::piped()).stderr(Stdio::piped());
         let mut child = command.spawn().map_err(|error| failed(error.to_string()))?;
-        // If Compose exits without reading its input, its own message says why.
+        // Ignore write errors. If Compose exits without reading its input, its stderr explains why.
         let _ = child.stdin.take().expect("it was piped").write_all(input.as_bytes());
         let output = child.wait_with_output().map_err(|error| failed(error.to_string()))?;
         let stdout = String::from_utf8_lossy(&output.stdout);
@@ -96,7 +99,8 @@ impl Compose {
             return Ok(stdout.into_owned());
         }
 
-        // The reason for a failed build is on stdout. The output of `config` could have secrets.
+        // Quote stderr in the error. Add stdout only for `build`, which logs its failure there, because the
+        // stdout of `config` may contain secrets.
         let stderr = String::from_utf8_lossy(&output.stderr);
         if let Some(error) = interpolation_error(&stderr) {
             return Err(failed(error));
@@ -107,7 +111,8 @@ impl Compose {
     }
 }
 
-/// Shortens an error about a stray `$`. Compose quotes the value, which is often a password.
+/// Finds Compose's error about a stray `$`, and returns it without the quoted value, which is often a
+/// password.
 pub(super) fn interpolation_error(stderr: &str) -> Option<String> {
     let line = stderr.lines().find(|line| line.to_lowercase().contains("invalid interpolation format"))?;
     let without_value = line.split(": \"").next().unwrap_or(line);

@@ -16,16 +16,17 @@ use super::images::Image;
 use super::mounts::Source;
 use super::service::Service;
 
-/// These programs only start the next word of a command.
+/// Shells and wrappers, which are skipped when looking for the program that a command runs.
 const WRAPPERS: &str = "ash bash dash docker-entrypoint.sh dumb-init env exec sh tini";
 const CONFIG_EXTENSIONS: &str = "acl cfg cnf conf crt ini key lua pem properties sh so sql toml xml yaml yml";
 const CONFIG_DIRECTORIES: &str = "certs conf config configs etc scripts secrets ssl tls";
 
-/// The contents of a mounted directory. If services disagree about a directory, the later variant wins.
+/// The kind of files in a mounted directory. If services classify a directory differently, the variant
+/// declared last wins.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(super) enum Contents {
     Configuration,
-    /// The directory is on a `VOLUME`, and nothing else is known about it.
+    /// The image declares the directory as a `VOLUME`, so it may hold data, but nothing confirms that.
     Unclassified,
     Data,
 }
@@ -34,7 +35,7 @@ pub(super) enum Contents {
 pub(super) struct Usage {
     /// The data directories, if the service is a well-known database.
     pub(super) data: Vec<PathBuf>,
-    /// The files that it needs in order to start, even if they are in a data directory.
+    /// The files that the service needs in order to start. They are copied even from a data directory.
     pub(super) needed: Vec<PathBuf>,
     volumes: Vec<String>,
 }
@@ -52,13 +53,13 @@ impl Usage {
         let variables = environment.iter().map(|(name, value)| format!("{name} {value}")).join("\n");
         let mut needed: Vec<PathBuf> =
             config_files(&command).chain(config_files(&variables)).flat_map(resolve).collect();
-        // MySQL reads these files without being told to.
+        // Add the configuration files that MySQL reads by default.
         needed.extend(
             ["/etc/my.cnf", "/etc/mysql/*.cnf", "/etc/mysql/conf.d/*.cnf"].into_iter().flat_map(resolve),
         );
         needed.extend(service.words.iter().map(PathBuf::from).filter(|path| path.is_absolute()));
 
-        // A configuration file or script can name further files.
+        // Follow references transitively, because a configuration file or script can name further files.
         let mut lines = Vec::new();
         let mut next = 0;
         while let Some(file) = needed.get(next) {
@@ -74,7 +75,7 @@ impl Usage {
         }
         let files = lines.join("\n");
 
-        // A flag overrides a file, and a file overrides a variable.
+        // Look up a setting in order of precedence: command line, configuration files, environment.
         let setting = |names: &str| {
             let sources = [&command, &files, &variables];
             sources.into_iter().map(|text| values(text, names)).find(|found| !found.is_empty())
@@ -87,14 +88,16 @@ impl Usage {
             let has_image = known_names.any(|known| family(known) == family(name))
                 || runs(&image.command.join(" "), database.data_programs);
             if runs_server || (has_image && !runs(&command, database.tools)) {
-                // The working directory of a script or of the user's own image may hold an application.
+                // Treat `.` as a data directory only if a prebuilt image runs the server directly. Otherwise
+                // the working directory may hold the user's application.
                 let owns_directory = runs_server && service.build.is_none();
                 let defaults =
                     database.data_defaults.split(' ').filter(|path| owns_directory || *path != ".");
                 let mut paths = setting(database.data_settings).unwrap_or_else(|| defaults.collect());
                 paths.extend(setting(database.log_settings).unwrap_or_default());
                 data.extend(paths.into_iter().flat_map(resolve));
-                // Even a configuration file keeps these databases from initializing their data directory.
+                // Copy nothing into the data directory of PostgreSQL or MySQL, because they only initialize
+                // an empty one.
                 if matches!(database.name, "postgres" | "mysql") {
                     needed.retain(|file| !data.iter().any(|path| file.starts_with(path)));
                 }
@@ -107,7 +110,8 @@ impl Usage {
     pub(super) fn classify(&self, target: &Path) -> Contents {
         let has_config_name = target.iter().any(|name| lists(CONFIG_DIRECTORIES, &name.to_string_lossy()))
             || target.extension().is_some_and(|extension| extension == "d");
-        // An unknown program may keep its data next to its configuration file.
+        // A configuration file counts as evidence only if we know where the data is. An unknown program may
+        // keep both in one directory.
         let has_config_file = !self.data.is_empty()
             && self.needed.iter().any(|file| file.starts_with(target) && file != target);
         let contains_data = self.data.iter().any(|data| data.starts_with(target));
@@ -131,7 +135,8 @@ impl Usage {
     }
 }
 
-/// Returns the entrypoint and the command, each on a line of its own unless the service sets both.
+/// Returns the container's full command. An entrypoint inherited from the image goes on a separate line, so
+/// that `runs` also checks the command after it.
 fn command_line(service: &Service, image: &Image) -> String {
     if service.kept.contains_key("entrypoint") {
         return service.words.join(" ");
@@ -167,7 +172,7 @@ fn values<'a>(text: &'a str, names: &str) -> Vec<&'a str> {
 }
 
 fn config_files(text: &str) -> impl Iterator<Item = &str> {
-    // Despite its name, this file holds the state of a Redis cluster.
+    // Exclude Redis's `cluster-config-file`, which holds cluster state despite its name.
     let state = values(text, "--cluster-config-file cluster-config-file");
     tokens(text).filter(move |token| {
         !state.contains(token)

@@ -24,20 +24,21 @@ const MAX_MIB: u64 = 200;
 /// The replacement for the source of a mount.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Copied {
-    /// The volume with this name. `is_data` is true if it starts with the contents that the image has at the
-    /// target.
+    /// A named volume that replaces a directory. If `is_data` is set, the volume starts with the image's
+    /// files at the mount target.
     Directory { volume: String, is_data: bool },
     /// The file with this name in [`FILES_VOLUME`].
     File(String),
 }
 
-/// The copies of a project.
+/// The replacements for a project's bind mounts, and the tar archive with their contents.
 #[derive(Default)]
 pub(crate) struct Copies {
     pub(crate) archive: Vec<u8>,
-    /// One line for each replaced path.
+    /// A note for the user about each replaced path.
     pub(crate) notes: Vec<String>,
-    /// The notes about the unclassified mounts, which start empty and so may explain a failure.
+    /// The notes about mounts that start empty because we guessed that they hold data. A wrong guess may
+    /// explain a startup failure.
     pub(super) guesses: Vec<String>,
     /// The user's directories that may hold data.
     pub(super) private: Vec<PathBuf>,
@@ -54,7 +55,7 @@ impl fmt::Debug for Copies {
 
 struct Archive {
     builder: tar::Builder<Vec<u8>>,
-    /// The directories with runs, which may be inside a mounted directory.
+    /// The harness's output directories, which aren't copied even if they are inside a mounted directory.
     skipped: Vec<PathBuf>,
 }
 
@@ -64,9 +65,9 @@ struct Classified<'a> {
     mount: &'a Mount,
     contents: Contents,
     is_volume: bool,
-    /// The user's data directories in its source.
+    /// The host paths of the data directories inside the mount's source.
     data: Vec<PathBuf>,
-    /// The user's files in its source that are copied in any case.
+    /// The host paths of the files inside the mount's source that the service needs in order to start.
     needed: Vec<PathBuf>,
 }
 
@@ -114,7 +115,8 @@ impl Copies {
             mounts.extend(service.mounts.iter().map(|mount| Classified::new(name, mount, &usage)));
         }
 
-        // One service's data can be inside another service's mount, such as `.:/app`.
+        // Collect the data directories of all services, because one service's data can be inside another's
+        // mount, such as `.:/app`.
         let data = mounts.iter().flat_map(|one| one.data.clone()).unique().collect_vec();
         let needed = mounts.iter().flat_map(|one| one.needed.clone()).unique().collect_vec();
         let mut copies = Copies { private: data.clone(), needed, ..Copies::default() };
@@ -133,7 +135,7 @@ impl Copies {
                 Source::Path(path) if is_replaced => {
                     copies.replace(&mut archive, number, path, decisive, &data)
                 }
-                // The engine would create a missing source in the user's directory.
+                // Reject a missing source, because the engine would create it in the user's directory.
                 Source::Path(path) if !path.exists() => {
                     Err(io::Error::other(format!("{} does not exist", path.display())))
                 }
@@ -194,7 +196,8 @@ impl Copies {
             emptied.push(path.to_owned());
             parts.push("an empty volume".to_owned());
         }
-        // A data directory often holds the configuration file too.
+        // Add back needed files from the emptied directories, because a data directory often holds the
+        // configuration file too.
         for file in &self.needed {
             let Ok(name) = file.strip_prefix(path) else { continue };
             if choice.is_none() && emptied.iter().any(|data| file.starts_with(data)) {

@@ -6,18 +6,18 @@ pub(crate) struct Database {
     pub(crate) name: &'static str,
     pub(crate) protocol: &'static str,
     pub(crate) default_port: u16,
-    /// The last parts of the names of its images.
+    /// The database's image names, without registry, namespace or tag.
     pub(crate) images: &'static str,
     /// The programs or subcommands that run the server.
     pub(crate) servers: &'static str,
     /// The programs or subcommands that set a cluster up.
     pub(crate) tools: &'static str,
-    /// One of these words is in the configuration of any cluster. Without it, several servers may be
+    /// Words in a service's configuration that indicate clustering. If none appears, several servers may be
     /// unrelated.
     pub(crate) cluster_words: &'static str,
     /// The flags, variables and configuration lines that set the client port.
     pub(crate) port_settings: &'static str,
-    /// The programs that store its data, including those that clients don't connect to.
+    /// The programs that store the database's data, including back ends such as `tikv-server`.
     pub(super) data_programs: &'static str,
     /// The settings that move the data directory.
     pub(super) data_settings: &'static str,

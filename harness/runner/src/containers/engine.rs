@@ -27,7 +27,7 @@ const MAX_EXEC_OUTPUT: usize = 4096;
 #[cfg_attr(test, derive(Default))]
 pub(crate) struct Engine {
     socket: PathBuf,
-    /// The beginning of every path, such as `/v1.41`.
+    /// The API version prefix for request paths, such as `/v1.41`.
     prefix: String,
 }
 
@@ -79,12 +79,12 @@ impl Engine {
         read_json(self.request("GET", path, "application/json", &[], Some(TIMEOUT))?)
     }
 
-    /// Sends a JSON body, or none if it is null.
+    /// Sends a POST request with a JSON body, or with no body if `body` is null.
     pub(crate) fn post(&self, path: &str, body: &Value) -> io::Result<Value> {
         read_json(self.post_for_stream(path, body, Some(TIMEOUT))?)
     }
 
-    /// Makes a call that takes as long as a container needs to exit.
+    /// Sends a POST request without a timeout, for calls that block until a container exits.
     pub(crate) fn post_and_wait(&self, path: &str) -> io::Result<Value> {
         read_json(self.post_for_stream(path, &Value::Null, None)?)
     }
@@ -117,14 +117,14 @@ impl Engine {
         let created = self.post(&format!("/containers/{container}/exec"), &request)?;
         let id = created["Id"].as_str().unwrap_or_default();
         let stream = self.post_for_stream(&format!("/exec/{id}/start"), &json!({}), Some(TIMEOUT))?;
-        // The time that a busy engine takes to respond doesn't count against the command.
+        // Start the timeout only now, so that a slow engine doesn't use up the command's time.
         let mut stream = ExecStream { stream, began: Instant::now(), timeout };
         let mut output = Vec::new();
         copy_output(&mut stream, |_, bytes| {
             output.extend(bytes.iter().take(MAX_EXEC_OUTPUT - output.len()));
         })?;
 
-        // The engine closes the stream shortly before it records the exit code.
+        // Poll for the exit code, because the engine closes the stream shortly before it records the code.
         loop {
             let state = self.get(&format!("/exec/{id}/json"))?;
             if state["Running"] != true {
@@ -204,8 +204,8 @@ impl Read for ExecStream {
     }
 }
 
-/// Reads the output of a container without a terminal, until it ends. `write` also learns whether the bytes
-/// are from stderr.
+/// Demultiplexes the output stream of a container without a terminal. Calls `write(is_stderr, bytes)` for
+/// each frame until the stream ends.
 pub(crate) fn copy_output(mut stream: impl Read, mut write: impl FnMut(bool, &[u8])) -> io::Result<()> {
     const STDERR: u8 = 2;
     let mut payload = Vec::new();
@@ -237,7 +237,7 @@ fn host_of_context() -> Option<String> {
 
 fn socket_of(host: Option<&str>) -> Result<&Path, ContainerError> {
     let Some(host) = host else { return Ok(Path::new(DEFAULT_SOCKET)) };
-    // A URL may have a login.
+    // Strip any credentials from the URL before it appears in the error.
     let without_login = || match (host.split_once("://"), host.rsplit_once('@')) {
         (Some((scheme, _)), Some((_, address))) => format!("{scheme}://{address}"),
         _ => host.to_owned(),
@@ -245,13 +245,14 @@ fn socket_of(host: Option<&str>) -> Result<&Path, ContainerError> {
     host.strip_prefix("unix://").map(Path::new).ok_or_else(|| ContainerError::RemoteEngine(without_login()))
 }
 
-/// Podman serves Docker's API, but names itself among the components of its version.
+/// True if this `/version` response comes from Podman, which also serves Docker's API.
 fn is_podman(version: &Value) -> bool {
     let mut components = version["Components"].as_array().into_iter().flatten();
     components.any(|component| component["Name"].as_str().is_some_and(|name| name.contains("Podman")))
 }
 
-/// Rejects an engine in a virtual machine or behind a forwarded socket. File descriptors can't cross kernels.
+/// Rejects an engine in a virtual machine or behind a forwarded socket. Containers pass file descriptors to
+/// the harness, which requires a shared kernel.
 fn check_kernel(info: &Value, own_kernel: &str) -> Result<(), ContainerError> {
     if info["OperatingSystem"].as_str().is_some_and(|name| name.contains("Docker Desktop")) {
         return Err(ContainerError::OtherKernel("Docker Desktop".to_owned()));

@@ -3,18 +3,20 @@
 use std::io;
 use std::path::PathBuf;
 
-/// Unlike a profile, this also works for a service that others depend on.
+/// The hint on how to disable a service. It suggests zero replicas, because a profile doesn't work for a
+/// service that others depend on.
 const LEAVE_OUT: &str = "to leave a service out, give it `deploy: { replicas: 0 }`, even if others depend on it\n  hint: to \
     change only the test, put the change in a second file, and set `compose = [\"compose.yaml\", \"test.yaml\"]` in the \
     system file that `init` drafts";
 
-/// Handles an unsupported part of a project. A run passes `Err` to stop there. A draft warns and continues.
+/// A callback for an unsupported part of a Compose project. A run passes `Err`, to fail on it. `harness init`
+/// passes a function that only warns.
 pub(super) type Reject = fn(ContainerError) -> Result<(), ContainerError>;
 
 /// A problem with a Compose project, or with this machine's container engine.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum ContainerError {
-    // The machine.
+    // Problems with Docker on this machine.
     #[error(
         "a Compose file needs Docker Compose, but neither `docker compose` nor `docker-compose` works\n  hint: install \
          the package docker-compose"
@@ -46,7 +48,7 @@ pub(crate) enum ContainerError {
     #[error("cannot {action}: {source}")]
     Engine { action: String, source: io::Error },
 
-    // The project.
+    // Problems with the Compose project.
     #[error("{}: {source}", path.display())]
     File { path: PathBuf, source: io::Error },
     #[error("`{command}` failed:\n{output}")]
@@ -94,7 +96,7 @@ pub(crate) enum ContainerError {
 }
 
 impl ContainerError {
-    /// For `map_err`: names the action that the engine has failed at.
+    /// Returns a closure for `map_err` that wraps an engine error with the action that failed.
     pub(crate) fn engine(action: impl Into<String>) -> impl FnOnce(io::Error) -> ContainerError {
         move |source| ContainerError::Engine { action: action.into(), source }
     }

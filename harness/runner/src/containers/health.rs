@@ -21,7 +21,7 @@ const DEFAULTS: HealthTiming = HealthTiming {
     start_interval: Duration::from_secs(5),
 };
 
-/// The interval of the checks that run ahead of the schedule.
+/// The interval between health checks after `Health::check_early`.
 const EARLY_INTERVAL: Duration = Duration::from_millis(200);
 
 /// The timing of a health check. As in Docker, zero means that a field is not set.
@@ -99,7 +99,7 @@ pub(crate) struct Health {
     timing: HealthTiming,
     started: Instant,
     next_check: Instant,
-    /// When the running check began, unless its result is to be ignored.
+    /// The start time of the check in progress. `None` if no check is running, or if it was cancelled.
     check_began: Option<Instant>,
     last_result: Option<Result<(), String>>,
     has_ever_passed: bool,
@@ -151,8 +151,8 @@ impl Health {
         self.check_began = None;
     }
 
-    /// Replaces the last result with an immediate check. A container that is still starting keeps its
-    /// schedule, because an early check could break it.
+    /// Discards the last result, and schedules a new check immediately. Does nothing before the first pass,
+    /// because services rely on the initial delay.
     pub(crate) fn refresh(&mut self, now: Instant) {
         if self.has_ever_passed {
             self.cancel_check();
@@ -161,8 +161,8 @@ impl Health {
         }
     }
 
-    /// Fills the wait for the next check with frequent checks, whose failures don't count. Only the first
-    /// call has an effect, so the container can still become unhealthy.
+    /// Runs frequent extra checks until the next scheduled one, and ignores their failures. Only the first
+    /// call has an effect, so that the container can still become unhealthy.
     pub(crate) fn check_early(&mut self, now: Instant) {
         if self.checks_early {
             return;
@@ -185,8 +185,8 @@ impl Health {
         self.last_result.as_ref()?.as_ref().err().map(String::as_str)
     }
 
-    /// The longest wait that the schedule explains: all intervals until the container would be unhealthy, and
-    /// the timeout of the running check.
+    /// Returns how long it is reasonable to wait for a check to pass: the intervals until the container would
+    /// be declared unhealthy, plus the timeout of any check in progress.
     pub(crate) fn max_wait(&self) -> Duration {
         let HealthTiming { interval, timeout, retries, start_period, start_interval } = self.timing;
         let mut wait = interval.saturating_mul(retries);

@@ -1,4 +1,4 @@
-//! Builds or pulls the images of a project, without moving any tag of the user's.
+//! Builds or pulls a project's images. Builds use their own tags, so the user's tags never change.
 
 use std::collections::BTreeMap;
 use std::io::{self, ErrorKind, Write as _};
@@ -22,24 +22,25 @@ const BUILD_REPOSITORY: &str = "harness-build";
 #[derive(Clone, Debug)]
 pub(crate) struct Image {
     pub(crate) name: String,
-    /// Containers are created from the ID, so that a tag that moves during a run can't change what is tested.
+    /// The image ID. Containers are created from it, so that retagging during a run can't change what is
+    /// tested.
     pub(crate) id: String,
-    /// Its entrypoint and its default command.
+    /// The image's `ENTRYPOINT`.
     pub(crate) entrypoint: Vec<String>,
     pub(crate) command: Vec<String>,
     pub(crate) health_check: HealthCheck,
     pub(crate) health_timing: HealthTiming,
-    /// Entries such as `PGDATA=/data`.
+    /// The image's environment variables, such as `PGDATA=/data`.
     pub(super) environment: Vec<String>,
     pub(super) working_directory: String,
-    /// The directories that it declares with `VOLUME`.
+    /// The directories that the image declares with `VOLUME`.
     pub(super) volumes: Vec<String>,
 }
 
 impl Image {
     /// Returns the image with this name, or `None` if it isn't on this machine.
     pub(crate) fn inspect(engine: &Engine, name: &str) -> Result<Option<Image>, ContainerError> {
-        // The name becomes part of a URL.
+        // Validate the name, because it is inserted into a URL path without escaping.
         let is_valid = name.chars().all(|letter| letter.is_ascii_alphanumeric() || "/:@._-".contains(letter));
         if !is_valid || name.contains("..") {
             return Ok(None);
@@ -65,7 +66,8 @@ impl Image {
     }
 }
 
-/// Returns the image of each service.
+/// Returns each service's image, building or pulling it if needed. `known` maps services to image IDs that
+/// another process has already prepared.
 pub(super) fn provide(
     project: &Project,
     engine: &Engine,
@@ -94,7 +96,8 @@ pub(super) fn dockerfile(service: &Service) -> Option<PathBuf> {
     Some(Path::new(build["context"].as_str()?).join(build["dockerfile"].as_str().unwrap_or("Dockerfile")))
 }
 
-/// Warns about each service that is built on the image of another service. That image's tag is never updated.
+/// Warns about each service whose Dockerfile starts `FROM` an image that another service builds. The harness
+/// builds under its own tags, so that base image may be stale.
 pub(super) fn stale_bases(services: &BTreeMap<String, Service>) -> Vec<String> {
     let built = services
         .values()
@@ -130,7 +133,7 @@ fn build(project: &Project, engine: &Engine) -> Result<(), ContainerError> {
     let mut services = Map::new();
     let mut tags = Vec::new();
     for service in project.services.values().filter(|service| service.build.is_some()) {
-        // Two concurrent builds of one tag can collide.
+        // Build each tag only once, because concurrent builds of the same tag can collide.
         let tag = build_tag(service);
         if !tags.contains(&tag) {
             let mut entry = image_entry(service, &tag);
@@ -163,7 +166,7 @@ fn pull(project: &Project, engine: &Engine, service: &Service, name: &str) -> Re
     Image::inspect(engine, name)?.ok_or_else(|| missing("Compose did not pull it".to_owned()))
 }
 
-/// These steps can take minutes, and happen before the run shows any progress.
+/// Prints a status line before a build or a pull, which can take minutes without any other output.
 fn announce(line: &str) {
     let _ = writeln!(io::stderr(), "{}", history::printable(line));
 }

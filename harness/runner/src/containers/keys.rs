@@ -16,11 +16,13 @@ const KEPT: &str = "cap_drop command cpu_count cpu_percent cpu_period cpu_quota 
 const REPLACED: &str = "build cap_add configs container_name depends_on deploy domainname expose extra_hosts healthcheck \
     hostname image links network_mode networks platform ports post_start privileged profiles pull_policy restart scale \
     secrets security_opt sysctls volumes";
-/// These keys only matter to tools and servers outside the stack, which must not see the test's containers.
+/// Service keys that are silently dropped. They only concern tools and servers outside the stack, such as log
+/// collectors, which must not see the test's containers.
 const IGNORED: &str =
     "annotations attach develop dns dns_opt dns_search label_file labels logging mac_address";
 
-/// The kept and ignored keys in `build`. `tags` and `cache_to` would change the user's images and caches.
+/// The keys in `build` that are passed on. `tags` and `cache_to` are dropped, because they would change the
+/// user's images and caches.
 const KEPT_IN_BUILD: &str = "additional_contexts args cache_from context dockerfile dockerfile_inline extra_hosts labels \
     network no_cache platforms pull secrets shm_size ssh target ulimits";
 const IGNORED_IN_BUILD: &str = "cache_to provenance sbom tags";
@@ -37,7 +39,8 @@ fn lists(list: &str, key: &str) -> bool {
     list.split(' ').any(|listed| listed == key)
 }
 
-/// Returns the keys that the generated service gets. Adds the privileges that it doesn't get to `dropped`.
+/// Returns the service's keys that are safe to pass on to Compose. Privileges that are removed, such as
+/// `privileged`, are added to `dropped`.
 pub(super) fn kept(
     name: &str,
     service: &Value,
@@ -59,7 +62,7 @@ pub(super) fn kept(
         reject(ContainerError::key(name, &format!("network_mode: {mode}"), why))?;
     }
 
-    // A container with these privileges could change the machine.
+    // Drop the privileges that would let a container change the host.
     if service["privileged"] == true {
         dropped.push("privileged".to_owned());
     }
@@ -74,7 +77,7 @@ pub(super) fn kept(
     dropped.extend(exemptions.iter().map(|option| format!("security_opt: {option}")));
     kept.insert("security_opt".to_owned(), restrictions.into());
 
-    // Network settings belong to the holder.
+    // Leave out `net.*` sysctls. They are set on the sidecar container that owns the network namespace.
     let sysctls = entries(&service["sysctls"]).filter(|(name, _)| !name.starts_with("net."));
     kept.insert("sysctls".to_owned(), sysctls.map(|(name, value)| (name.clone(), value.clone())).collect());
     let limits = resource_limits(name, &service["deploy"]).or_else(|error| reject(error).map(|()| None))?;

@@ -46,9 +46,10 @@ pub(crate) use self::service::{Condition, HealthCheck, Service};
 #[derive(Debug)]
 pub(crate) struct Deployment {
     pub(crate) project: Arc<Project>,
-    /// The service of each node, and the number of its replica, from 1. One-shot services are not nodes.
+    /// Each node's service name and replica number, starting at 1. One-shot services aren't nodes.
     pub(crate) nodes: BTreeMap<NodeId, (String, u16)>,
-    /// The services whose role has the key `ready`, which replaces their health check in probes.
+    /// The services that have a `ready` check in the system file. Probes use it instead of the Compose health
+    /// check.
     pub(crate) with_ready_check: Vec<String>,
     /// The client port of each service that is a well-known database.
     pub(crate) database_ports: BTreeMap<String, u16>,

@@ -17,7 +17,7 @@ const SYSTEM_DIRECTORIES: [&str; 4] = ["/dev", "/proc", "/sys", "/var/lib/docker
 /// The depth to which a read-only directory is searched for sockets.
 const SOCKET_SEARCH_DEPTH: usize = 2;
 
-/// Something that is mounted in a container.
+/// A volume, bind mount, tmpfs, secret or config of a service.
 #[derive(Clone, PartialEq, Debug)]
 pub(crate) struct Mount {
     pub(crate) source: Source,
@@ -25,7 +25,7 @@ pub(crate) struct Mount {
     pub(crate) is_read_only: bool,
     pub(super) is_secret: bool,
     pub(super) access: Access,
-    /// The system file's choice between a copy of the source and an empty replacement.
+    /// The override from the system file's `mounts` table: true to copy the source, or false to start empty.
     pub(super) is_copied: Option<bool>,
 }
 
@@ -34,13 +34,13 @@ impl Mount {
         Mount { source, target, is_read_only, is_secret: false, access: Access::DEFAULT, is_copied: None }
     }
 
-    /// Returns its key in the system file's `mounts` table.
+    /// Returns this mount's key in the system file's `mounts` table, such as `db:/data`.
     pub(super) fn key(&self, service: &str) -> String {
         format!("{service}:{}", self.target)
     }
 }
 
-/// The permissions and the owner of a secret or config that has no file.
+/// The mode and owner for a secret or config whose content is inline or comes from a variable.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Access {
     pub(super) mode: u32,
@@ -75,7 +75,7 @@ pub(crate) enum Source {
     Tmpfs(Value),
     /// A file or directory of this machine.
     Path(PathBuf),
-    /// A secret or config that has no file.
+    /// The content of a secret or config that is defined inline or by an environment variable.
     Content(String),
 }
 
@@ -110,7 +110,8 @@ pub(super) fn of_service(
     Ok(mounts)
 }
 
-/// Applies the system file's `mounts` table to the mounts of a project, each of which comes with its key.
+/// Applies the copy-or-empty choices from the system file's `mounts` table. Each mount is paired with its
+/// `service:target` key.
 pub(super) fn apply_choices(
     mut mounts: Vec<(String, &mut Mount)>,
     choices: &BTreeMap<String, bool>,
@@ -124,7 +125,7 @@ pub(super) fn apply_choices(
         if chosen.is_copied.is_some_and(|earlier| earlier != *is_copied) {
             return Err(ContainerError::ConflictingMount(key.clone()));
         }
-        // Mounts with the same source share one replacement.
+        // Apply the choice to all mounts of this source, because they share one replacement.
         let source = chosen.source.clone();
         for (_, mount) in mounts.iter_mut().filter(|(_, mount)| mount.source == source) {
             mount.is_copied = Some(*is_copied);
@@ -175,14 +176,14 @@ fn from_definition(entry: &Value, definitions: &Value, default_directory: &str) 
         return Err(format!("has the external entry `{name}`, which is not supported; give it a `file`"));
     };
     let target = Path::new(default_directory).join(text(&entry["target"]).unwrap_or(name));
-    // Compose mounts a file as it is, and ignores `mode`, `uid` and `gid`.
+    // Like Compose, ignore `mode`, `uid` and `gid` if the source is a file.
     let access =
         if matches!(source, Source::Content(_)) { Access::from_entry(entry)? } else { Access::DEFAULT };
     Ok(Mount { access, ..Mount::new(source, target.to_string_lossy().into_owned(), true) })
 }
 
-/// Rejects a source through which a container could reach outside the test. A socket works even if it is
-/// read-only.
+/// Rejects a source through which a container could reach outside the test. This includes read-only mounts of
+/// sockets, which still accept connections.
 fn check_path(path: &Path, is_read_only: bool) -> Result<(), String> {
     if HARMLESS_DEVICES.iter().any(|device| path == Path::new(device)) {
         return Ok(());
@@ -198,7 +199,7 @@ fn check_path(path: &Path, is_read_only: bool) -> Result<(), String> {
     } else if is_system {
         "a system directory"
     } else if is_read_only && has_socket(&real, SOCKET_SEARCH_DEPTH) {
-        // A writable directory is copied without its sockets.
+        // Only read-only mounts need this check, because a writable directory is copied without its sockets.
         "a directory with a socket"
     } else if is_read_only && real.is_dir() && fs::read_dir(&real).is_err() && real.starts_with("/run") {
         "a system directory"

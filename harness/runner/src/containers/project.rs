@@ -1,4 +1,4 @@
-//! A Compose project, reduced to what a test may use.
+//! Loads a Compose project, and keeps only the settings that are safe to use in a test.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -24,8 +24,8 @@ const TOP_LEVEL_KEYS: [&str; 7] =
 /// The maximum number of containers of one-shot services.
 const MAX_ONE_SHOTS: usize = 50;
 
-/// The projects that this process has read, with the contents of their files. A command looks its system up
-/// many times, and Compose can take a second.
+/// A cache of loaded projects, keyed by their source and file contents. One command loads its project many
+/// times, and running Compose can take a second.
 static PROJECTS: Mutex<Vec<LoadedProject>> = Mutex::new(Vec::new());
 
 type LoadedProject = (ComposeSource, Vec<Vec<u8>>, Arc<Project>);
@@ -38,7 +38,7 @@ pub(crate) struct Project {
     pub(crate) services: BTreeMap<String, Service>,
     /// The first IPv4 subnet that the file defines, with the length of its prefix.
     pub(crate) subnet: Option<(Ipv4Addr, u8)>,
-    /// The differences from the file that can change how the services behave.
+    /// Warnings about ways in which the test differs from the Compose file, such as dropped privileges.
     pub(crate) warnings: Vec<String>,
     pub(crate) compose: Compose,
     /// The Compose files, including an override file.
@@ -50,8 +50,8 @@ pub(crate) struct Project {
     preparing: Mutex<()>,
 }
 
-/// The parts of a run that need the machine's network or its real user IDs. They are prepared before the
-/// harness enters its namespaces.
+/// A project's images and copied mounts. Preparing them needs the host's network and real user IDs, so it
+/// happens before the harness enters its own namespaces.
 #[derive(Debug)]
 pub(crate) struct Prepared {
     pub(crate) engine: Engine,
@@ -66,8 +66,8 @@ impl Project {
         Project::read(source, Err, &mut PROJECTS.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
-    /// Reads a project, and only warns about its unsupported parts. The result must never run, so it isn't
-    /// cached.
+    /// Reads a project for `harness init`, and only warns about unsupported parts. The result isn't safe to
+    /// run, so it isn't cached.
     pub(crate) fn load_for_draft(source: &ComposeSource) -> Result<Arc<Project>, ContainerError> {
         let warn: Reject = |error| {
             tracing::warn!("{error}");
@@ -111,7 +111,7 @@ impl Project {
         Ok(project)
     }
 
-    /// Checks the output of `compose config`.
+    /// Validates the output of `compose config`, and builds a project from it.
     pub(super) fn from_config(
         config: &Value,
         source: &ComposeSource,
@@ -126,7 +126,8 @@ impl Project {
         let profiles = active_profiles(source, directory);
         let mut services = BTreeMap::new();
         for (name, service) in entries(&config["services"]) {
-            // A service that is left out isn't read, so it may have keys that we reject.
+            // Skip disabled services without validating them, so that users can leave out a service with
+            // unsupported keys.
             let replicas = service["deploy"]["replicas"].as_u64().or(service["scale"].as_u64());
             if replicas != Some(0) && is_enabled(service, config, &profiles) {
                 services.insert(name.clone(), Service::read(name, config, directory, reject)?);
@@ -190,10 +191,12 @@ impl Project {
         Ok(inactive.find(|(_, service)| !service["build"].is_null()).map(|(name, _)| name.clone()))
     }
 
-    /// Returns the files and directories that the project uses, each with true if it holds secrets or data.
+    /// Returns the files and directories that the project uses. The flag is true if a path may hold secrets
+    /// or data.
     pub(crate) fn paths(&self) -> Vec<(PathBuf, bool)> {
         let mut paths: Vec<_> = self.files.iter().map(|file| (file.clone(), false)).collect();
-        // The output of Compose has only the variables of an `env_file`, and not its path.
+        // Read the `env_file` paths from the original files, because `compose config` replaces them with
+        // their variables.
         let documents =
             self.files.iter().filter_map(|file| yaml::parse(&history::read_text(file).ok()?).ok());
         let names = documents.flat_map(|document| env_files(&document, false)).chain([".env".to_owned()]);
@@ -209,7 +212,8 @@ impl Project {
                 if !copies.private.contains(path) {
                     paths.push((path.clone(), mount.is_secret));
                 }
-                // A data directory often holds the configuration file too.
+                // Also list mounted files that the command names, such as a configuration file inside a data
+                // directory.
                 let named =
                     service.words.iter().filter_map(|word| Path::new(word).strip_prefix(&mount.target).ok());
                 paths.extend(
@@ -259,7 +263,8 @@ fn env_files(value: &Value, is_below_key: bool) -> Vec<String> {
     }
 }
 
-/// Returns the file that Compose merges into a main file with one of its default names.
+/// Finds the override file, such as `compose.override.yaml`, that Compose would merge automatically. That
+/// happens only if `main` has a default name.
 fn override_file(main: &Path) -> Option<PathBuf> {
     main.file_stem().filter(|stem| *stem == "compose" || *stem == "docker-compose")?;
     let names =
@@ -267,7 +272,8 @@ fn override_file(main: &Path) -> Option<PathBuf> {
     names.iter().flatten().map(|name| main.with_file_name(name)).find(|path| path.exists())
 }
 
-/// Version 1 of Compose prints the services of all profiles, and no project name.
+/// True if the service is enabled by the active profiles. Only the output of Compose v1, which has no project
+/// name, needs this filter. Later versions omit disabled services.
 fn is_enabled(service: &Value, config: &Value, active: &[String]) -> bool {
     let profiles = texts(&service["profiles"]);
     config["name"].is_string()
@@ -284,12 +290,13 @@ fn active_profiles(source: &ComposeSource, directory: &Path) -> Vec<String> {
     }
 }
 
-/// Resolves what the services say about each other.
+/// Removes dependencies and links that point to disabled services, and marks the one-shot services.
 fn connect(services: &mut BTreeMap<String, Service>, one_shots: &[String]) -> Result<(), ContainerError> {
     let names: Vec<String> = services.keys().cloned().collect();
     let mut one_shots = one_shots.to_vec();
     for service in services.values_mut() {
-        // Compose has already rejected a missing dependency, unless it is optional or has no replicas.
+        // A missing dependency is safe to drop, because Compose accepts one only if it is optional or has no
+        // replicas.
         service.depends_on.retain(|name, _| names.contains(name));
         let awaited = service.depends_on.iter().filter(|(_, condition)| **condition == Condition::Completed);
         one_shots.extend(awaited.map(|(name, _)| name.clone()));

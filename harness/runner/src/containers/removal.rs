@@ -16,9 +16,9 @@ use serde_json::{Value, json};
 
 use super::engine::Engine;
 
-/// The key of the label. Its value identifies the run.
+/// The Docker label on everything that a run creates. Its value identifies the run.
 pub(crate) const LABEL: &str = "harness.run";
-/// The name under which this program runs as a guard.
+/// The `argv[0]` that makes the harness binary run as a [`Guard`].
 pub(crate) const GUARD: &str = "harness-container-guard";
 /// How long a removal is repeated while the engine is still busy with a container.
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -69,7 +69,8 @@ fn delete_each(engine: &Engine, paths: impl Iterator<Item = String>) -> io::Resu
     })
 }
 
-/// A process that waits until its pipe is closed, and then cleans up after the run. Dropping it stops it.
+/// A child process that removes the run's containers if the harness dies, which it detects when its stdin
+/// pipe closes. Dropping this handle kills the process.
 pub(crate) struct Guard {
     process: Child,
     pipe: PipeWriter,
@@ -80,12 +81,13 @@ impl Guard {
         let (input, pipe) = io::pipe()?;
         let mut command = Command::new("/proc/self/exe");
         command.arg0(GUARD).arg(engine.socket()).arg(label).arg(run_directory);
-        // In its own group, the guard survives a signal to the harness's group.
+        // Give the guard its own process group, so that it survives a signal such as Ctrl-C.
         command.stdin(input).stdout(Stdio::null()).stderr(Stdio::null()).process_group(0);
         Ok(Guard { process: command.spawn()?, pipe })
     }
 
-    /// Returns the stdout for a program that creates containers. The guard then waits for that program too.
+    /// Returns a copy of the guard's pipe, to use as the stdout of a program that creates containers. The
+    /// pipe then stays open, and delays the cleanup, until that program exits too.
     pub(crate) fn watched_output(&self) -> io::Result<Stdio> {
         Ok(self.pipe.try_clone()?.into())
     }
@@ -98,9 +100,11 @@ impl Drop for Guard {
     }
 }
 
-/// The guard's side. Returns when the harness has exited and its containers are removed.
+/// The main function of the [`Guard`] process. Waits for the harness to exit, and then removes its
+/// containers.
 pub(crate) fn guard(socket: &Path, label: &str) -> io::Result<()> {
-    /// A request that the harness had already sent may still create something.
+    /// The delay before a second removal, which catches objects created by requests that were still in
+    /// flight.
     const LATE_REQUESTS: Duration = Duration::from_secs(2);
     io::copy(&mut io::stdin(), &mut io::sink())?;
     let engine = Engine::at(socket).map_err(io::Error::other)?;

@@ -17,7 +17,8 @@ pub(super) fn of_variables(directory: &Path) -> Vec<String> {
     classifier.distinctive(true)
 }
 
-/// Returns those variables. The ones of this process come first, and take precedence.
+/// Returns the variables that Compose can interpolate: first the process environment, which takes precedence,
+/// and then the `.env` file.
 pub(super) fn variables(directory: &Path) -> Vec<(String, String)> {
     let file = history::read_text(&directory.join(".env")).unwrap_or_default();
     let of_file = file.lines().filter_map(|line| {

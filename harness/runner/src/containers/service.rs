@@ -26,37 +26,37 @@ pub(crate) struct Service {
     pub(super) may_pull: bool,
     /// The keys that are passed on unchanged.
     pub(crate) kept: Map<String, Value>,
-    /// The privileges that the file gives it and the test doesn't.
+    /// The privileges that the Compose file requests but the test removes.
     pub(super) dropped: Vec<String>,
-    /// Its `entrypoint` and `command`, as far as the file sets them.
+    /// The words of the service's `entrypoint` and `command`, without the image's defaults.
     pub(crate) words: Vec<String>,
     pub(crate) environment: BTreeMap<String, String>,
-    /// The contents of its `secrets`.
+    /// The contents of the service's `secrets`.
     pub(super) secret_values: Vec<String>,
     pub(crate) mounts: Vec<Mount>,
     pub(crate) replicas: u16,
 
-    /// The other names under which all its replicas are known.
+    /// Extra DNS names for the service: its network aliases and its `container_name`.
     pub(crate) aliases: Vec<String>,
-    /// The names of its networks in the user's own stack.
+    /// The names that the service's networks have when the user runs the stack.
     pub(crate) networks: Vec<String>,
     pub(crate) hostname: Option<String>,
     pub(crate) domain: Option<String>,
     pub(crate) static_addresses: Vec<Ipv4Addr>,
-    /// Entries such as `name:10.0.0.1`.
+    /// Extra `/etc/hosts` entries, such as `name:10.0.0.1`.
     pub(crate) extra_hosts: Vec<String>,
     pub(crate) network_sysctls: BTreeMap<String, String>,
-    /// Its TCP ports, each with the port under which it is published.
+    /// The service's TCP ports, as pairs of container port and published port.
     pub(crate) ports: Vec<(u16, Option<u16>)>,
 
     pub(crate) depends_on: BTreeMap<String, Condition>,
-    /// The services that it has `links` to, each with its alias.
+    /// The service's `links`, as pairs of target service and alias.
     pub(crate) links: Vec<(String, String)>,
     pub(crate) health_check: HealthCheck,
     pub(crate) health_timing: HealthTiming,
     pub(crate) post_start: Vec<Exec>,
     restart: RestartPolicy,
-    /// True if it runs once before the clients start.
+    /// True if the service is a job that runs to completion before the clients start.
     pub(crate) is_one_shot: bool,
 }
 
@@ -70,7 +70,7 @@ pub(crate) enum Condition {
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum HealthCheck {
-    /// The image decides.
+    /// The service uses its image's health check, if there is one.
     Inherited,
     Disabled,
     Command(Vec<String>),
@@ -154,12 +154,13 @@ impl Service {
         })
     }
 
-    /// True if it has a restart policy.
+    /// True if the service has a restart policy.
     pub(crate) fn is_supervised(&self) -> bool {
         self.restart != RestartPolicy::Never
     }
 
-    /// True if its restart policy applies after an exit, when it has been restarted so many times.
+    /// True if the restart policy restarts the service after this exit. `restarts` is the number of restarts
+    /// so far.
     pub(crate) fn restarts_after(&self, is_success: bool, restarts: u32) -> bool {
         match self.restart {
             RestartPolicy::Never => false,
@@ -168,7 +169,8 @@ impl Service {
         }
     }
 
-    /// Returns the content of a small file that is mounted at this path of its containers.
+    /// Reads the mounted file that the service's containers see at `path`. Returns `None` if there is no such
+    /// file, or if it exceeds 1 MiB.
     pub(crate) fn mounted_file(&self, path: &str) -> Option<String> {
         let within = |mount: &Mount| Path::new(path).strip_prefix(&mount.target).ok();
         let mount = self
@@ -263,7 +265,8 @@ fn restart_policy(service: &Value) -> RestartPolicy {
     }
 }
 
-/// The machine is out of reach, so names for `host-gateway` are left out.
+/// Converts `extra_hosts` to `name:address` entries. Drops `host-gateway` entries, because containers can't
+/// reach the host.
 fn extra_hosts(hosts: &Value) -> Vec<String> {
     let of_list = texts(hosts).into_iter().map(|entry| entry.replacen('=', ":", 1));
     let of_mapping = entries(hosts).filter_map(|(name, address)| Some(format!("{name}:{}", text(address)?)));
@@ -271,7 +274,7 @@ fn extra_hosts(hosts: &Value) -> Vec<String> {
 }
 
 fn ports(service: &Value) -> Vec<(u16, Option<u16>)> {
-    // In a range, only the first port counts.
+    // For a port range such as `8000-8010`, use only the first port.
     let number = |text: &str| text.split('-').next()?.parse::<u16>().ok().filter(|port| *port > 0);
     let port = |entry: &Value| {
         if let Some(short) = text(entry) {

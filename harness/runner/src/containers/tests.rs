@@ -1,4 +1,4 @@
-//! Tests of reading the output of both versions of Compose.
+//! Tests loading projects from the `config` output of Compose v1 and v2.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -131,7 +131,7 @@ fn keys_that_reach_outside_are_rejected_by_name() {
         let error = project_in(directory.path(), &config).unwrap_err();
         assert!(error.starts_with("service `app`: ") && error.contains(expected), "{error}");
 
-        // A draft still needs the service.
+        // If unsupported keys only cause warnings, as in `harness init`, the service must still be loaded.
         let source = ComposeSource::from_file(directory.path().join("compose.yaml"));
         let config = yaml::parse(&config).unwrap();
         let project = Project::from_config(&config, &source, Compose::default(), |_| Ok(())).unwrap();

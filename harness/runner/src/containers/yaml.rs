@@ -1,6 +1,7 @@
 //! Converts between the YAML of Compose and JSON values.
 //!
-//! Compose writes a literal `$` as `$$`, in its output too. The values in between have a plain `$`.
+//! Compose escapes a literal `$` as `$$`, in both its input and its output. `parse` removes this escaping,
+//! and `write` restores it.
 
 use std::collections::BTreeMap;
 
@@ -19,7 +20,7 @@ pub(super) fn parse(text: &str) -> Result<Value, ContainerError> {
     Ok(builder.document)
 }
 
-/// Returns the input for Compose. JSON is valid YAML.
+/// Serializes a configuration for Compose. The output is JSON, which is valid YAML.
 pub(super) fn write(model: &Value) -> String {
     escaped(model).to_string()
 }
@@ -47,8 +48,8 @@ pub(super) fn entries(mapping: &Value) -> impl Iterator<Item = (&String, &Value)
 /// a number, because version 1 of Compose prints it without quotes.
 #[derive(Default)]
 struct Builder {
-    /// The lists and mappings that have not ended, each with its anchor. In a mapping, keys and values
-    /// alternate.
+    /// The stack of unfinished lists and mappings, each with its anchor ID and its items so far. A mapping's
+    /// items alternate between keys and values.
     open: Vec<(usize, Vec<Value>)>,
     anchors: BTreeMap<usize, Value>,
     document: Value,
@@ -89,7 +90,8 @@ impl EventReceiver for Builder {
     }
 }
 
-/// A scalar is a number, a boolean or null only if JSON spells that value in exactly the same way.
+/// Converts a YAML scalar. It becomes a number, boolean or null only if JSON spells that value identically,
+/// so `0.5` is a number but `0815` stays a string.
 fn scalar(written: &str, style: TScalarStyle) -> Value {
     let parsed =
         serde_json::from_str::<Value>(written).ok().filter(|value| value.to_string().as_str() == written);

@@ -1,4 +1,4 @@
-//! Follows disk faults after their heal, because their effects can come late.
+//! Watches for delayed effects of disk faults after they have been healed.
 //!
 //! A server may open its port first, and read its files a second later. Only then does it detect a flipped
 //! bit and exit. The harness then does what an operator would do: it restores the bit and restarts the node,
@@ -19,23 +19,25 @@ pub(super) const POLL: Duration = Duration::from_millis(100);
 /// The healed disk faults that may still have an effect.
 #[derive(Default)]
 pub(super) struct Aftermath {
-    /// The nodes that get a restart if they exit. Each fault earns one, so that a crash loop ends.
+    /// The nodes to restart if they exit. Each fault allows only one restart per node, to avoid an endless
+    /// crash loop.
     restartable: Nodes,
     flips: Vec<Flip>,
 }
 
 /// A `bit-flip` fault, with the evidence so far.
 struct Flip {
-    /// Identifies the report of the fault.
+    /// When the fault began, which identifies its `FaultReport`.
     began: Time,
-    /// The nodes that have not detected their flipped bit, and have not been given another one.
+    /// The nodes that may still detect this flip. A node is removed when it exits or gets a newer flip.
     nodes: Nodes,
     injected: Evidence,
     healed: Evidence,
 }
 
 impl Aftermath {
-    /// Starts to follow a fault that was just healed, if it has damaged a disk.
+    /// Starts watching for delayed effects of a fault that was just healed. Ignores faults that can't damage
+    /// a disk.
     pub(super) fn add(&mut self, fault: &Fault, began: Time, injected: Evidence, healed: Evidence) {
         match fault {
             Fault::FullDisk { nodes } | Fault::FailedSync { nodes } => self.restartable.extend(nodes),
@@ -43,7 +45,8 @@ impl Aftermath {
                 for earlier in &mut self.flips {
                     earlier.nodes.retain(|node| !nodes.contains(node));
                 }
-                // The heal has already restored the bits that were detected immediately.
+                // Skip the nodes that detected the flip immediately, because the heal has already repaired
+                // them.
                 let detected: Nodes = healed.refusals.iter().map(|refusal| refusal.node).collect();
                 let nodes = nodes - &detected;
                 self.restartable.extend(&nodes);
@@ -69,7 +72,8 @@ impl Aftermath {
         if self.is_empty() {
             return Ok(Nodes::new());
         }
-        // Look at the exits first. A node that is known to have exited has also finished reading.
+        // Check for exits before checking which flips were read. In the other order, a node could read its
+        // flip and exit between the two checks.
         let exits = cluster.exits_caused_by_disks(&(&self.restartable - faulty));
         let exited: Nodes = exits.iter().map(|exit| exit.node).collect();
 

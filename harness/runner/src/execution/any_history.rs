@@ -1,4 +1,4 @@
-//! Lets code that is compiled only once own the history of any workload.
+//! A type-erased history, so that non-generic code can own the history of any workload.
 
 use history::{History, Operation, Untyped};
 

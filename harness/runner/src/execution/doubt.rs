@@ -1,8 +1,8 @@
-//! The reasons why a run without a contradiction is *unknown*.
+//! The reasons why a run without a violation can still be *unknown*.
 //!
-//! There are two kinds, and a series treats them differently. A run that *tested nothing* says nothing about
-//! the system, so a series tolerates a few. A *suspicious* run saw something that a correct system shouldn't
-//! do, but couldn't prove a violation. One such run keeps its series from being *valid*.
+//! There are two kinds, and a series of runs treats them differently. An *inconclusive* run tested too
+//! little, so a series tolerates a few of them. An *undecided* run saw something suspicious but couldn't
+//! prove a violation, and a single such run keeps its series from being *valid*.
 
 use engine::{Finding, Kind};
 
@@ -22,7 +22,7 @@ pub(crate) enum Reason {
     Interrupted,
     /// A requested fault was not injected, or had no effect.
     FaultUntested,
-    /// A step waited in vain for its request, although other steps hit theirs.
+    /// A schedule step never fired because no request matched its trigger, although other steps did fire.
     StepNeverFired,
     /// The clients didn't execute the operations that could show a violation.
     TooFewOps,
@@ -50,12 +50,12 @@ pub(crate) enum Reason {
 }
 
 impl Reason {
-    /// Returns a doubt with this reason.
+    /// Combines this reason with a message for the user.
     pub(crate) fn because(self, sentence: impl Into<String>) -> Doubt {
         Doubt { reason: self, sentence: sentence.into() }
     }
 
-    /// True if a node that is down at the end of a run is enough to cause this doubt.
+    /// True if a node that is down at the end of the run would explain this reason.
     pub(crate) fn follows_from_outage(self) -> bool {
         matches!(
             self,
@@ -70,7 +70,7 @@ impl Reason {
         )
     }
 
-    /// Returns the kind and the signature with which a series counts the run.
+    /// Returns the finding kind and the signature, by which a series of runs groups its results.
     fn classify(self) -> (Kind, &'static str) {
         use Kind::{Inconclusive, Undecided};
         match self {

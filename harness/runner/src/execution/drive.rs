@@ -56,7 +56,7 @@ struct Ended {
     result: Result<(), ClientError>,
 }
 
-/// A client without an op, with its process and its node.
+/// An idle client, with its process and the node that it is connected to.
 type Idle = (Process, NodeId, Box<dyn Client>);
 
 /// Creates a client of a node.
@@ -65,7 +65,7 @@ type Connect<'a> = Box<dyn Fn(NodeId, &Endpoints) -> Box<dyn Client> + Send + Sy
 /// The ops of a workload, borrowed or owned.
 type HeldOps<'a> = Box<dyn DerefMut<Target = dyn Ops + 'a> + Send + 'a>;
 
-/// The clients of a run.
+/// Drives a run's clients: assigns ops to them, and records the outcomes.
 pub struct Drive<'a> {
     ops: HeldOps<'a>,
     connect: Connect<'a>,
@@ -99,11 +99,12 @@ impl<'a> Drive<'a> {
         nodes: BTreeMap<NodeId, Endpoints>,
     ) -> Drive<'a> {
         let clients = (0..ops.slots().count()).map(|_| None).collect();
-        let (connect, open) = (Box::new(connect), FuturesUnordered::new());
+        let connect = Box::new(connect);
+        let open = FuturesUnordered::new();
         Drive { ops, connect, recorder, nodes, clients, leader: None, open, stood_still: 0 }
     }
 
-    /// From now on, clients connect to the node that was last known to lead.
+    /// Makes all further ops go to the most recently known leader.
     pub(crate) fn follow(&mut self, mut leader: watch::Receiver<Leadership>) {
         leader.mark_changed();
         self.leader = Some(leader);
@@ -135,8 +136,9 @@ impl<'a> Drive<'a> {
         self.run_until(cancel, || deadline).await
     }
 
-    /// Like [`Drive::run`], but extends the deadline by the run's overtime. If a fault is still being
-    /// injected, clients continue until shortly afterwards, so that the fault overlaps with some ops.
+    /// Like [`Drive::run`], but extends the deadline by any time that the schedule spends waiting, such as
+    /// for failovers. If a fault is still being injected, clients continue until shortly afterwards, so that
+    /// the fault overlaps with some ops.
     pub async fn run_past(&mut self, deadline: Instant, cancel: &CancellationToken) -> Result<End, Error> {
         self.run_beside_faults(deadline, false, cancel).await
     }
@@ -152,7 +154,7 @@ impl<'a> Drive<'a> {
         let recorder = self.recorder;
         let mut after_injection = deadline;
         let latest = || {
-            if let Some(healed) = recorder.schedule_end().filter(|_| ends_with_schedule) {
+            if ends_with_schedule && let Some(healed) = recorder.schedule_end() {
                 return healed + FAULT_OVERLAP;
             }
             if recorder.is_injecting() {
@@ -207,7 +209,8 @@ impl<'a> Drive<'a> {
         }
         self.ops.begin_read_round(keys, max_failures);
         let end = self.run(deadline, cancel).await?;
-        // A cancelled round may leave ops open, and no op follows it.
+        // Don't end a cancelled round, because it may still have ops in flight. No further ops will run
+        // anyway.
         if end != End::Cancelled {
             self.ops.end_read_round();
         }
@@ -244,7 +247,8 @@ impl<'a> Drive<'a> {
         self.ops.given_up()
     }
 
-    /// Returns the workload's note or doubt about the client pauses so far.
+    /// Returns the workload's comment for the report on how often clients were deliberately paused, if it has
+    /// one.
     pub(crate) fn remark_on_pauses(&self) -> Option<Remark> {
         self.ops.remark_on_pauses(self.stood_still)
     }
@@ -268,7 +272,8 @@ impl<'a> Drive<'a> {
 
     fn begin(&mut self, process: Process, node: NodeId, mut op: Box<dyn AnyOp>) {
         let known = self.clients[self.ops.slots().place(process)].take();
-        // A client that is dropped closes its connection. The new one connects at its first op.
+        // Reuse the slot's client only for the same process and node, and not if this op closes the client.
+        // Dropping the old client closes its connection.
         let ends_client = op.ends_client();
         let mut client =
             match known.filter(|(owner, target, _)| *owner == process && *target == node && !ends_client) {
@@ -424,7 +429,7 @@ mod tests {
     #[tokio::test]
     async fn retired_process_is_replaced_by_the_next_number_of_its_slot() {
         let (history, _) = asked(Op::Write(1), 12).await;
-        // Which slot gets how many ops depends on when its backoff ends.
+        // Check only the first four process IDs exactly, because the later ones depend on backoff timing.
         let processes = processes(&history.attempts);
         assert_eq!((processes.len(), &processes[..4]), (12, &[0, 1, 2, 3][..]));
         let invoked =
@@ -520,7 +525,8 @@ mod tests {
         let fault = std::thread::spawn(move || {
             std::thread::sleep(FAULT_OVERLAP);
             // Wait for a few responses, so that the driver has seen that the fault is still being injected.
-            let (late, before) = (Instant::now(), shared.counts().ok);
+            let late = Instant::now();
+            let before = shared.counts().ok;
             while shared.counts().ok < before + 3 && shared.is_injecting() {
                 std::thread::yield_now();
             }

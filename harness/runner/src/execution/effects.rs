@@ -1,5 +1,5 @@
-//! Decides whether a fault had an effect. Only the system's own traffic, ops and leaders count, and never the
-//! probes of the harness.
+//! Decides whether a fault had an effect. The evidence comes from the system's traffic, client ops and leader
+//! changes. The harness's own probes never count.
 
 use std::time::Duration;
 
@@ -19,15 +19,15 @@ const BUSY_PERIOD: Duration = Duration::from_secs(2);
 pub(super) struct Onset {
     pub(super) time: Time,
     leaders: Vec<Leadership>,
-    /// Whether another fault was active meanwhile, which may have caused all that clients have noticed.
+    /// True if another fault overlapped with this one, so that symptoms can't be attributed to either.
     pub(super) overlaps: bool,
 }
 
-/// What the system has shown of a fault, apart from the evidence of its injection.
+/// The observable symptoms of a fault, such as client errors or a leader change.
 pub(super) struct Symptoms {
-    /// The change in its ops or leaders, or why none counts.
+    /// The symptom that was observed, or the reason why there is none.
     pub(super) effect: Effect,
-    /// The nodes that clients have asked meanwhile.
+    /// The nodes that clients sent ops to during the fault.
     asked: Nodes,
 }
 
@@ -42,7 +42,7 @@ impl Player {
         [&self.leader].into_iter().chain(others).map(|leadership| *leadership.borrow()).collect()
     }
 
-    /// The symptoms of a fault of these nodes, which is still active.
+    /// Looks for symptoms of a fault on these nodes. Call this before the fault is healed.
     pub(super) fn symptoms(&self, onset: &Onset, nodes: &Nodes, played: &Played) -> Symptoms {
         let has_changed = |(before, now): (&Leadership, Leadership)| {
             let is_involved =
@@ -63,7 +63,7 @@ impl Player {
 }
 
 impl Symptoms {
-    /// Adds the evidence that traffic gives for a pause that was active from `began` until `now`. Unlike the
+    /// Marks a pause from `began` until `now` as effective if it blocked or interrupted traffic. Unlike the
     /// errors of clients, this evidence is tied to the paused nodes, so it counts even if faults overlap.
     pub(super) fn add_traffic(
         &mut self,
@@ -78,8 +78,8 @@ impl Symptoms {
         }
         let lasted = now.since(began);
         let held_up = traffic.used_within(lasted).find(|link| paused.contains(&link.to));
-        // Nobody sends anything to a worker that polls, so look at what it did before. Its startup doesn't
-        // count.
+        // A polling worker receives no requests, so also check whether a paused node was sending shortly
+        // before the pause. Traffic from before the run's start doesn't count.
         let recently = (lasted + lasted.max(BUSY_PERIOD)).min(now.since(Time::default()));
         let interrupted = traffic.used_within(recently).find(|link| paused.contains(&link.from));
 
@@ -104,7 +104,7 @@ pub(super) fn disturbed_nodes(healed: &Evidence) -> Nodes {
     links.into_iter().flat_map(|link| [link.from, link.to]).collect()
 }
 
-/// The effect of a built-in fault.
+/// Decides whether a built-in fault had an effect, from its direct evidence and its symptoms.
 pub(super) fn effect(
     fault: &Fault,
     injected: &Evidence,
@@ -112,7 +112,8 @@ pub(super) fn effect(
     met: Met,
     symptoms: Symptoms,
 ) -> Effect {
-    // A link from the clients to a node that they have not asked may have carried only probes and queries.
+    // Ignore client links to nodes that received no ops, because their traffic may be only the harness's
+    // probes and queries.
     let is_used = |link: &Link| {
         !link.has_clients() || symptoms.asked.contains(&link.from) || symptoms.asked.contains(&link.to)
     };
@@ -122,7 +123,8 @@ pub(super) fn effect(
     of_system.connections.retain(|link, _| is_used(link));
     let direct = effect_of(fault, injected, &of_system, met);
 
-    // A fault behind the nodes that clients ask needs a symptom. It must still have been injected.
+    // Without direct evidence, as for a back end that clients don't contact, fall back to the symptoms. First
+    // confirm that the fault was really injected.
     let has_happened = effect_of(fault, injected, healed, Met { outlived: 1, ..met }).is_observed();
     if direct.is_observed() || !has_happened {
         return direct;
@@ -144,7 +146,7 @@ mod tests {
 
     const MET: Met = Met { ops: 50, outlived: 0, lasted: Duration::from_secs(1) };
 
-    /// Clients have asked only n1.
+    /// Creates the symptoms of a run in which clients sent ops only to n1.
     fn symptoms(has_any: bool) -> Symptoms {
         let effect = if has_any { Effect::Observed } else { Effect::NotObserved };
         Symptoms { effect: effect(String::new()), asked: [NodeId(1)].into() }
@@ -182,7 +184,8 @@ mod tests {
         let mut layout = Layout::of_one_role(1, Ports::starting_at(1), Duration::ZERO);
         let role = |name, node| Role::new(name, [NodeId(node)].into(), &[], false);
         layout.roles = Roles::new(vec![role("api", 1), role("worker", 2)], 0);
-        // n2 is paused for one second, and the link has been idle for this long when the pause ends.
+        // Returns true if a one-second pause of n2 counts as effective, given that `link` was last used
+        // `idle_millis` before the pause ended.
         let counts = |link: &str, idle_millis, began| {
             let used = LinkTraffic::new(true, Duration::from_millis(idle_millis));
             let traffic = Traffic::new(&layout, [(link.parse().unwrap(), used)].into());

@@ -33,9 +33,9 @@ pub(crate) struct Failovers {
     pub(crate) waited: Duration,
     /// The first fault that took down the leader.
     pub(crate) first_hit: Option<String>,
-    /// A sentence for each failover that did not happen.
+    /// A message for each expected failover that didn't happen.
     pub(crate) missing: Vec<String>,
-    /// True if the last of those was still being awaited when the run ended.
+    /// True if the run ended while it was still waiting for a failover.
     pub(crate) was_cut_short: bool,
 }
 
@@ -70,11 +70,11 @@ impl Player {
         };
         let Some(old) = leader.filter(is_taken_away) else { return Ok(()) };
         played.failovers.first_hit.get_or_insert_with(|| fault.to_string());
-        let Some(waiting) =
-            played.failovers.waiting.filter(|_| played.failovers.done.insert(fault.name().to_owned()))
-        else {
+        let Some(waiting) = played.failovers.waiting else { return Ok(()) };
+        let is_first_of_kind = played.failovers.done.insert(fault.name().to_owned());
+        if !is_first_of_kind {
             return Ok(());
-        };
+        }
         played.failovers.awaited = Some(fault.clone());
 
         // Only a write that is acknowledged after the change shows that the new leader works.
@@ -138,7 +138,8 @@ impl Player {
         limit: Duration,
         mut condition: impl FnMut(&mut Player) -> bool,
     ) -> Result<bool, Error> {
-        // Nothing would release a connection that is caught during this wait.
+        // Stop intercepting requests, because a connection that was held during this wait would not be
+        // released.
         self.disarm_requests()?;
         let began = Instant::now();
         let mut checked = began;

@@ -21,10 +21,10 @@ pub(super) trait Checkable {
 
     fn checker_names(&self) -> Vec<&'static str>;
 
-    /// Runs the checker with this index on the whole history, or on the part before a line.
+    /// Runs the checker with this index. If `before` is set, checks only the history before that line.
     fn assess(&self, checker: usize, before: Option<u64>, budget: &Budget) -> Assessment;
 
-    /// Looks for a commit that the reads after this line don't show.
+    /// Looks for a committed transaction that is missing from the reads after the history line `agreed_from`.
     fn lost_commit(&self, agreed_from: u64) -> Option<Witness>;
 
     fn redeliveries(&self) -> Option<u64>;
@@ -34,7 +34,8 @@ pub(super) trait Checkable {
 pub(super) struct FinalCheck {
     /// The budget of each checker.
     pub(super) budget: Budget,
-    /// The line from which the system is allowed to lose data.
+    /// The history line after which the system is allowed to lose data, because faults destroyed all its
+    /// copies.
     pub(super) may_lose_from: Option<u64>,
     /// The line after which the nodes hold the same data, and only final reads remain.
     pub(super) agreed_from: Option<u64>,

@@ -8,7 +8,8 @@ use itertools::Itertools as _;
 use nemesis::{Effect, Fault, Nodes, Time};
 use serde::{Deserialize, Serialize};
 
-/// The type of some released fields. The alias keeps serde from borrowing them from its input.
+/// An alias that hides the reference from serde's derive, which would otherwise try to borrow the string from
+/// the input.
 type StaticStr = &'static str;
 
 /// Deserializes a `StaticStr` by leaking it, which costs a few bytes per record.
@@ -66,17 +67,16 @@ pub struct Check {
 }
 
 impl Check {
-    /// The name of the check for lost commits. It needs more than the history, and is listed only if it found
-    /// one.
+    /// The name of the check for lost commits. It appears in the results only if it found a lost commit.
     pub const DURABILITY: &str = "durability";
 }
 
 /// The requests that a client sent for an op, such as SQL statements.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Sent {
-    /// The op: its process, and its lines in the history.
+    /// A label for the op, with its process and its history indexes.
     pub op: String,
-    /// Each request.
+    /// The requests, in the order in which they were sent.
     pub requests: Vec<String>,
 }
 
@@ -89,7 +89,7 @@ impl Sent {
     }
 }
 
-/// A kind of fault that was requested, and that the verdict says nothing about.
+/// A kind of fault that was requested but not tested, so the verdict doesn't cover it.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Untested {
     /// The kind of fault.
@@ -134,7 +134,7 @@ pub struct FaultReport {
     pub began: Time,
     /// When the heal was requested.
     pub heal_requested: Time,
-    /// When it was healed completely, and all nodes had been started again.
+    /// When the heal was complete, including any node restarts.
     pub heal_effective: Time,
     /// The number of client ops that overlapped with the fault.
     pub ops: u64,
@@ -157,7 +157,7 @@ impl FaultReport {
 }
 
 impl fmt::Display for FaultReport {
-    /// `2.003 s to 7.008 s: kill n1; took effect: n1 (process 81) ended by signal 9`
+    /// Formats the report like `2.003 s to 7.008 s: kill n1; took effect: n1 (process 81) ended by signal 9`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&fault_line(
             [self.began, self.heal_effective],
@@ -172,7 +172,7 @@ impl fmt::Display for FaultReport {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct OwnFaultReport {
-    /// Its name.
+    /// The fault's name in the system file.
     pub fault: String,
     /// The nodes for which its commands ran.
     pub nodes: Nodes,
@@ -203,7 +203,7 @@ fn fault_line(times: [Time; 2], fault: &dyn fmt::Display, took_effect: bool, bec
     format!("{from:.3} s to {to:.3} s: {fault}; {effect}: {because}")
 }
 
-/// Whether a fault took effect, as earlier releases wrote it.
+/// A fault's effect in the JSON format of earlier releases. `bit` is true if the fault took effect.
 #[doc(hidden)]
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Standing {

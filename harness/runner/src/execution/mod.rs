@@ -1,5 +1,5 @@
-//! The course of a run: clients, faults, and the recorded history. It ends with an
-//! [`Outcome`](outcome::Outcome), and decides no verdict.
+//! Runs clients and faults, and records the history. The result is an [`Outcome`](outcome::Outcome), from
+//! which the `report` module derives the verdict.
 
 mod aftermath;
 mod any_history;

@@ -15,22 +15,22 @@ use nemesis::{Activity, Moment, Nemesis, NodeId, Nodes, Roles};
 use super::rare_operations::{CALLS, OperationCounter, RareTrap};
 use crate::cluster::Cluster;
 
-/// The polling interval while a step waits for its moment.
+/// The polling interval while a schedule step waits for a file operation or an output line.
 pub(super) const POLL: Duration = Duration::from_millis(2);
 
 /// How many bytes of output are read at a time. A longer line is split.
 const CHUNK: u64 = 1 << 20;
 
-/// The moments of a run.
+/// Tracks the file operations and output lines (*moments*) that schedule steps are waiting for.
 #[derive(Default)]
 pub(super) struct Moments {
     /// The active watches, by step index.
     watches: BTreeMap<usize, Watch>,
-    /// A message for each step without `max_wait` whose moment hasn't occurred since it last began to wait.
+    /// The message to report for each step if its moment never occurs. Steps with `max_wait` have no entry.
     missed: BTreeMap<usize, String>,
-    /// The steps without `max_wait` that have waited. `come` holds the steps whose moment occurred at least
-    /// once.
+    /// The steps without `max_wait` that have waited for a moment at least once.
     waited: BTreeSet<usize>,
+    /// The steps whose moment occurred at least once.
     come: BTreeSet<usize>,
     operations: OperationCounter,
 }
@@ -85,8 +85,9 @@ impl Moments {
         self.missed.into_values()
     }
 
-    /// Watches the moments that the nemesis now waits for, and notifies it of any that occurred. Releases the
-    /// nodes of steps that have begun. Returns a message for each moment that occurred.
+    /// Starts watching the moments that the nemesis is waiting for, and notifies the nemesis of any that
+    /// occurred. Drops the other watches, which unblocks their nodes. Returns a message for each moment that
+    /// occurred.
     pub(super) fn update(&mut self, nemesis: &mut Nemesis, cluster: &Cluster) -> io::Result<Vec<String>> {
         let mut earlier = std::mem::take(&mut self.watches);
         for (step, moment, nodes) in nemesis.awaited_moments() {

@@ -1,8 +1,8 @@
 //! Checks the history during the run, so that the run can end at the first violation.
 //!
-//! Each history line is also sent to the checker threads. They lag behind by the longest open op, and end the
-//! run as soon as they find a violation. The verdict still comes from a check of the whole history after the
-//! run.
+//! Each history line is also sent to the checker threads. They lag behind by the duration of the oldest
+//! in-flight op, and end the run as soon as they find a violation. The verdict still comes from a check of
+//! the whole history after the run.
 //!
 //! Lines wait in a bounded queue. If a checker can't keep up, recording blocks. This slows the clients down,
 //! but loses no lines.
@@ -28,7 +28,7 @@ pub(crate) struct Feeds(Vec<SyncSender<AnyLine>>);
 impl Feeds {
     /// Sends a copy of a line to each check.
     pub(crate) fn send(&mut self, copy_line: &dyn Fn() -> AnyLine) {
-        // A check closes its channel when it finds a violation.
+        // Drop the checks that have closed their channel, which they do after finding a violation.
         self.0.retain(|check| check.send(copy_line()).is_ok());
     }
 }
@@ -56,7 +56,8 @@ impl OnlineCheck {
     ) {
         let (sender, lines) = sync_channel(WAITING);
         feeds.0.push(sender);
-        let (found, ending) = (Arc::clone(&self.found), self.ending.clone());
+        let found = Arc::clone(&self.found);
+        let ending = self.ending.clone();
         self.threads.push(std::thread::spawn(move || {
             if let Verdict::Invalid { witness } = check(lines) {
                 // If two checkers find a violation, the first one counts.

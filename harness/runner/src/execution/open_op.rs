@@ -110,7 +110,8 @@ impl<W: Workload> PendingOp for Open<W> {
 
     fn asked(&self) -> (Option<&Key>, Asked) {
         let mut asked = self.op.ask();
-        // Only the history marks a retry. To the system, it must look like the first attempt.
+        // Remove the retry marker, which is only for the history. To the system, a retry must look like the
+        // first attempt.
         if let Some(arguments) = asked.value.as_object_mut() {
             arguments.shift_remove(RETRY_OF);
         }

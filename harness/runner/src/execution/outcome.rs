@@ -35,17 +35,17 @@ pub(crate) struct Ending {
     pub(crate) coverage_notes: Vec<String>,
     /// The requests that clients sent for the ops that contradict each other.
     pub(crate) sent: Vec<Sent>,
-    /// The record of each invariant, by its name.
+    /// The query results of each invariant over time, by name.
     pub(crate) queries: BTreeMap<String, QueryRecord>,
-    /// The links on which one node has called another.
+    /// The links on which one node acted as a client of another.
     pub(crate) calls: Vec<nemesis::Link>,
     /// The faults that were injected or skipped.
     pub(crate) played: Played,
     /// The test coverage of the run.
     pub(crate) coverage: engine::Coverage,
-    /// Reasons why a history without a contradiction would prove nothing.
+    /// The reasons why the verdict is *unknown* even if no violation is found.
     pub(crate) doubts: Vec<Doubt>,
-    /// A description of the service that was still unavailable at the end. It is also one of the doubts.
+    /// A description of the nodes or ops that still didn't work at the end. It also appears in `doubts`.
     pub(crate) outage: Option<String>,
     /// The nodes at which several reads or ops were tried and none succeeded.
     pub(crate) nodes_without_service: nemesis::Nodes,
@@ -54,7 +54,7 @@ pub(crate) struct Ending {
     /// A node that doesn't start after a power failure. Unlike other failures of nodes, it always makes the
     /// run invalid.
     pub(crate) failed_recovery: Option<NodeFailure>,
-    /// Facts that matter only if the run is not valid.
+    /// Diagnostic details, such as a node's last output, which are shown only if the run isn't valid.
     pub(crate) explanations: Vec<String>,
     /// A line for each node that was upgraded.
     pub(crate) upgrades: Vec<String>,

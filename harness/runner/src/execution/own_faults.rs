@@ -24,9 +24,10 @@ pub(crate) struct OwnFaults {
     pub(crate) reports: Vec<OwnFaultReport>,
     /// The names of the faults that could not be injected.
     pub(super) skipped: BTreeSet<String>,
-    /// For each skipped fault, the number of built-in faults skipped before it, and a line with the reason.
+    /// The messages about skipped custom faults. Each has the number of built-in faults that were skipped
+    /// before it, so that both lists can be merged in order.
     pub(super) skipped_lines: Vec<(usize, String)>,
-    /// The names of the faults that waited for a moment that never occurred.
+    /// The names of the faults whose trigger, such as a file operation or an output line, never occurred.
     pub(super) without_moment: BTreeSet<String>,
 }
 
@@ -43,7 +44,7 @@ impl OwnFaults {
     /// The position of this fault among the active ones.
     pub(super) fn position(&self, fault: &AnyFault) -> usize {
         let position = self.active.iter().position(|active| active.fault == *fault);
-        position.expect("only what was injected is healed")
+        position.expect("only active faults are healed")
     }
 
     /// Returns the requested faults that remain untested, for example because they never had an effect.
@@ -53,7 +54,8 @@ impl OwnFaults {
                 self.reports.iter().filter(|report| report.fault == *name).map(|report| report.took_effect);
             let why =
                 Untested::why(self.without_moment.contains(*name), effects, self.skipped.contains(*name))?;
-            // The released type has a static name. This leaks a few bytes for each run.
+            // Leak the name, because the public field `Untested::fault` is a `&'static str`. This costs a few
+            // bytes per run.
             Some(Untested { fault: String::from(*name).leak(), why })
         });
         untested.collect()
@@ -149,7 +151,8 @@ impl Player {
     }
 }
 
-/// The value of a history line. The second line of each pair has the evidence.
+/// Builds the `value` of a custom fault's history line. Each injection or heal writes two lines, and only the
+/// second has `evidence`.
 pub(super) fn line_value(nodes: &Nodes, evidence: Option<&str>) -> Value {
     let mut value = json!({ "nodes": nodes, "by": BY_COMMAND });
     if let Some(evidence) = evidence {

@@ -96,11 +96,11 @@ struct ActiveFault {
     evidence: Evidence,
     /// Extra details for the description of the fault's effect.
     details: Vec<String>,
-    /// For a kill at a response, the description of the request.
+    /// The intercepted request that triggered this kill, if any.
     request: Option<Value>,
 }
 
-/// The faults of a run.
+/// The state and results of a run's fault injection.
 #[derive(Default)]
 pub struct Played {
     /// The built-in faults that were injected and healed, ordered by start time.
@@ -108,7 +108,7 @@ pub struct Played {
     /// The built-in faults that could not be injected, each with a line that gives the reason.
     pub skipped: Vec<(Kind, String)>,
     active: Vec<ActiveFault>,
-    /// The heals that wait for restarted nodes.
+    /// The heals that are waiting for restarted nodes to come back.
     heals: Vec<heals::Heal>,
     /// The number of faults that killed a node while it was still recovering from a restart.
     pub(super) crashes_during_recovery: u64,
@@ -116,7 +116,7 @@ pub struct Played {
     pub(super) disturbed: Vec<(Kind, Nodes)>,
     /// The time at which each injection was complete, by the fault's start time and description.
     pub(crate) confirmed: BTreeMap<(Time, String), Time>,
-    /// Active faults whose heal must wait for the end of all others.
+    /// The membership faults whose heal is postponed until other faults have ended. See `heals_last`.
     postponed: Vec<AnyFault>,
     /// The reason why the system is allowed to lose data, and the history line from which that applies.
     pub(crate) excuse: Option<(String, u64)>,
@@ -125,13 +125,13 @@ pub struct Played {
     pub(crate) own: OwnFaults,
     pub(crate) maintenance: maintenance::Maintenance,
     pub(crate) requests: requests::RequestFaults,
-    /// A line for each moment that a step waited for but that didn't occur.
+    /// A message for each step whose trigger, such as a file operation or an output line, didn't occur.
     pub(crate) missed_moments: Vec<String>,
-    /// The fault kinds of the steps whose moment never occurred.
+    /// The fault kinds of the steps whose trigger never occurred.
     without_moment: Vec<Kind>,
     /// The leader of each role other than the default role.
     pub(super) other_leaders: Vec<(String, watch::Receiver<Leadership>)>,
-    /// True if the faults end as soon as a node crashes or an election stalls.
+    /// True if the remaining faults are skipped once a node crashes or an election stalls.
     ends_at_crash: bool,
     aftermath: Aftermath,
     /// The restarts that became necessary after disk faults.
@@ -141,7 +141,7 @@ pub struct Played {
 }
 
 impl Played {
-    /// Prepares for a run that waits for these failovers.
+    /// Creates the initial state, before any fault is injected.
     pub(super) fn new(
         failovers: Failovers,
         elections: ElectionWatch,
@@ -222,8 +222,8 @@ impl Played {
     }
 }
 
-/// True if the heal must wait for the other faults to end, except for clock faults. A new member needs a
-/// quorum to join, so this thread could otherwise block on a quorum that only it can restore.
+/// True for a membership fault, which is healed only after all other faults except clock faults. Adding a
+/// member blocks until there is a quorum, and only this thread can heal the faults that prevent one.
 fn heals_last(fault: &AnyFault) -> bool {
     matches!(fault.built_in(), Some(Fault::Membership { .. }))
 }
@@ -233,9 +233,11 @@ fn ends_nodes(fault: &Fault) -> bool {
     matches!(fault, Fault::Membership { .. }) || fault.harm().is_some_and(|(harm, _)| harm.ends_nodes())
 }
 
-/// True if `fault` must wait until the nodes of `healing` have started. Crashes may overlap a startup, but an
-/// operator would delay a planned restart, and damage to a second node could destroy the last copy of some
-/// data.
+/// True if `fault` must wait until the nodes of `healing` have restarted.
+///
+/// A crash may overlap with a startup. A planned restart or membership change waits, as an operator would.
+/// Faults also wait if disk damage is involved, because losing a second node could destroy the last copy of
+/// some data.
 fn waits_for_heal(fault: &Fault, healing: &Fault) -> bool {
     let is_planned = matches!(fault, Fault::Restart { .. } | Fault::Membership { .. });
     let damages_disk = |fault: &Fault| fault.kind().spec().may_need_repair;
@@ -255,7 +257,7 @@ impl Player {
         self.play_with(Played::default(), runtime, stop, cancel)
     }
 
-    /// Like [`Player::play`], with the settings of [`Played::new`].
+    /// Like [`Player::play`], but starts from a `played` state that the caller has configured.
     pub(crate) fn play_with(
         mut self,
         mut played: Played,
@@ -266,7 +268,8 @@ impl Player {
         played.requests.is_enabled = self.cluster.with_traps(|_| ()).is_some();
         let mut outcome = self.play_until(&mut played, runtime, stop, cancel);
         outcome = outcome.and(self.finish_requests(&mut played));
-        // After an interruption or an error, the user's faults would outlive the run.
+        // Heal any custom faults that an interruption or an error left active, because they would outlive the
+        // run.
         while let Some(last) = played.own.active.len().checked_sub(1) {
             outcome = outcome.and(self.heal_own(last, &mut played, true));
         }
@@ -314,7 +317,8 @@ impl Player {
                         None => self.inject_own(&fault, played)?,
                     }
                     played.note_overlaps();
-                    // A successor may have been elected while the fault was being injected.
+                    // Use the count of leader changes from before the injection, because a successor may have
+                    // been elected while it was in progress.
                     let before = Observation { leader_changes: seen.leader_changes, ..self.observe() };
                     played.elections.after_injection(&fault, seen.leader, before);
                     self.publish(played)?;
@@ -379,7 +383,8 @@ impl Player {
         for (role, leadership) in &played.other_leaders {
             self.nemesis.observe_leader(role, leadership.borrow().leader);
         }
-        let (cluster, recovery) = (&self.cluster, &mut self.recovery);
+        let cluster = &self.cluster;
+        let recovery = &mut self.recovery;
         self.nemesis.observe_recovery(self.recorder.schedule_time(), || {
             played.elections.is_healthy = recovery.is_complete(cluster, runtime);
             played.elections.is_healthy
@@ -393,15 +398,16 @@ impl Player {
         self.nemesis.next_turn(self.recorder.schedule_time(), seen, &mut may_begin)
     }
 
-    /// Begins to watch for the moments that the current turn may cause, such as the first line of a restarted
-    /// node.
+    /// Starts watching for triggers before an action that may cause them. For example, a later step may be
+    /// waiting for the first output line of a restarted node.
     fn watch_ahead(&mut self, moments: &mut Moments) -> Result<(), Error> {
         let seen = self.seen();
         self.nemesis.await_due_moments(self.recorder.schedule_time(), &seen);
         self.watch(moments)
     }
 
-    /// Watches for the moments that steps wait for, and releases the nodes of steps that have begun.
+    /// Polls for the file operations and output lines that trigger steps, and unblocks the nodes of steps
+    /// that have begun.
     fn watch(&mut self, moments: &mut Moments) -> Result<(), Error> {
         let come = moments.update(&mut self.nemesis, &self.cluster);
         let come = come.map_err(|source| Error::Machine { what: "reading the output of a node", source })?;
@@ -428,7 +434,8 @@ impl Player {
         Observation {
             time: self.recorder.time(),
             leader_changes: leadership.changes,
-            // Read in this order, a write that completes in between counts twice instead of never.
+            // Read the open ops first, so that a write that completes in between is counted twice instead of
+            // being missed.
             open_ops: self.recorder.client_state(&Nodes::new()).open,
             successful_writes: self.recorder.writes(),
         }
@@ -441,7 +448,8 @@ impl Player {
         }
         let mut recovering = fault.nodes();
         recovering.retain(|node| self.cluster.is_recovering(*node));
-        let (name, from) = (fault.kind().name(), self.recorder.next_index());
+        let name = fault.kind().name();
+        let from = self.recorder.next_index();
         let began = self.recorder.nemesis(name, line_value(&fault, request.as_ref(), None))?;
         let onset = self.onset(began, played);
         self.recorder.fault_began();
@@ -454,7 +462,7 @@ impl Player {
         let confirmed = self.recorder.nemesis(name, line_value(&fault, request.as_ref(), Some(&evidence)))?;
         played.confirmed.insert((began, fault.to_string()), confirmed);
         let at_effect = match fault {
-            // The shutdown is part of a restart, and a slow shutdown can last for the whole fault.
+            // Count a restart's ops from the start of its shutdown, which may take up the whole fault.
             Fault::Restart { .. } => at_request,
             _ => self.recorder.client_state(&fault.nodes()),
         };
@@ -515,11 +523,12 @@ fn ops_since(active: &ActiveFault, now: ClientState) -> u64 {
     now.invoked - active.at_effect.invoked + active.at_effect.open
 }
 
-/// The value of a history line about a fault. The second line of each pair has the evidence.
+/// Builds the `value` of a fault's history line. Each injection or heal writes two lines, and only the second
+/// has `evidence`.
 fn line_value(fault: &Fault, request: Option<&Value>, evidence: Option<&Evidence>) -> Value {
     let mut value = json!(fault);
     if let Value::Object(fields) = &mut value {
-        fields.shift_remove("fault"); // the line has it as `f`
+        fields.shift_remove("fault"); // already recorded in the line's `f` field
         fields.extend(request.map(|request| ("request".to_owned(), request.clone())));
         fields.extend(evidence.map(|evidence| ("evidence".to_owned(), json!(evidence))));
     }

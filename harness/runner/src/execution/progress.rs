@@ -51,7 +51,7 @@ pub struct Live {
 pub trait Progress: Send + Sync {
     /// Reports that the plan was accepted, with the seed and the run directory.
     fn begun(&self, _seed: u64, _folder: &Path) {}
-    /// The next phase began.
+    /// Reports that a new phase has begun.
     fn phase(&self, _phase: Phase) {}
     /// Describes the current step of a phase, such as the wait for an invariant.
     fn activity(&self, _line: &str) {}

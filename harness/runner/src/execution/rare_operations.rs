@@ -15,23 +15,24 @@ use nemesis::{Activity, Moment};
 pub(super) const CALLS: [(Activity, Call); 3] =
     [(Activity::Sync, Call::Sync), (Activity::Rename, Call::Rename), (Activity::Write, Call::Write)];
 
-/// A kind is rare if it is new, or accounts for at most one in this many operations.
+/// A kind of file operation is rare if it makes up at most `1 / RARITY` of all operations so far.
 const RARITY: u64 = 50;
-/// Bounds the memory for a program that gives its files random names.
+/// The maximum number of operation kinds to count, which bounds memory use if a program uses random file
+/// names.
 const MAX_KINDS: usize = 10_000;
 
 /// An index into [`CALLS`], and a path pattern.
 type OperationKind = (usize, String);
 type Counts = BTreeMap<OperationKind, u64>;
 
-/// Counts the operations on some disks until it is dropped.
+/// Counts file operations by kind, on the disks passed to `observe`.
 #[derive(Default)]
 pub(super) struct OperationCounter {
     counts: Arc<Mutex<Counts>>,
-    /// The kinds at which a node has been held. Later traps skip them, so that each fault tests something
-    /// new.
+    /// The kinds of operation that have already triggered a fault. Later traps skip them, so that each fault
+    /// tests something new.
     caught: Arc<Mutex<BTreeSet<OperationKind>>>,
-    /// These see every operation, and never catch one.
+    /// The traps that count operations. Their predicates always return false, so they never block a node.
     observers: Vec<Trap>,
 }
 
@@ -50,7 +51,8 @@ impl OperationCounter {
         }
     }
 
-    /// Holds the node at the first operation of the n-th rare kind from now on.
+    /// Sets a trap that blocks the node at a rare file operation. For example, if `moment.nth` is 2, it skips
+    /// the first rare kind that occurs and blocks at the second.
     pub(super) fn trap(&self, disk: &Disk, moment: &Moment) -> RareTrap {
         let countdown = Countdown::new(&lock(&self.counts), Arc::clone(&self.caught), moment.nth);
         let countdown = Arc::new(Mutex::new(countdown));
@@ -73,7 +75,8 @@ pub(super) struct RareTrap {
 }
 
 impl RareTrap {
-    /// Returns the caught operation in words, and the activity and pattern that would catch it again.
+    /// If the trap has fired, returns a description of the operation, and the activity and path pattern that
+    /// match it in a replay.
     pub(super) fn caught(&self) -> Option<(String, Activity, String)> {
         let operation = self.traps.iter().find_map(Trap::caught)?;
         let (index, pattern) = lock(&self.countdown).last.clone()?;
@@ -84,7 +87,7 @@ impl RareTrap {
 struct Countdown {
     /// The common kinds, and the rare kinds that were already counted.
     ignored: BTreeSet<OperationKind>,
-    /// Shared by all countdowns of the run.
+    /// The kinds of operation that have already triggered a fault, shared by all countdowns of the run.
     caught: Arc<Mutex<BTreeSet<OperationKind>>>,
     remaining: u64,
     last: Option<OperationKind>,

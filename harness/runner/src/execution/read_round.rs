@@ -1,15 +1,15 @@
-//! A generator that reads some keys once at every node.
+//! A generator that reads the given keys once at every node.
 //!
-//! The workload's final reads ask one node per key, which may be a replica that lags. A round asks all of
-//! them. It uses one client slot per node, so no process changes its node, which would break the guarantees
-//! of its session.
+//! The workload's final reads use one node per key, which may be a lagging replica, so this generator tries
+//! all nodes. It uses one client slot per node, because moving a process to a different node would break its
+//! session guarantees.
 
 use std::marker::PhantomData;
 
 use history::{Key, Kind, Observation, Process};
 use workload::{Generator, Next, Now};
 
-/// A read, with the key of its history line.
+/// A read op, and the key under which the history records it.
 type Read<Op> = (Option<Key>, Op);
 
 pub(super) struct ReadRound<Op, Ret> {
@@ -18,11 +18,11 @@ pub(super) struct ReadRound<Op, Ret> {
     results: PhantomData<fn(Ret)>,
 }
 
-/// The progress of a round. It is the same for all workloads, and so is compiled only once.
+/// Tracks each node's progress through the list of reads. It isn't generic, so that it is compiled only once.
 struct Lanes {
-    /// One lane for each node, by client slot.
+    /// The progress at each node, indexed by the client slot that reads from it.
     by_slot: Vec<Lane>,
-    /// The number of reads in each lane.
+    /// The number of reads to execute at each node.
     reads: usize,
     /// The number of client slots in the run.
     slots: u64,
@@ -70,7 +70,7 @@ impl<Op, Ret> ReadRound<Op, Ret> {
         nodes: usize,
         max_failures: u32,
     ) -> ReadRound<Op, Ret> {
-        // Consecutive slots talk to different nodes.
+        // Use the first `nodes` client slots, which are all connected to different nodes.
         let by_slot = vec![Lane::default(); slots.min(nodes)];
         let lanes = Lanes { by_slot, reads: reads.len(), slots: slots as u64, max_failures };
         ReadRound { reads, lanes, results: PhantomData }
@@ -82,8 +82,8 @@ impl<Op: Clone + Send, Ret> Generator for ReadRound<Op, Ret> {
     type Ret = Ret;
 
     fn next(&mut self, now: Now<'_>) -> Next<Op> {
-        // A read stays in its lane until it succeeds. Its process is not free meanwhile, so it isn't invoked
-        // twice.
+        // `lane.next` advances only when a read completes. The process isn't free until then, so an in-flight
+        // read is never invoked twice.
         for &process in now.free {
             if let Some(lane) = self.lanes.unfinished(process) {
                 let (key, op) = self.reads[lane.next].clone();

@@ -106,7 +106,7 @@ struct Inner {
     violations: Violations,
     /// How many faults are active.
     faults: usize,
-    /// When the latest heal began.
+    /// When the latest fault ended.
     last_heal: Time,
     log: OpLog,
     /// The first reason that a client reported for treating the run as inconclusive.
@@ -268,7 +268,7 @@ impl Recorder {
         self.lock().doubt.clone()
     }
 
-    /// How many writes the other nodes have acknowledged.
+    /// Returns the number of writes that nodes other than `node` have acknowledged.
     pub(crate) fn writes_except_at(&self, node: NodeId) -> u64 {
         let inner = self.lock();
         let others = inner.writes.iter().filter(|(other, _)| **other != node);
@@ -294,7 +294,8 @@ impl Recorder {
         asked: Asked,
     ) -> Result<PlainLine, Error> {
         let mut inner = self.lock();
-        let (time, f) = (self.time().0, asked.f.clone());
+        let time = self.time().0;
+        let f = asked.f.clone();
         let seen = inner.writer.invoke(time, process, Some(history::NodeId(node.0)), key, Plain(asked))?;
         let met_fault = inner.faults > usize::from(self.is_injecting());
         inner.open.insert(process, Open { began: time, index: seen.index, f, node, met_fault });
@@ -328,7 +329,7 @@ impl Recorder {
         let invalid = invalid.map(|response| InvalidResponse(self.secrets.concealed(&response.0)));
         let mut inner = self.lock();
         let seen = inner.writer.complete(self.time().0, process, outcome)?;
-        let open = inner.open.remove(&process).expect("the writer refuses an outcome without an open op");
+        let open = inner.open.remove(&process).expect("the writer rejects an outcome without an open op");
         inner.count(&open, &seen);
         inner.log(&open, &seen, meaning);
         inner.keep(|| Line::Client(seen.clone()));
@@ -338,7 +339,7 @@ impl Recorder {
         Ok(seen)
     }
 
-    /// The first invalid responses.
+    /// Returns the earliest invalid responses. Only a limited number are kept.
     pub fn violations(&self) -> Vec<Violation> {
         self.lock().violations.first().to_vec()
     }
@@ -363,7 +364,7 @@ impl Recorder {
         self.lock().writer.next_index()
     }
 
-    /// The lines of the nemesis since the last call.
+    /// Takes the nemesis lines that were recorded since the last call.
     pub(crate) fn take_nemesis(&self) -> Vec<NemesisOp> {
         mem::take(&mut self.lock().nemesis)
     }

@@ -124,10 +124,12 @@ pub(super) fn resolved(program: &Path) -> PathBuf {
     absolute.unwrap_or_else(|| program.to_owned())
 }
 
-/// Identifies the build. A checksum is enough for that; it does not protect against forgery.
+/// Returns a program's path, size and CRC-32C, which identify the build. The checksum doesn't protect against
+/// forgery.
 pub(super) fn fingerprint(program: &Path) -> Value {
     let found = find_program_of(program);
-    let (target, program) = (resolved(&found), &found);
+    let target = resolved(&found);
+    let program = &found;
     match size_and_checksum(program) {
         Ok((bytes, checksum)) => json!({
             "path": target.to_string_lossy(),
@@ -138,10 +140,10 @@ pub(super) fn fingerprint(program: &Path) -> Value {
     }
 }
 
-/// Reads the file in pieces, because a program can be larger than all other memory of the run.
+/// Returns a file's size and CRC-32C. Streams the file, because an executable can be very large.
 fn size_and_checksum(path: &Path) -> io::Result<(u64, u32)> {
     let mut checksum = crc32c::Crc32cWriter::new(io::sink());
-    // In virtual time, the tracer stops this thread at every read.
+    // Use a large buffer, because in virtual time the tracer intercepts every read.
     let mut file = io::BufReader::with_capacity(1 << 18, File::open(path)?);
     let bytes = io::copy(&mut file, &mut checksum)?;
     Ok((bytes, checksum.crc32c()))

@@ -1,4 +1,5 @@
-//! The faults of a run: those that the user lists, and random ones that the system must tolerate.
+//! Builds a run's fault schedule from the steps that the user lists, and from random faults that the system
+//! must tolerate.
 
 use std::time::Duration;
 
@@ -18,7 +19,7 @@ use crate::settings::plan::Plan;
 /// The `raft-node` setting that enables lease reads. Its value is the tolerated clock drift, in thousandths.
 const READ_LEASE: &str = "read-lease";
 
-/// The nemesis of a run that ends at `limit`.
+/// Creates the nemesis for a run that ends at `limit`.
 pub(super) fn nemesis_of(settings: &Settings, system: &dyn System, limit: Time) -> Nemesis {
     let Settings { plan, overrides, layout, faults, .. } = settings;
     let mut schedule = schedule_of(plan, faults, system, layout, limit);
@@ -26,7 +27,8 @@ pub(super) fn nemesis_of(settings: &Settings, system: &dyn System, limit: Time) 
         schedule = with_rolling_restarts(schedule, &layout.clients);
     }
     faults.aim(&mut schedule.steps);
-    // The user's own durations and failover timeout take precedence.
+    // In a generated chain of faults, let faults on the leader last long enough to expose a stalled election.
+    // Skip this if the user has set a failover timeout.
     if faults.chain().is_some()
         && layout.failover_timeout().is_none()
         && let Some(timeout) = election_timeout(settings, system)
@@ -36,7 +38,7 @@ pub(super) fn nemesis_of(settings: &Settings, system: &dyn System, limit: Time) 
     Nemesis::playing(schedule, layout.roles.clone(), plan.seed, limit).with_waits_for(faults.style())
 }
 
-/// The schedule of a run that ends at `limit`.
+/// Builds the fault schedule for a run that ends at `limit`.
 fn schedule_of(
     plan: &Plan,
     faults: &Faults,
@@ -53,7 +55,8 @@ fn schedule_of(
     } else {
         let wait = layout.failover_timeout().unwrap_or(faults.style().failover_wait());
         let failover = layout.can_show_failover().then_some(wait);
-        // An in-memory system must recover before its next crash, so these steps would only wait.
+        // Don't generate crashes during recovery for an in-memory system, which must fully recover before its
+        // next crash.
         let mut style = faults.style();
         style.omits_recovery_crashes |= system.loses_data();
         let drawn = match faults.chain() {
@@ -67,7 +70,8 @@ fn schedule_of(
     let drawn = if plan.is_private() { drawn.on_packets(plan.seed) } else { drawn };
     let drawn = with_random_moments(within_leases(drawn, allowed_drift(plan, system)), plan.seed);
 
-    // The limits above don't apply to the user's own steps, even if the system need not tolerate them.
+    // Keep the user's own steps even if they exceed what the system must tolerate. Only remove the packet
+    // faults that proxies can't inject.
     if !plan.is_private() {
         listed.aims_mut().for_each(on_connections);
     }
@@ -75,7 +79,7 @@ fn schedule_of(
     listed
 }
 
-/// Makes every second power failure wait for a random system call. The first power failure doesn't wait.
+/// Makes the 2nd, 4th, … power failure trigger at a random file operation.
 fn with_random_moments(mut schedule: AnySchedule, seed: u64) -> AnySchedule {
     let mut rng = ChaCha8Rng::seed_from_u64(seed);
     let power_failures = schedule.steps.iter_mut().filter(|step| step.aim.kind() == Some(Kind::Power));
@@ -111,7 +115,8 @@ fn with_targeted_power_failures(mut schedule: AnySchedule) -> AnySchedule {
 /// Removes packet duplication and reordering, which aren't visible on a TCP connection.
 fn on_connections(aim: &mut Aim) {
     if let Aim::Packets { weather, .. } | Aim::Exactly(Fault::Packets { weather, .. }) = aim {
-        (weather.duplicate, weather.reorder) = (0, 0);
+        weather.duplicate = 0;
+        weather.reorder = 0;
     }
 }
 
@@ -150,7 +155,8 @@ fn with_time_for_replacements(mut steps: Vec<AnyStep>, more: Duration, limit: Ti
     let mut shift = Duration::ZERO;
     for step in &mut steps {
         if let (Start::At(start), End::Until(end)) = (&mut step.start, &mut step.end) {
-            (*start, *end) = (start.after(shift), end.after(shift));
+            *start = start.after(shift);
+            *end = end.after(shift);
         }
         if step.aim.kind() == Some(Kind::Membership) {
             shift += more;
@@ -166,7 +172,8 @@ fn with_time_for_replacements(mut steps: Vec<AnyStep>, more: Duration, limit: Ti
 /// whenever the next fault begins. Every second fault slows down the leader's clock. If that fault is a
 /// partition, it isolates the leader, which may then trust its lease for too long.
 fn drawn(plan: &Plan, faults: &Faults, system: &dyn System, nodes: usize, limit: Time) -> AnySchedule {
-    let (own, kinds) = (faults.own(), faults.kinds());
+    let own = faults.own();
+    let kinds = faults.kinds();
     let more = extra_replacement_time(system, &kinds, plan.rhythm);
     let draw = |own: &[&str], kinds: &Kinds, rhythm, limit| {
         let steps = AnySchedule::draw(plan.seed, own, kinds, nodes, rhythm, limit).steps;
@@ -178,7 +185,8 @@ fn drawn(plan: &Plan, faults: &Faults, system: &dyn System, nodes: usize, limit:
         return draw(&own, &kinds, plan.rhythm, limit).into();
     }
     let others = draw(&own, &Kinds::of(others), plan.rhythm, limit);
-    // Generate one clock fault for each other fault. Only the aims are used, so each step lasts a nanosecond.
+    // Generate one clock fault for each of the other faults. Their timing is discarded, so ask for
+    // `others.len()` steps of one nanosecond each.
     let each = Rhythm { calm: Duration::ZERO, on: Duration::from_nanos(1), off: Duration::ZERO };
     let mut forms = draw(&[], &Kinds::of(clock), each, Time(others.len() as u64)).into_iter();
     let mut steps = Vec::new();
@@ -225,9 +233,11 @@ fn one_at_a_time(mut schedule: AnySchedule) -> AnySchedule {
 
 /// Returns the maximum clock drift that the system must tolerate, in percent, or `None` if there is no limit.
 fn allowed_drift(plan: &Plan, system: &dyn System) -> Option<i8> {
-    // These workloads use the clients' clock to check time limits that a node measures with its own clock.
+    // Allow no drift for these workloads, because they use the clients' clock to check time limits that nodes
+    // measure with their own clocks.
     let measures = matches!(plan.workload, workload::Name::AsyncSet | workload::Name::CachedReads);
-    // Without the node's cooperation, a clock can only be set, so a slow clock would keep jumping backward.
+    // Also allow no drift for third-party systems. Their clocks can only be offset, so a slow clock would
+    // keep jumping backward.
     if measures || !system.reads_fault_dir() {
         return Some(0);
     }

@@ -1,4 +1,4 @@
-//! Invokes the ops of a list at their times, in place of those that a workload would draw.
+//! A generator that replays a fixed list of ops at their recorded times, instead of generating random ops.
 
 use history::{Asked, Key, Observation, Operation, Process};
 use workload::{Generator, Next, Now};
@@ -55,7 +55,7 @@ impl<O: Operation + Send> Generator for Script<O> {
     }
 }
 
-/// The part of a script that is the same for all workloads, and so is compiled only once.
+/// The timing of a script's ops. It isn't generic, so that it is compiled only once.
 struct Timetable {
     /// The time and the client of each op that is still to come.
     entries: Vec<(u64, u64)>,

@@ -1,12 +1,11 @@
 //! Detects a healthy majority that doesn't elect a leader.
 //!
-//! A consensus protocol promises to replace a failed leader. If its election stalls, for example because the
-//! vote splits again and again, the old leader's return breaks the tie, and the end of the run shows nothing.
-//! So some faults of a chain wait for the whole recovery timeout, and a cluster that has no new leader by
-//! then gets a finding.
+//! A consensus protocol promises to replace a failed leader. A stalled election, such as a repeated split
+//! vote, is easy to miss, because it ends when the old leader returns. So some generated faults keep the
+//! leader away for the whole recovery timeout. If there is no new leader by then, the run reports a finding.
 //!
-//! The cluster is only blamed if all nodes were serving when the leader's fault began, no other fault
-//! overlapped it, and no earlier fault could have cost another node its vote.
+//! The cluster is blamed only if all nodes were serving when the fault began, no other fault overlapped with
+//! it, and no earlier fault could have left a node unable to vote.
 
 use std::time::Duration;
 
@@ -18,18 +17,18 @@ use nemesis::{
 use crate::cluster::interface::system::System;
 use crate::settings::Settings;
 
-/// With fewer nodes, the followers are not a majority.
+/// The smallest cluster in which the followers form a majority without the leader.
 const MIN_NODES: usize = 3;
-/// A fault outlasts the timeout by this much, because injecting it takes some of its time.
+/// The time by which a fault on the leader outlasts the election timeout, to allow for a slow injection.
 const MARGIN: Duration = Duration::from_secs(2);
-/// A fault that ends before the timeout gets a note if it lasted this long. Shorter faults often end during
-/// an election.
+/// The report mentions an election that was still unfinished after this long, even if its fault ended before
+/// the timeout.
 const SUSPICIOUS_WAIT: Duration = Duration::from_secs(10);
 
-/// Returns how long an election may take, or `None` if this system doesn't promise one that a run can see.
+/// Returns how long an election may take, or `None` if the run can't require or observe elections.
 pub(super) fn election_timeout(settings: &Settings, system: &dyn System) -> Option<Duration> {
     let layout = &settings.layout;
-    // Some members of an external cluster may be down, or may not vote.
+    // Exclude external clusters, because some of their members may be down or unable to vote.
     let has_majority = layout.roles.default_role().nodes().len() >= MIN_NODES && !layout.has_running_nodes();
     if !has_majority || !layout.can_show_failover() || !system.protocol().elects_leaders() {
         return None;
@@ -38,8 +37,9 @@ pub(super) fn election_timeout(settings: &Settings, system: &dyn System) -> Opti
     Some(failover.max(layout.timeouts.for_recovery()))
 }
 
-/// Lets the steps that take the leader of a fully recovered cluster away wait longer than `timeout` for its
-/// successor.
+/// Extends certain steps beyond `timeout`, so that they can expose a stalled election. A step qualifies if it
+/// targets only the leader of a recovered cluster, has a heal trigger, and doesn't overlap with the next
+/// step.
 pub(super) fn outlast_elections(steps: &mut [AnyStep], timeout: Duration) {
     let millis = u64::try_from(timeout.saturating_add(MARGIN).as_millis()).unwrap_or(u64::MAX);
     let mut is_overlapped = false;
@@ -75,13 +75,14 @@ pub(super) struct Observation {
 /// Watches the elections that the faults of a run cause.
 #[derive(Default)]
 pub(crate) struct ElectionWatch {
-    /// `None` if the cluster isn't required to elect a leader.
+    /// How long an election may take, or `None` if the cluster isn't required to elect a leader.
     timeout: Option<Duration>,
     voters: Nodes,
     /// True if all nodes have been seen serving, and no fault has begun since.
     pub(super) is_healthy: bool,
     active_faults: usize,
-    /// The leader that the only active fault has taken away, and the state at that time.
+    /// The leader that the only active fault has stopped or isolated, and the run's state when that fault
+    /// began.
     absent_leader: Option<(NodeId, Observation)>,
     /// When the first stalled election timed out, and a sentence about it.
     pub(crate) stalled: Option<(Time, String)>,
@@ -99,7 +100,8 @@ impl ElectionWatch {
         self.active_faults += 1;
         self.absent_leader = None;
         let was_healthy = std::mem::take(&mut self.is_healthy);
-        // Unlike a user-defined fault, maintenance can't leave a node disabled.
+        // Keep checking elections after a maintenance command, which can't disable a node. A custom fault
+        // can, so it turns the check off below.
         if fault.command().is_some() {
             return;
         }
@@ -177,7 +179,8 @@ mod tests {
         Observation { time: Time::seconds(second), open_ops: 5, ..Observation::default() }
     }
 
-    /// Kills this node at 1 s, heals that at `end`, and returns the finding's sentence.
+    /// Kills `node` at 1 s and restarts it at `end`. Returns the message about a stalled election, if there
+    /// is one.
     fn stall(mut watch: ElectionWatch, node: u16, end: Observation) -> Option<String> {
         watch.is_healthy = true;
         watch.after_injection(&on(node, Harm::Kill), LEADER, at(1));

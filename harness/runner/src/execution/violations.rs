@@ -35,8 +35,7 @@ pub struct Violation {
 #[derive(Default)]
 pub(super) struct Violations {
     first: Vec<Violation>,
-    /// One finding per signature. A wrong value is usually read many times, and must not crowd out another
-    /// bug.
+    /// One finding per signature, so that a wrong value that is read many times can't crowd out other bugs.
     findings: Vec<Finding>,
 }
 

@@ -129,7 +129,7 @@ impl Folder {
         Ok(path)
     }
 
-    /// The files to which a node prints, once it has been started.
+    /// Returns the paths of a node's stdout and stderr files.
     pub(crate) fn output_of(&self, node: NodeId) -> [PathBuf; 2] {
         ["stdout", "stderr"].map(|name| self.path_of(node).join(name))
     }
@@ -138,8 +138,8 @@ impl Folder {
         self.file(NODES).join(node.to_string())
     }
 
-    /// Returns the run directory that contains this [node directory](Folder::node), or `None` if the path is
-    /// not a node directory.
+    /// Returns the run directory that contains this node directory (see [`Folder::node`]), or `None` if the
+    /// path is not a node directory.
     pub(crate) fn containing(node: &Path) -> Option<&Path> {
         node.parent().filter(|nodes| nodes.ends_with(NODES))?.parent()
     }
@@ -154,7 +154,7 @@ impl Folder {
     }
 
     /// Copies the files of another run directory into this one. Node data is large and usually discarded, so
-    /// it is only copied by [`fetch_data`](Folder::fetch_data).
+    /// it is only copied by [`Folder::fetch_data`].
     pub(crate) fn filled_from(self, other: &Folder) -> Result<Folder, Error> {
         copy_without_data(other.path(), self.path()).map_err(Error::file(self.path()))?;
         Ok(Folder { origin: Some(other.path().to_owned()), ..self })
@@ -218,8 +218,8 @@ fn copy_files(from: &Path, to: &Path, is_chosen: &dyn Fn(&Path) -> bool) -> io::
         if entry.file_type()?.is_dir() && is_chosen(&entry.path()) {
             copy_files(&entry.path(), &target, is_chosen)?;
         } else if entry.file_type()?.is_file() {
-            // Every system call is traced, so a few large reads and writes are much faster than many small
-            // ones.
+            // Copy the whole file in one read and one write. In virtual time every system call is traced, so
+            // many small ones would be slow.
             fs::write(target, fs::read(entry.path())?)?;
         }
     }
@@ -245,7 +245,7 @@ mod tests {
         assert!(second.path().ends_with("runs/raft-register-none/20261122T235803-7.2"));
         let latest = plan.out.join("latest");
         assert_eq!(fs::canonicalize(&latest).unwrap(), second.path());
-        assert!(fs::read_link(&latest).unwrap().is_relative(), "the folder of runs can be moved");
+        assert!(fs::read_link(&latest).unwrap().is_relative(), "the output directory can be moved");
     }
 
     #[test]
@@ -257,7 +257,7 @@ mod tests {
         folder.node(NodeId(2)).unwrap();
         fs::create_dir(node.join("data")).unwrap();
         fs::write(node.join("stderr"), "words").unwrap();
-        assert_eq!(folder.data(), None, "an empty folder is not reported");
+        assert_eq!(folder.data(), None, "an empty directory is not reported");
         fs::create_dir(node.join("data/wal")).unwrap();
         fs::write(node.join("data/wal/1"), [0; 1000]).unwrap();
         assert!(folder.data().is_some_and(|data| data.bytes > 0));
@@ -269,11 +269,11 @@ mod tests {
     fn errors_name_the_file_in_the_way() {
         let out = tempfile::tempdir().unwrap();
         let file = out.path().join("runs");
-        fs::write(&file, "not a folder").unwrap();
+        fs::write(&file, "not a directory").unwrap();
         let plan = Plan { out: file.clone(), ..Plan::default() };
         let error = Folder::create(&plan, &*systems()[0], UNIX_EPOCH).unwrap_err();
         assert!(error.to_string().starts_with(&file.display().to_string()), "{error}");
-        assert_eq!(error.exit_code(), 254, "the user can choose another folder");
+        assert_eq!(error.exit_code(), 254, "the user can choose another directory");
 
         let plan = Plan { out: out.path().join("other"), ..plan };
         fs::create_dir_all(plan.out.join("latest")).unwrap();
@@ -281,6 +281,10 @@ mod tests {
         assert!(error.contains("/latest: "), "{error}");
         let left = fs::read_dir(&plan.out).unwrap().map(|entry| entry.unwrap().file_name());
         let left: BTreeSet<_> = left.collect();
-        assert_eq!(left, ["latest", "raft-register-none"].map(Into::into).into(), "no half of a link stays");
+        assert_eq!(
+            left,
+            ["latest", "raft-register-none"].map(Into::into).into(),
+            "no temporary link remains"
+        );
     }
 }

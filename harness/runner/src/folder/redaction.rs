@@ -1,8 +1,8 @@
 //! Makes the files that other programs have written into a run directory safe to upload.
 //!
 //! Nodes and commands write straight to their output files, because a pipe would change their timing and
-//! could lose their last words. So these files are redacted when the run ends. Data, configuration and
-//! captured packets must stay intact, so they become private instead.
+//! could lose their final output. So these files are redacted when the run ends. Data, configuration and
+//! captured packets must stay intact, so they are made readable only by their owner instead.
 
 use std::fs::{self, File, Permissions};
 use std::io::{self, BufRead as _, BufReader, BufWriter, Read as _, Write as _};
@@ -12,9 +12,11 @@ use std::path::Path;
 use super::{NODES, ONE_SHOT};
 use crate::settings::secrets::Secrets;
 
-/// The harness redacts its own files field by field, so that they still parse.
+/// The extensions of the harness's own files, which are skipped here. They are redacted field by field when
+/// they are written, so that they still parse.
 const OWN_EXTENSIONS: [&str; 5] = ["json", "jsonl", "toml", "html", "log"];
-/// Files are read in blocks that end with a line. A block grows by at most `MAX_LINE` to reach that end.
+/// The block size for redacting a file. Each block is extended to the next newline, by at most `MAX_LINE`
+/// bytes, so that it doesn't split a secret.
 const BLOCK: u64 = 16 << 10;
 const MAX_LINE: u64 = 16 << 20;
 
@@ -39,7 +41,7 @@ pub(crate) fn redact_output(run: &Path, secrets: &Secrets) {
         } else if path.is_file() && secrets.affects_logs() {
             let temporary = path.with_added_extension("new");
             redact_file(&path, &temporary, secrets).inspect_err(|_| {
-                // The disk may be full. The log can explain why, so keep it.
+                // If redaction fails, for example on a full disk, keep the log but make it private.
                 drop(fs::remove_file(&temporary));
                 drop(fs::set_permissions(&path, Permissions::from_mode(0o600)));
             })

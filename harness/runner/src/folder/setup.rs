@@ -31,7 +31,8 @@ pub struct RunSetup {
 pub struct Node {
     pub role: Option<String>,
     pub program: PathBuf,
-    /// Replaces the file name. A bundled server is the `harness` binary under a name such as `raft-node`.
+    /// The node's `argv[0]`, if it differs from `program`. For example, the `harness` binary runs as
+    /// `raft-node`.
     pub program_name: Option<String>,
     pub arguments: Vec<String>,
     pub container: Option<Container>,

@@ -1,8 +1,9 @@
 //! Chooses the lines of `nodes.log` that the HTML report shows.
 //!
-//! If the main finding has a time, the lines are from before it and from shortly after it. Otherwise they are
-//! from the whole run. If a node has more lines than its share, it keeps those that are nearest to a mark, a
-//! reported line or the finding.
+//! If the main finding has a time, the excerpt ends shortly after it. Otherwise it covers the whole run. If a
+//! node has too many lines, those closest in time to an important event are kept: the finding, a reported
+//! line such as a fatal error, or a *mark*. Marks are the lines that the harness adds, such as "fault: kill
+//! n1".
 
 use std::collections::{BTreeMap, BinaryHeap};
 use std::fs::File;
@@ -17,28 +18,30 @@ use checker::{Diagnosis, StoryEvent};
 use super::FILE;
 use super::format::{parse, shown};
 
-/// How many lines of all nodes are shown, how many marks, and how many bytes of each.
+/// The maximum number of output lines in the excerpt, divided equally among the nodes.
 const MAX_LINES: usize = 900;
 const MAX_MARKS: usize = 300;
+/// The maximum number of bytes to show of each line.
 const MAX_TEXT: usize = 400;
-/// How much is shown before the first fault and after the finding, in seconds.
+/// The number of seconds to include before the first fault and after the finding.
 const MARGIN: f64 = 2.0;
-/// Each further line that a node prints at one time counts as this much farther away, so that no burst takes
-/// all the room.
+/// The distance in seconds that is added to each successive line with the same timestamp, so that one burst
+/// of output can't fill the excerpt.
 const BURST_PENALTY: f64 = 0.005;
 
-/// A line, ordered so that the first one to drop is the greatest.
+/// A line that may go into the excerpt. Candidates are ordered by their distance in time from an important
+/// event, so a max-heap drops the least relevant one first.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct Candidate {
     distance_us: u64,
-    /// Its number in the file.
+    /// The line's position among all lines in the time window.
     number: usize,
-    /// Its number among the lines of its column.
+    /// The line's position among the lines of its [`Column`].
     place: usize,
     line: String,
 }
 
-/// The lines of one node, or the marks.
+/// The candidate lines of one node. The harness's own lines, such as fault marks, share one extra column.
 #[derive(Default)]
 struct Column {
     kept: BinaryHeap<Candidate>,
@@ -62,7 +65,7 @@ impl Focus {
         Focus { cause: f64::MIN, evidence: [time.as_secs_f64(); 2] }
     }
 
-    /// Returns `None` if the history has no times.
+    /// Returns the time span of a checker's violation, or `None` if the history has no timestamps.
     pub(crate) fn of_contradiction(diagnosis: &Diagnosis) -> Option<Focus> {
         let (from, to) = diagnosis.period()?;
         let cause = diagnosis.first_fault().map_or(from, |fault| fault.min(from));
@@ -76,7 +79,8 @@ pub(crate) fn excerpt(folder: &Path, focus: Option<Focus>, story: &[StoryEvent])
     let path = folder.join(FILE);
     match focus {
         Some(Focus { cause, evidence }) => {
-            // The events of a story matter more than the time at which an invariant was evaluated.
+            // Focus on the events that explain the finding, if there are any. For an invariant, `evidence` is
+            // only the time at which it was evaluated.
             let mut moments: Vec<f64> =
                 story.iter().map(|event| Duration::from_millis(event.at_ms).as_secs_f64()).collect();
             if moments.is_empty() {
@@ -88,14 +92,16 @@ pub(crate) fn excerpt(folder: &Path, focus: Option<Focus>, story: &[StoryEvent])
     }
 }
 
-/// The lines of the window that are nearest to these moments, to marks and to reported lines.
+/// Selects the lines within `window` that are closest in time to `moments`, to the harness's marks or to
+/// reported lines.
 pub(super) fn choose(
     path: &Path,
     window: &RangeInclusive<f64>,
     moments: &[f64],
     story: &[StoryEvent],
 ) -> Vec<LogLine> {
-    // Find the nodes, and the moments that matter. The start of a run matters least.
+    // First pass: find the nodes, and the times of marks and reported lines. Ignore marks from the startup,
+    // before time 0.
     let mut columns: BTreeMap<Option<String>, Column> = BTreeMap::new();
     let mut anchors = Vec::new();
     for_each_line(path, window, |_, seconds, node, kind| {
@@ -107,7 +113,8 @@ pub(super) fn choose(
     });
     let share = MAX_LINES / columns.keys().flatten().count().max(1);
 
-    // Keep the nearest lines of each node. All marks share one limit.
+    // Second pass: keep each node's lines that are closest to those times. Marks have their own limit,
+    // `MAX_MARKS`.
     let mut number = 0;
     for_each_line(path, window, |line, seconds, node, kind| {
         let node = node.filter(|_| kind != LogKind::Mark);
@@ -141,7 +148,8 @@ pub(super) fn choose(
 }
 
 impl Column {
-    /// The kept lines with their numbers, and a gap wherever others are left out.
+    /// Returns the kept lines with their positions. Inserts a line such as "3 more lines in nodes.log"
+    /// wherever others were dropped.
     fn into_lines(self, node: Option<&str>) -> Vec<(usize, LogLine)> {
         let mut kept = self.kept.into_vec();
         kept.sort_by_key(|candidate| candidate.place);
@@ -167,14 +175,14 @@ impl Column {
     }
 }
 
-/// The distance to the nearest of these ascending times.
+/// Returns the distance from `time` to the nearest of `times`, which must be sorted.
 fn distance(times: &[f64], time: f64) -> f64 {
     let next = times.partition_point(|other| *other < time);
     let neighbors = times[next.saturating_sub(1)..].iter().take(2);
     neighbors.map(|other| (other - time).abs()).fold(f64::MAX, f64::min)
 }
 
-/// Passes each line of the window, with its time, node and kind.
+/// Calls `visit` with each line in the time window, along with its time, node and kind.
 fn for_each_line(
     path: &Path,
     window: &RangeInclusive<f64>,

@@ -1,4 +1,4 @@
-//! Notes when the output files of the nodes grow.
+//! Polls the sizes of the nodes' output files, so that their lines can be timestamped later.
 
 use std::path::PathBuf;
 use std::sync::mpsc::{self, RecvTimeoutError};
@@ -9,22 +9,22 @@ use std::{fs, io};
 use nemesis::NodeId;
 use nemesis_net::process::is_in_virtual_time;
 
-/// The time between two looks at the files, and so the precision of the times.
+/// The polling interval, which determines the precision of the timestamps.
 const INTERVAL: Duration = Duration::from_millis(10);
-/// The same in virtual time, where each look costs far more.
+/// The polling interval in virtual time, where system calls are much more expensive.
 const VIRTUAL_INTERVAL: Duration = Duration::from_millis(40);
-/// The most lengths that are kept for one file. Beyond that, its times become coarser.
+/// The maximum number of size samples per file. At this limit, every second sample is dropped.
 const MAX_SAMPLES: usize = 1 << 17;
 
-/// How an output file has grown.
+/// The size of a node's output file over time.
 pub(crate) struct Growth {
     pub(super) node: NodeId,
     pub(super) path: PathBuf,
     /// When the file was first seen, which is when the node was started.
     pub(super) created: Option<Instant>,
-    /// Its lengths, ascending, and when each was first seen.
+    /// The observed file sizes in ascending order, each with the time at which it was reached.
     pub(super) samples: Vec<(Instant, u64)>,
-    /// How many bytes the node has removed from it.
+    /// The number of bytes that were lost because the node truncated the file.
     pub(super) removed: u64,
 }
 
@@ -38,15 +38,16 @@ impl Growth {
         self.created.is_some()
     }
 
-    /// Notes the file's length. It has grown within `interval` before `now`, if at all.
+    /// Samples the file's size. `interval` is the time since the previous sample.
     pub(crate) fn look(&mut self, now: Instant, interval: Duration) {
         let Ok(file) = fs::metadata(&self.path) else { return };
-        // The time of the last write is more precise, most of all if a busy machine has delayed this look.
+        // Use the file's modification time, which is more precise than `now`, especially if a busy machine
+        // delayed this poll.
         let age = file.modified().ok().and_then(|written| SystemTime::now().duration_since(written).ok());
-        let (length, seen) =
-            (file.len(), now.checked_sub(age.unwrap_or_default().min(interval)).unwrap_or(now));
+        let length = file.len();
+        let seen = now.checked_sub(age.unwrap_or_default().min(interval)).unwrap_or(now);
         self.created.get_or_insert(seen);
-        // A shell's `> /dev/stderr` empties the file.
+        // Start over if the file was truncated, for example by `> /dev/stderr` in a shell script.
         if length < self.length() {
             self.removed += self.length();
             self.samples.clear();
@@ -65,15 +66,15 @@ impl Growth {
     }
 }
 
-/// Looks at the files until it is finished or dropped.
+/// A background thread that polls the sizes of output files until it is finished or dropped.
 pub(crate) struct Follower {
-    /// The thread ends when this is dropped.
+    /// Dropping this sender stops the thread.
     stop: mpsc::Sender<()>,
     thread: JoinHandle<Vec<Growth>>,
 }
 
 impl Follower {
-    /// The files need not exist yet.
+    /// Starts polling these files, which don't have to exist yet.
     pub(crate) fn start(mut files: Vec<Growth>) -> io::Result<Follower> {
         let (stop, stopped) = mpsc::channel();
         let interval = if is_in_virtual_time() { VIRTUAL_INTERVAL } else { INTERVAL };
@@ -94,7 +95,7 @@ impl Follower {
         Ok(Follower { stop, thread: thread::Builder::new().name("logs".to_owned()).spawn(follow)? })
     }
 
-    /// Looks once more, and returns what it has seen.
+    /// Polls one last time, stops the thread, and returns the samples.
     pub(crate) fn finish(self) -> Vec<Growth> {
         drop(self.stop);
         self.thread.join().expect("the follower does not panic")

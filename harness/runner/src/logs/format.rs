@@ -1,4 +1,5 @@
-//! A line of `nodes.log`: seconds, node, one character for its kind, and the text.
+//! Formats and parses the lines of `nodes.log`. Each has a time in seconds, a node, a symbol for its kind,
+//! and the text.
 
 use std::borrow::Cow;
 use std::io::{self, BufRead, Read as _};
@@ -14,10 +15,11 @@ pub(super) const MAX_LINE: usize = 4096;
 const KINDS: [(LogKind, char); 4] =
     [(LogKind::Output, '|'), (LogKind::Reported, '!'), (LogKind::Mark, '*'), (LogKind::Gap, '~')];
 
-/// What stands for the node in a mark of the whole cluster.
+/// The placeholder in the node column for a line about the whole cluster.
 const CLUSTER: &str = "-";
 
-/// The line with its line end. Control characters of the text are escaped, so it can forge no other line.
+/// Formats a line of `nodes.log`, including the newline. Escapes control characters, so that a node's output
+/// can't forge other lines.
 pub(super) fn written(seconds: f64, node: Option<NodeId>, kind: LogKind, text: &str) -> String {
     let node = node.map_or_else(|| CLUSTER.to_owned(), |node| node.to_string());
     let (_, symbol) = KINDS.iter().find(|(known, _)| *known == kind).expect("each kind has a symbol");
@@ -29,11 +31,11 @@ pub(super) fn without_escapes(text: &str) -> Cow<'_, str> {
     if !text.contains('\x1b') {
         return Cow::Borrowed(text);
     }
-    // An unfinished sequence must not swallow the lines that follow.
+    // Strip each line separately, so that an unterminated escape sequence can't swallow the following lines.
     text.split('\n').map(anstream::adapter::strip_str).join("\n").into()
 }
 
-/// The parts of a line that was [`written`].
+/// Parses a line of `nodes.log` into its time, node, kind and text.
 pub(super) fn parse(line: &str) -> Option<(f64, Option<&str>, LogKind, &str)> {
     let (seconds, rest) = line.trim_start().split_once(' ')?;
     let (node, rest) = rest.split_once(' ')?;
@@ -48,12 +50,13 @@ pub(super) fn shown(seconds: f64, node: Option<&str>, kind: LogKind, text: &str,
     LogLine::new(seconds, node.map(str::to_owned), kind, shortened(text, max))
 }
 
-/// The first `max` bytes of a text, and `…` if it has more.
+/// Truncates a string to at most `max` bytes, and appends `…` if it was longer.
 pub(super) fn shortened(text: &str, max: usize) -> String {
     if text.len() <= max { text.to_owned() } else { format!("{}…", &text[..text.floor_char_boundary(max)]) }
 }
 
-/// Drops the word that [`read_line`] cut from a redacted line. It may be too little of a secret to recognize.
+/// Removes the last word of a line that [`read_line`] truncated. That word may be the start of a secret, too
+/// short for redaction to recognize.
 pub(super) fn without_cut_word(mut line: String) -> String {
     if line.ends_with('…') {
         let start = line.rfind([' ', '"']).map_or(line.floor_char_boundary(line.len() / 2), |end| end + 1);

@@ -10,27 +10,30 @@ use itertools::Itertools as _;
 
 /// The characters that may stand between a label and its value.
 const SEPARATORS: [char; 12] = [' ', '=', ':', '"', '\'', '\\', '#', '/', '(', '>', '_', '-'];
-/// A value of this length identifies itself even if it has no digits, or if a suffix follows it.
+/// The length from which a value counts as an ID even if it has no digits, or is followed by a suffix such as
+/// `-2`.
 const LONG_ID: usize = 16;
 const LOG_LEVELS: [&str; 6] = ["trace", "debug", "info", "warn", "warning", "error"];
 
 #[derive(Default)]
 pub(crate) struct IdMatcher {
-    /// Each pattern is filed under one of its words, so that a line takes one lookup per word.
+    /// The patterns, indexed by one of their words, so that matching a line takes one lookup per word.
     by_word: HashMap<String, Vec<Pattern>>,
 }
 
 struct Pattern {
     id: usize,
     text: String,
-    /// The position in `text` of the word that the pattern is filed under.
+    /// The byte offset in `text` of the word that is the pattern's key in `by_word`.
     offset: usize,
-    /// `None` if the text is distinctive.
+    /// The labels, such as `order`, of which one must precede the value. `None` if the value is distinctive
+    /// enough to match anywhere.
     labels: Option<Vec<String>>,
 }
 
 impl IdMatcher {
-    /// Makes `value` match as the ID with this number. `names` are the names of fields that hold it.
+    /// Adds a value to search for, whose matches are reported under the index `id`. `names` are the names of
+    /// the fields that hold the value.
     pub(crate) fn add(&mut self, id: usize, value: &str, names: &[String]) {
         let labels = (!is_distinctive(value)).then(|| names.iter().map(|name| noun(name)).collect_vec());
         for text in spellings(value) {
@@ -41,7 +44,7 @@ impl IdMatcher {
         }
     }
 
-    /// Returns the number and the first position of each ID in the line.
+    /// Returns the index of each ID that occurs in the line, with the byte range of its first match.
     pub(crate) fn find(&self, line: &str) -> Vec<(usize, Range<usize>)> {
         let mut found = Vec::new();
         for (start, word) in words(line) {
@@ -63,7 +66,7 @@ impl Pattern {
         if before.ends_with(is_in_word) || after.starts_with(is_in_word) {
             return None;
         }
-        // The 6 in `6.5`, `6:30` or `item-6-2` is a part of another value.
+        // Reject a short ID that is only part of a longer value, like the 6 in `6.5`, `6:30` or `item-6-2`.
         let continues =
             after.strip_prefix(['.', ':', '-', '_']).is_some_and(|rest| rest.starts_with(char::is_numeric));
         if continues && self.text.len() < LONG_ID {
@@ -78,7 +81,7 @@ impl Pattern {
 
 fn ends_with_label(text: &str, labels: &[String]) -> bool {
     let (earlier, name, separator) = split_last_name(text);
-    // This is a minus sign, unlike the hyphen in `order-6`.
+    // Reject `order -6`, in which the `-` is a minus sign, but accept `order-6`.
     if separator.len() > 1 && separator.ends_with('-') {
         return false;
     }
@@ -86,13 +89,13 @@ fn ends_with_label(text: &str, labels: &[String]) -> bool {
     if label == "id" {
         return labels.contains(&owner(earlier).unwrap_or(label));
     }
-    // `/orders/6` is an order, but `orders: 6` is a count.
+    // Accept a plural label only in a path: `/orders/6` is an order, but `orders: 6` is a count.
     let singular = if separator == "/" { label.strip_suffix('s') } else { None };
     labels.iter().any(|known| *known == label || Some(known.as_str()) == singular)
 }
 
-/// Returns the owner of a bare `id` that follows this text: `user` for `user `, `user created ` and
-/// `{"user":{"age":3,"`.
+/// Guesses which entity a bare `id` refers to, given the text before it. For example, the result is `user` in
+/// `user id=6`, `user created id=6` and `{"user":{"age":3,"id":6}}`.
 fn owner(text: &str) -> Option<String> {
     let mut depth = 0;
     let object_start = text.rfind(|letter: char| {
@@ -137,7 +140,8 @@ pub(crate) fn is_distinctive(value: &str) -> bool {
     }
 }
 
-/// A UUID may be logged in either case, with or without hyphens.
+/// Returns the forms in which a value may be logged. A UUID has four: upper or lower case, with or without
+/// hyphens.
 fn spellings(value: &str) -> Vec<String> {
     let digits = value.replace('-', "");
     if digits.len() != 32 || !digits.bytes().all(|digit| digit.is_ascii_hexdigit()) {
@@ -165,7 +169,8 @@ fn words(text: &str) -> impl Iterator<Item = (usize, &str)> {
 mod tests {
     use super::*;
 
-    /// The lines are separated by `|`.
+    /// Asserts that the ID `value` of the field `name` is found in all `matching` lines and in none of the
+    /// `others`. Both lists are separated by `|`.
     #[track_caller]
     fn assert_matches(name: &str, value: &str, matching: &str, others: &str) {
         let mut matcher = IdMatcher::default();

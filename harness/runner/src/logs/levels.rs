@@ -1,6 +1,6 @@
-//! Recognizes lines of the level fatal or critical, and panics, in the usual formats of logs.
+//! Recognizes panics and fatal or critical messages in common log formats.
 
-/// How many bytes at the start of a line may hold its level.
+/// The number of bytes at the start of a line that are searched for its log level.
 const MAX_PREFIX: usize = 160;
 
 const FATAL: [&str; 8] = ["fatal", "critical", "crit", "panic", "emerg", "ftl", "crt", "f"];
@@ -9,16 +9,16 @@ const HARMLESS: [&str; 18] = [
     "wrn", "detail", "d", "i", "w", "e",
 ];
 
-/// How Go, Rust and C say that they abort.
+/// The prefixes of the messages that Go, Rust and C++ programs print when they abort.
 const ABORTS: [&str; 4] = ["panic: ", "fatal error: ", "fatal runtime error: ", "terminate called "];
 
-/// Whether the first level in the line is fatal or critical, or the line reports a panic.
+/// True if the line reports a panic, or if its log level is fatal or critical.
 pub(super) fn is_fatal(line: &str) -> bool {
     let start = &line[..line.floor_char_boundary(MAX_PREFIX)];
     if ABORTS.iter().any(|abort| start.starts_with(abort)) || is_rust_panic(start) {
         return true;
     }
-    // Google's format begins with a letter for the level and the date, as in `F0102 15:04:05`.
+    // A glog line starts with a one-letter level followed by the date, as in `F0102 15:04:05`.
     if let [level @ (b'I' | b'W' | b'E' | b'F'), date @ ..] = start.as_bytes()
         && date.get(..4).is_some_and(|date| date.iter().all(u8::is_ascii_digit))
     {
@@ -39,14 +39,15 @@ pub(super) fn is_fatal(line: &str) -> bool {
     false
 }
 
-/// Whether the message follows on the next line.
+/// True if this is the first line of a Rust panic. The panic's message is usually on the next line.
 pub(super) fn is_rust_panic(line: &str) -> bool {
     line.starts_with("thread '") && line.contains(" panicked at ")
 }
 
-/// Whether a word is written as a level is, and not as a part of a message.
+/// True if `word` is formatted like a log level, as in `level=fatal`, `[fatal]` or `FATAL`, and not like a
+/// word in a message.
 fn stands_as_level(before: &str, word: &str, after: &str) -> bool {
-    // MongoDB's JSON has one letter.
+    // Accept a one-letter level only in MongoDB's JSON format, as in `"s":"F"`.
     if word.len() == 1 {
         return before.ends_with("\"s\":\"");
     }

@@ -1,8 +1,8 @@
 //! Finds the lines of the nodes' output that mention certain IDs.
 //!
-//! This reads the original files, because `nodes.log` omits most of a flood. Memory stays bounded because
-//! only a few lines of each *shape* are kept. Lines have the same shape if they differ only in their IDs and
-//! numbers.
+//! This reads the original files, because `nodes.log` omits lines if a node prints too much. Memory stays
+//! bounded because only a few lines of each *shape* are kept. Lines have the same shape if they differ only
+//! in their IDs and numbers.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -17,10 +17,11 @@ use super::follower::Growth;
 use super::format::{read_line, shortened, without_cut_word, without_escapes};
 use super::id_matcher::IdMatcher;
 
-/// The limits for one ID in one file. Any further shapes are treated as a single one.
+/// The maximum number of distinct line shapes for one ID in one file. Any further shapes are treated as a
+/// single one.
 const MAX_SHAPES: usize = 24;
 const MAX_LINES_PER_SHAPE: usize = 3;
-/// The number of bytes that are kept of a line.
+/// The maximum number of bytes to quote from a line.
 const MAX_TEXT: usize = 300;
 
 /// A line that mentions an ID.
@@ -29,11 +30,13 @@ pub(crate) struct Mention {
     pub(crate) node: NodeId,
     /// The redacted line.
     pub(crate) text: String,
-    /// Only for comparisons: it isn't redacted.
+    /// The line without its ID and numbers, for grouping similar lines. It isn't redacted, so it must never
+    /// be displayed.
     pub(crate) shape: String,
 }
 
-/// The first and last lines of each shape in chronological order, and the number of all lines.
+/// The lines that mention one ID. `lines` has the first and last lines of each shape in chronological order,
+/// and `total` counts all matches.
 #[derive(Default)]
 pub(crate) struct Mentions {
     pub(crate) lines: Vec<Mention>,
@@ -45,15 +48,15 @@ pub(crate) struct Mentions {
 /// The output files of a run.
 pub(crate) struct Output<'a> {
     pub(crate) files: &'a [Growth],
-    /// The time 0 of the history.
+    /// The start of the history, to which all timestamps are relative.
     pub(crate) zero: Instant,
     pub(crate) conceal: &'a dyn Fn(&str) -> String,
-    /// The number of bytes that a search reads of each file.
+    /// The maximum number of bytes to search in each file.
     pub(crate) max_bytes: u64,
 }
 
 impl Output<'_> {
-    /// Returns the lines for each of the matcher's IDs within that ID's period, and whether all output was
+    /// Finds the lines that mention each ID `i` during `periods[i]`. The flag is true if all output was
     /// searched.
     pub(crate) fn search(&self, matcher: &IdMatcher, periods: &[Range<Duration>]) -> (Vec<Mentions>, bool) {
         let mut found = periods.iter().map(|_| Mentions::default()).collect_vec();
@@ -113,7 +116,8 @@ impl Output<'_> {
         Ok(())
     }
 
-    /// Returns the part of a line around the ID. Cutting comes last, so that it can't leave half of a secret.
+    /// Returns the part of a line around the ID. Redacts before truncating, so that no partial secret
+    /// remains.
     fn quote(&self, line: &str, id: &str) -> String {
         let line = without_cut_word((self.conceal)(line.trim_end())).replace('\t', "    ");
         let line = history::printable(&line);

@@ -1,8 +1,8 @@
-//! Writes `nodes.log`, and searches the lines for those that are reported.
+//! Merges the nodes' output into `nodes.log`, and searches it for lines to report, such as fatal errors.
 //!
-//! What a file has grown by between two looks is a *chunk*. If all chunks together exceed a budget, each is
-//! cut at the same length, the largest that fits. So a flood loses most of its lines, while quiet nodes and
-//! quiet times keep all.
+//! A *chunk* is the output that was appended to a file between two polls. If the chunks exceed the size
+//! budget, all are truncated to the largest length that fits. A burst of output therefore loses most of its
+//! lines, while quiet nodes and quiet periods keep all of theirs.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -17,39 +17,43 @@ use super::follower::Growth;
 use super::format::{MAX_LINE, read_line, without_cut_word, without_escapes, written};
 use super::reported::LogReport;
 
-/// How many bytes of all nodes are copied, and how many are searched.
+/// The budget for the output that is copied to `nodes.log`, in bytes for all nodes together.
 const COPIED: u64 = 32 << 20;
+/// The minimum budget for the output that is searched, in bytes for all nodes together.
 const SEARCHED: u64 = 256 << 20;
-/// A long run searches more, because output that wasn't searched can make its verdict *unknown*.
+/// The number of output bytes to search per second of run time, if that exceeds `SEARCHED`. Unsearched output
+/// can make the verdict *unknown*.
 const SEARCHED_PER_SECOND: u64 = 1 << 20;
-/// Times and escapes make lines longer. At so many times the budget, the file takes only marks and reported
-/// lines.
+/// The factor by which `nodes.log` may exceed its budget, since timestamps and escapes make lines longer.
+/// After that, ordinary output is omitted.
 const MAX_EXPANSION: u64 = 2;
-/// So many reported lines of each kind are copied even from a flood.
+/// The number of reported lines of each kind, such as a fatal error, that are copied even if the budget is
+/// used up.
 const ALWAYS_COPIED: u64 = 10;
 
-/// What the harness did or saw at some time.
+/// A line that the harness adds to `nodes.log`, such as a fault or a node's exit.
 pub(crate) struct Mark {
     pub(crate) seconds: f64,
-    /// None for the whole cluster.
+    /// The node that the event concerns, or `None` for the whole cluster.
     pub(crate) node: Option<NodeId>,
     pub(crate) text: String,
 }
 
-/// All that `nodes.log` is made of.
+/// The inputs for writing `nodes.log`.
 pub(crate) struct Merge<'a> {
     pub(crate) files: &'a [Growth],
-    /// The time 0 of the history.
+    /// The start of the history, to which all timestamps are relative.
     pub(crate) zero: Instant,
     pub(crate) marks: Vec<Mark>,
-    /// From this time on, the harness stops the nodes, which some servers call fatal.
+    /// The time in seconds at which the harness began to stop the nodes. Later lines aren't reported for
+    /// their log level, because some servers log a normal shutdown as fatal.
     pub(crate) stopped: f64,
     pub(crate) patterns: &'a BTreeMap<NodeId, OutputPatterns>,
     /// Replaces the secrets in a line. The results and the HTML report quote this file.
     pub(crate) conceal: &'a dyn Fn(&str) -> String,
 }
 
-/// The bytes of a file up to `end` that had not been there before.
+/// The `length` bytes that were appended to a file between two polls, ending at the offset `end`.
 struct Chunk {
     seconds: f64,
     file: usize,
@@ -64,10 +68,10 @@ struct Source {
     position: u64,
 }
 
-/// Where the lines go, and how many bytes of each chunk.
+/// The writer for `nodes.log`, with its size limits and the lines reported so far.
 struct Sink<W> {
     out: W,
-    /// How many more bytes of ordinary lines the file takes.
+    /// The number of bytes that can still be written before ordinary output is omitted.
     room: u64,
     copied_per_chunk: u64,
     searched_per_chunk: u64,
@@ -97,7 +101,7 @@ impl Merge<'_> {
             report: LogReport::default(),
         };
 
-        // A node may have removed its own files.
+        // Tolerate files that can't be opened, because a node may have deleted its own output.
         let open = |growth: &Growth| {
             let reader = BufReader::with_capacity(64 << 10, File::open(&growth.path).ok()?);
             Some(Source { node: growth.node, reader, position: 0 })
@@ -138,7 +142,7 @@ impl Merge<'_> {
         chunks
     }
 
-    /// The marks and the first start of each node, in the order of time.
+    /// Takes the marks, adds a "started" mark for each node, and sorts them by time.
     fn take_marks(&mut self) -> Vec<Mark> {
         let mut starts = BTreeMap::new();
         for (node, created) in self.files.iter().filter_map(|file| Some((file.node, file.created?))) {
@@ -158,7 +162,8 @@ impl Merge<'_> {
 
     /// Searches and copies the lines that begin in this chunk.
     fn copy(&self, chunk: &Chunk, source: &mut Source, sink: &mut Sink<impl Write>) -> io::Result<()> {
-        let (node, start) = (source.node, source.position);
+        let node = source.node;
+        let start = source.position;
         let patterns = self.patterns.get(&node);
         let is_searched = patterns.is_some() || chunk.seconds < self.stopped;
         let has_room = sink.room > 0;
@@ -168,7 +173,7 @@ impl Merge<'_> {
         while source.position < chunk.end && source.position - start < sink.searched_per_chunk {
             let length = read_line(&mut source.reader, &mut bytes)?;
             if length == 0 {
-                // The file has been emptied.
+                // The file was truncated after its size was sampled.
                 sink.report.add_unsearched(node, chunk.length.min(chunk.end - source.position));
                 return Ok(());
             }
@@ -213,7 +218,7 @@ impl Merge<'_> {
 }
 
 impl<W: Write> Sink<W> {
-    /// Returns the length of the line.
+    /// Writes a line to `nodes.log`, and returns the number of bytes written.
     fn write(&mut self, seconds: f64, node: Option<NodeId>, kind: LogKind, text: &str) -> io::Result<u64> {
         let line = written(seconds, node, kind, text);
         self.out.write_all(line.as_bytes())?;
@@ -224,7 +229,8 @@ impl<W: Write> Sink<W> {
     }
 }
 
-/// The largest length at which these ascending lengths can be cut so that their sum is within the budget.
+/// Returns the largest cap at which the sorted `lengths` add up to at most `budget`. For example,
+/// `[1, 10, 10]` with a budget of 9 gives 4.
 fn fair_share(lengths: &[u64], mut budget: u64) -> u64 {
     for (place, length) in lengths.iter().enumerate() {
         let share = budget / (lengths.len() - place) as u64;

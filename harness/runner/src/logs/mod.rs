@@ -1,9 +1,8 @@
-//! The output of all nodes on the clock of the run.
+//! Merges the output of all nodes into one log, with timestamps from the run's clock.
 //!
-//! Nodes write to files of their own, and their timestamps have many formats, a wrong clock, or are missing.
-//! So while the run lasts, a [`Follower`] notes only how long each file is at which time. That costs the same
-//! however much a node prints. Afterwards, a [`Merge`] gives each line the time at which its first byte was
-//! seen, and writes `nodes.log`:
+//! The nodes' own timestamps may be missing, skewed or in any format. So during the run, a [`Follower`]
+//! samples the size of each output file, which is cheap no matter how much a node prints. Afterwards, a
+//! [`Merge`] gives each line the time at which its first byte was seen, and writes `nodes.log`:
 //!
 //! ```text
 //!     7.575 -   * fault: kill n1
@@ -13,7 +12,7 @@
 //!     9.350 n3  ~ 52133888 bytes omitted
 //! ```
 //!
-//! Not here: log files that a node opens by itself.
+//! Only stdout and stderr are covered, not any log files that a node opens itself.
 
 mod excerpt;
 mod follower;
@@ -32,7 +31,7 @@ pub(crate) use self::mentions::{Mention, Mentions, Output};
 pub(crate) use self::merge::{Mark, Merge};
 pub use self::reported::{LogReport, ReportedLine};
 
-/// The file in the folder of a run.
+/// The name of the merged log in the run directory.
 pub(crate) const FILE: &str = "nodes.log";
 
 #[cfg(test)]

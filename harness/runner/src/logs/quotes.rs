@@ -1,4 +1,4 @@
-//! Quotes what a program has printed before it ended. Only the two ends of a file are read, however long it
+//! Quotes a program's output in error messages. Reads only the start and the end of a file, however large it
 //! is.
 
 use std::fmt;
@@ -9,22 +9,23 @@ use std::path::Path;
 use super::format::{shortened, without_escapes};
 use super::levels::{is_fatal, is_rust_panic};
 
-/// How many bytes at the end of a file are read. A Go program prints all its stacks after the reason.
+/// The number of bytes to read from the end of a file. It is large because a Go program may dump all
+/// goroutine stacks after its error message.
 const END: u64 = 4 << 20;
-/// How many bytes at its start are read.
+/// The number of bytes to read from the start of a file.
 const START: u64 = 64 << 10;
 /// How many bytes of a line are quoted.
 const MAX_QUOTE: usize = 1000;
-/// How many lines an excerpt has from the start and from the end.
+/// The number of lines that an excerpt takes from the start of a file.
 const FIRST_LINES: usize = 4;
 const LAST_LINES: usize = 12;
 
-/// The line that says best why a program has ended.
+/// The line of output that best explains why a program exited.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct LastWords {
     pub(crate) line: String,
     is_fatal: bool,
-    /// The last line, if the program went on after its fatal one.
+    /// The last line of output, if the program kept logging after the fatal message in `line`.
     afterwards: Option<String>,
 }
 
@@ -42,7 +43,8 @@ impl LastWords {
         };
         for end in &ends {
             let Some((_, line)) = last_fatal(&end.lines().collect::<Vec<&str>>()) else { continue };
-            // Some servers survive what they call fatal. A stack trace is no sign of that.
+            // Quote the last line too, because some servers keep running after a "fatal" message. Skip it if
+            // it is just part of a stack trace.
             let is_trace =
                 |last: &String| last.starts_with(char::is_whitespace) || last.starts_with("note: ");
             let afterwards = last_line(end).filter(|last| !is_trace(last) && !line.ends_with(last));
@@ -54,7 +56,7 @@ impl LastWords {
 }
 
 impl fmt::Display for LastWords {
-    /// Such as `last line of its output: no such file`.
+    /// Formats the quote like `last line of its output: no such file`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} line of its output: {}", if self.is_fatal { "fatal" } else { "last" }, self.line)?;
         match &self.afterwards {
@@ -64,8 +66,8 @@ impl fmt::Display for LastWords {
     }
 }
 
-/// The first and the last lines of a file, and a fatal line between them. Programs print the reason why they
-/// end before a stack trace or a usage text, or after everything else.
+/// Returns the first and last lines of a file, plus the last fatal line if it lies between them. A program's
+/// error is usually at the end, or else precedes a long stack trace or usage message.
 ///
 /// The output passes through `redact` before any line is shortened, so that it sees whole secrets.
 pub(crate) fn excerpt(path: &Path, redact: impl Fn(&str) -> String) -> String {
@@ -106,15 +108,16 @@ pub(crate) fn file_length(path: &Path) -> u64 {
     path.metadata().map_or(0, |file| file.len())
 }
 
-/// Returns the end of what was written to a file after it had this length.
+/// Returns the output from byte `offset` onward, limited to the last `END` bytes.
 pub(crate) fn output_since(path: &Path, offset: u64) -> String {
     let length = file_length(path);
-    // A script that opens `/dev/stderr` again empties the file.
+    // Start from the beginning if the file was truncated, for example by a script that reopens `/dev/stderr`.
     let offset = if length < offset { 0 } else { offset };
     read(path, offset.max(length.saturating_sub(END)), END)
 }
 
-/// The end of a file, and whether that is all of it. A file that cannot be read is empty.
+/// Returns the last `END` bytes of a file, and true if that is the whole file. An unreadable file counts as
+/// empty.
 fn end_of(path: &Path) -> (String, bool) {
     let from = file_length(path).saturating_sub(END);
     (read(path, from, END), from == 0)

@@ -1,4 +1,5 @@
-//! The lines of the nodes that a run reports: findings and notes.
+//! Collects the lines of node output that a run reports: fatal messages, and lines that match the system
+//! file's patterns.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -12,7 +13,8 @@ use system_file::OutputPatterns;
 use super::format::shortened;
 use super::levels::is_fatal;
 
-/// How many kinds of fatal lines get a note of their own. The last note counts all further ones.
+/// The maximum number of distinct fatal messages to report. Further messages are added to the last one's
+/// count.
 const MAX_FATAL_KINDS: usize = 4;
 /// How many bytes of a line are quoted.
 const MAX_QUOTE: usize = 400;
@@ -28,14 +30,15 @@ pub struct LogReport {
     unsearched_bytes: BTreeMap<NodeId, u64>,
 }
 
-/// The first line of its kind, and how many there were.
+/// A reported line of node output, with the number of similar lines.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub struct ReportedLine {
     node: NodeId,
     #[serde(rename = "at_s")]
     seconds: f64,
     line: String,
-    /// The pattern of the system file; none for a line of the level fatal or critical.
+    /// The system file's pattern that matched, or `None` if the line is reported for its fatal or critical
+    /// log level.
     pattern: Option<String>,
     count: u64,
 }
@@ -70,8 +73,9 @@ impl LogReport {
         }
     }
 
-    /// Counts a line if it is to be reported, and returns how many of its kind there are now. Without
-    /// `patterns`, its level decides. Only the quote is redacted, so that a secret can't hide a finding.
+    /// Records a line if it matches `patterns`, or if there are no patterns and it is fatal. Returns the
+    /// number of similar lines so far, or 0 if the line isn't reported. Matching uses the unredacted line, so
+    /// that redaction can't hide a finding.
     pub(super) fn search(
         &mut self,
         node: NodeId,
@@ -111,7 +115,7 @@ impl LogReport {
 }
 
 impl ReportedLine {
-    /// The pattern of the system file that it matches. None if it is reported for its level.
+    /// Returns the system file's pattern that matched, or `None` if the line is reported for its log level.
     pub fn pattern(&self) -> Option<&str> {
         self.pattern.as_deref()
     }
@@ -131,7 +135,7 @@ impl ReportedLine {
 }
 
 impl fmt::Display for ReportedLine {
-    /// ``n2 logged at 9.204 s: CRITICAL diverged (the first of 8 lines that match `diverged`)``
+    /// Formats the line like `n2 logged at 9.204 s: CRITICAL diverged (the first of 8 such lines)`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let ReportedLine { node, seconds, line, pattern, count } = self;
         write!(f, "{node} logged at {seconds:.3} s: {line}")?;

@@ -9,7 +9,8 @@ use tempfile::TempDir;
 
 use super::*;
 
-/// Two nodes whose output is seen at chosen times. The history begins at second 1.
+/// The output files of two fake nodes, with controlled timestamps. The history begins one second after
+/// `start`.
 struct Nodes {
     folder: TempDir,
     files: Vec<Growth>,
@@ -30,7 +31,8 @@ impl Nodes {
         growth.look(self.start + Duration::from_millis(millis), Duration::ZERO);
     }
 
-    /// The content of `nodes.log`, with a kill at second 2 and the stop at second 9.
+    /// Merges the output with these byte budgets, and returns `nodes.log` and the report. The run has a kill
+    /// at 2 s, and stops at 9 s.
     fn merge(&self, copied: u64, searched: u64) -> (String, LogReport) {
         let marks = vec![Mark { seconds: 2.0, node: None, text: "kill n1 begins".to_owned() }];
         let zero = self.start + Duration::from_secs(1);

@@ -1,4 +1,4 @@
-//! Derives repeat commands from a plan, for library callers that have no case to render them from.
+//! Builds the command lines that repeat a run from its [`Plan`], for library callers that have no case file.
 //!
 //! The CLI never uses this module, so don't add new flags here.
 
@@ -115,8 +115,8 @@ fn flags_of_plan(plan: &Plan, workload: &Choice) -> String {
     flags
 }
 
-/// Returns the flags for the overrides, and for default values that the system's own defaults would otherwise
-/// replace. Each flag begins with a space.
+/// Returns the flags for the overrides, each with a leading space. Also spells out default values such as
+/// `--rate 0` if the system file sets its own default for that flag.
 fn more_flags(plan: &Plan, overrides: &Overrides, layout: &Layout) -> String {
     let mut more = String::new();
     for (role, count) in &overrides.role_nodes {
@@ -141,7 +141,8 @@ fn more_flags(plan: &Plan, overrides: &Overrides, layout: &Layout) -> String {
         }
     }
 
-    let (disks, usual) = (overrides.disks, faulty_disk::Settings::default());
+    let disks = overrides.disks;
+    let usual = faulty_disk::Settings::default();
     let of_disks = [
         (overrides.mounts_disks, "--disk faulty".to_owned()),
         (overrides.loses_startup_writes, "--lose-startup-writes".to_owned()),

@@ -18,11 +18,13 @@ use crate::execution::doubt::Reason;
 use crate::execution::drive::Drive;
 use crate::execution::recorder::Recorder;
 
-/// A run that has to stop sooner than this has tested too little to be valid.
+/// A run that stops for lack of memory or disk space is *unknown* if it lasted less than this, and less than
+/// half of its time limit.
 const MIN_MEANINGFUL_RUN: Duration = Duration::from_secs(10);
 
 impl Run {
-    /// Records why the main phase ends now. The run then heals and checks as it would at its time limit.
+    /// Records that the main phase is ending early for lack of memory or disk space. The run then heals and
+    /// checks as usual.
     pub(super) fn note_shortage(&mut self, why: &str, recorder: &Recorder) {
         let lasted = recorder.time().since(Time::default());
         let planned = self.settings.plan.time_limit;
@@ -35,11 +37,11 @@ impl Run {
         }
     }
 
-    /// Reads the key of the violation at every node while the faults are still active.
+    /// Reads the key of a violation at every node, while the faults are still active.
     ///
-    /// The online check lags behind the clients, so they have often overwritten the missed write by now. A
-    /// node that is still wrong misses the key's last write too, and the final reads can tell what became of
-    /// that one.
+    /// The online check lags behind the clients, so the write that a read missed has often been overwritten
+    /// by now. A node that is still stale also misses the key's latest write, and the final reads can then
+    /// show whether that write was lost.
     pub(super) async fn read_before_heal(&self, drive: &mut Drive<'_>, key: Key) -> Result<(), Error> {
         drive.drain(&self.cancel).await?;
         // An isolated node may time out, which must not delay the heal for long. So each node gets one try.

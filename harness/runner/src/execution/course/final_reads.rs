@@ -19,17 +19,18 @@ use crate::execution::drive::{Drive, End};
 use crate::execution::progress::Phase;
 use crate::execution::recorder::Recorder;
 
-/// The interval between the harness's own comparisons of the nodes. The next constant is for the `agree`
-/// command.
+/// The interval between the built-in comparisons of the nodes' data.
 const COMPARE_EVERY: Duration = Duration::from_millis(100);
+/// The interval between runs of the system file's `agree` command.
 const ASK_EVERY: Duration = Duration::from_millis(500);
-/// How long the final reads may take in a short run.
+/// The minimum timeout for the final reads. Long runs get more time.
 pub(super) const FINAL_READS: Duration = Duration::from_mins(1);
 /// How long after its acknowledgement a write may be missing at every node before it counts as lost.
 const MAX_LAG: Duration = Duration::from_secs(5);
 /// The pause before missing writes are read for the second time. It doubles with each round.
 const FIRST_REREAD_PAUSE: Duration = Duration::from_millis(250);
-/// How often in a row a read may fail before its node is skipped. The first try may use a broken connection.
+/// The number of consecutive failed reads after which a node is skipped. One isn't enough, because the first
+/// attempt may use a connection that a fault broke.
 pub(super) const TRIES_PER_NODE: u32 = 3;
 
 impl Run {
@@ -42,7 +43,7 @@ impl Run {
         recorder: &Recorder,
         outlive_all_nodes: bool,
     ) -> Result<(), Error> {
-        // The main phase leaves ops open if a violation has ended it.
+        // Wait for in-flight ops, which remain if a violation ended the main phase early.
         drive.drain(&self.cancel).await?;
         self.recover(cluster, recorder).await?;
         if let Some(FailedRecovery { failure, output }) = cluster.failed_recovery() {
@@ -51,7 +52,8 @@ impl Run {
             return Ok(());
         }
 
-        // Each of these steps returns promptly once the run is cancelled.
+        // Checking for cancellation afterwards is enough, because this call returns promptly once the run is
+        // cancelled.
         self.prepare_final_reads(cluster, drive, recorder).await?;
         if self.cancel.is_cancelled() {
             return self
@@ -96,11 +98,12 @@ impl Run {
         if !avoids_writes {
             self.await_service(cluster, drive, recorder).await?;
         } else if self.settings.has_faults() {
-            // A deposed leader needs the same time as in any other run to notice the heal.
+            // Give a deposed leader time to notice the heal, as `await_service` would have.
             self.pause(AFTER_HEAL).await;
         }
 
-        // Only the nodes of SQL databases are compared row by row.
+        // Agreement proves that the data is identical only for SQL databases (`isolates`), whose nodes are
+        // compared row by row.
         let agree = self.await_agreement(cluster).await && self.system.protocol().isolates();
         if avoids_writes {
             self.await_reads(drive, recorder).await?;
@@ -130,14 +133,14 @@ impl Run {
         }
     }
 
-    /// Waits until the nodes agree: a final read at a replica that is behind would look like a lost write.
-    /// Returns whether they do.
+    /// Waits until all nodes hold the same data, and returns true if they do. Without this wait, a final read
+    /// at a lagging replica would look like a lost write.
     async fn await_agreement(&mut self, cluster: &Cluster) -> bool {
         let nodes = cluster.addresses();
         if nodes.len() == 1 && !cluster.has_agree_command() {
             return true;
         }
-        // Nodes that have not recovered need not agree, and the report names them already.
+        // Skip the comparison if the cluster hasn't recovered, which is already reported.
         if !self.ending.failings.stuck.is_empty() || cluster.breakdown().is_some() {
             return false;
         }
@@ -178,14 +181,14 @@ impl Run {
         !self.cancel.is_cancelled()
     }
 
-    /// Runs the final reads, and records a doubt if any are missing.
+    /// Runs the final reads. If any are missing, the verdict can't be *valid*.
     async fn read_all(&mut self, drive: &mut Drive<'_>, recorder: &Recorder) -> Result<(), Error> {
         // A cancelled phase leaves ops open, so no other phase can follow it.
         if self.cancel.is_cancelled() {
             return Ok(());
         }
         drive.conclude();
-        // A longer run has used more keys.
+        // Scale the timeout with the run's length, because a longer run has more keys to read.
         let limit = FINAL_READS.max(self.ending.lasted / 4);
         let end = drive.run(Instant::now() + limit, &self.cancel).await?;
         self.ending.misses_final_reads |= end != End::Done || drive.given_up() > 0;
@@ -211,7 +214,8 @@ impl Run {
         let mut last_round = None;
         while !self.cancel.is_cancelled() && deadline.is_none_or(|deadline| Instant::now() < deadline) {
             let (keys, acknowledged): (Vec<Key>, Vec<Duration>) = drive.unsettled_keys().into_iter().unzip();
-            // Finding the keys for the first time takes long if the history has to be read back.
+            // Start the timeout after the first `unsettled_keys` call, which is slow if it must reread the
+            // history from disk.
             let deadline = *deadline.get_or_insert_with(|| Instant::now() + FINAL_READS);
             let Some(newest) = acknowledged.into_iter().max() else { break };
             let overdue = recorder.instant(Time::default().after(newest + MAX_LAG));

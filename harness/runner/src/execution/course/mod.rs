@@ -1,21 +1,19 @@
 //! The phases of a run, from starting the first process to checking the history.
 //!
-//! ```text
-//! start the nodes, role by role ─ wait until each serves
-//! create what clients need                   the time of the history begins after that
-//! client programs answer their first op      the time of the schedule begins after that
-//! clients and faults are active              until the time limit, plus the wait for failovers
-//! heal all faults ─ wait until each serves   with a deadline: TCP and elections need a moment
-//! retry each kind of op until it works       with a deadline: only a later success shows that the system works
-//! wait until the nodes agree                 with a deadline: replicas need a moment
-//! read every key once more                   some workloads: kill all nodes, start them, read again
-//! read again where a write is missing        at every node, for a few seconds: a replica may lag
-//! evaluate the invariants of an application
-//! clean up ─ stop all nodes ─ check the history
-//! ```
+//! 1. Start the nodes, role by role, and wait until they serve.
+//! 2. Create what clients need, such as tables. The history's clock starts afterwards.
+//! 3. Wait for client programs to complete their first op. The fault schedule's clock starts afterwards.
+//! 4. Run clients and faults until the time limit, plus any time spent waiting for failovers.
+//! 5. Heal all faults, and wait until all nodes serve.
+//! 6. Retry each kind of op until it succeeds, to show that the system has recovered.
+//! 7. Wait until all nodes hold the same data.
+//! 8. Read every key once more. Some workloads then kill and restart all nodes, and read again.
+//! 9. Reread keys with missing writes at every node for a few seconds, because a replica may lag.
+//! 10. Evaluate the application's invariants.
+//! 11. Clean up, stop all nodes, and check the history.
 //!
-//! A violation under `--fail-fast` ends the main phase early, and so does a shortage of memory or disk space:
-//! see [`early_stop`]. An interruption skips to the cleanup.
+//! Steps 5 to 7 each have a timeout. A violation under `--fail-fast` ends step 4 early, and so does a
+//! shortage of memory or disk space: see [`early_stop`]. An interruption skips to the cleanup.
 
 mod early_stop;
 mod final_reads;
@@ -84,7 +82,7 @@ pub(crate) struct Run {
     folder: Folder,
     progress: Arc<dyn Progress>,
     cancel: CancellationToken,
-    /// Ends the run early if it finds a violation.
+    /// The check that runs alongside the clients, and ends the run early if it finds a violation.
     online: OnlineCheck,
     /// True if the online check has ended the main phase.
     has_stopped_early: bool,
@@ -159,7 +157,8 @@ impl Run {
         self.ending.sent =
             explain_contradiction(&mut checked.checks, self.system.protocol(), &self.settings.plan);
 
-        // The cleanup and the check can't be cut short, but an interrupted run is never valid.
+        // Record an interruption that arrived during the cleanup or the check. Both still ran to completion,
+        // but an interrupted run is never valid.
         if self.cancel.is_cancelled() && !self.ending.interrupted {
             self.ending.interrupted = true;
             self.ending.doubts.push(Reason::Interrupted.because("interrupted after the final reads"));
@@ -180,7 +179,7 @@ impl Run {
         }
     }
 
-    /// The steps between the start of the nodes and the first op. After an error, the nodes are stopped.
+    /// Prepares a started cluster for the first op. Stops the nodes if the preparation fails.
     async fn set_up(&mut self, cluster: &mut Cluster, record: &mut RunInfo) -> Result<(), Error> {
         let layout = &self.settings.layout;
         let mut invariants = std::mem::take(&mut cluster.invariants);
@@ -209,7 +208,7 @@ impl Run {
         self.ending.notes.push(warning);
     }
 
-    /// Says what the run will change outside its own processes, and makes sure that it can be undone.
+    /// Tells the user about the run's changes to external systems, and records them for cleanup.
     async fn record_changes(&mut self, cluster: &Cluster) -> Result<(), Error> {
         let has_own_faults = self.settings.faults.own().into_iter().any(|name| cluster.has_own_fault(name));
         let changes = cluster.record_changes(&self.cleanup, has_own_faults).await?;
@@ -262,7 +261,7 @@ impl Run {
         }
     }
 
-    /// Removes what would outlive the run, and stops the nodes. The error says what is left.
+    /// Removes the clients' test data, and stops the nodes. The error describes what could not be removed.
     async fn stop(&self, cluster: &mut Cluster) -> Result<(), String> {
         self.progress.phase(Phase::Stopping);
         let cleaned = cluster.clean_up(self.folder.path()).await;
@@ -290,7 +289,8 @@ impl Run {
         };
         let binary = tokio::task::spawn_blocking(move || program.map(|path| fingerprint(&path)));
 
-        // The check needs the roles to tell whether a fault has left a quorum.
+        // If there are several roles, record them in the history. The checker needs them to tell whether a
+        // quorum survived a fault.
         if let roles @ [_, _, ..] = self.settings.layout.roles.as_slice() {
             let roles = roles.iter().map(|role| (role.name().to_owned(), json!(role.nodes())));
             recorder.nemesis(proof::ROLES, Value::Object(roles.collect()))?;
@@ -357,7 +357,8 @@ impl Run {
         if self.settings.faults.sweeps_requests() {
             played.requests.add_to(coverage);
         }
-        // The user may have chosen fewer clients than nodes.
+        // Check that clients sent requests to deposed leaders. Skip this if there are fewer clients than
+        // nodes, because some nodes then have no client.
         if self.settings.plan.concurrency() >= layout.clients.len() {
             let silence = recorder.with_log(|log| coverage::silence(layout, played, &successions, log));
             doubts.extend(silence.map(|why| Reason::TooFewOps.because(why)));
@@ -417,7 +418,8 @@ impl Run {
             active_faults: faults_sender,
             recovery: Recovery::default(),
         };
-        // If a violation ends the run, heal the faults as usual so that their effects are recorded.
+        // Give the nemesis its own `stop` token. A violation then ends the run with a normal heal, which
+        // records the faults' effects.
         let stop = CancellationToken::new();
         let cancel = self.cancel.clone();
         let runtime = Handle::current();
@@ -467,7 +469,8 @@ impl Run {
         self.ending.played = played?;
         driven?;
 
-        // The check needs the calls to tell whether a fault has cut a service off from a dependency.
+        // Record which nodes call which in the history. The checker needs this to tell whether a fault cut a
+        // service off from a dependency.
         let calls = cluster.traffic()?.calls;
         if !calls.is_empty() {
             recorder.nemesis(proof::CALLS, json!(calls))?;
@@ -505,7 +508,8 @@ impl Run {
         self.ending.doubts.push(doubt);
     }
 
-    /// Starts the client programs, and then the clock of the schedule. Returns whether the run can go on.
+    /// Starts the client programs, and then starts the fault schedule's clock. Returns false if no client
+    /// responded in time.
     async fn warm_up(&mut self, drive: &mut Drive<'_>, recorder: &Recorder) -> Result<bool, Error> {
         drive.warm_up(&self.cancel).await?;
         recorder.start_schedule();
@@ -522,8 +526,8 @@ impl Run {
         Ok(!is_silent)
     }
 
-    /// True if a crash makes the remaining faults pointless, because the run is invalid and should stop at
-    /// its first bug.
+    /// True if the run should stop at the first node crash. That requires `--fail-fast`, crashes that count
+    /// as violations, and a chain of faults.
     fn ends_at_crash(&self) -> bool {
         let Settings { plan, overrides, faults, .. } = &self.settings;
         plan.fail_fast && overrides.fails_on_crash && faults.chain().is_some()
@@ -548,7 +552,8 @@ impl Run {
         leadership: &watch::Receiver<Leadership>,
         active_faults: watch::Receiver<Vec<String>>,
     ) -> AbortOnDropHandle<()> {
-        let (recorder, leadership) = (Arc::clone(recorder), leadership.clone());
+        let recorder = Arc::clone(recorder);
+        let leadership = leadership.clone();
         let progress = Arc::clone(&self.progress);
         let is_observed = self.settings.layout.leader == LeaderSource::Observed;
         AbortOnDropHandle::new(tokio::spawn(async move {
@@ -565,7 +570,7 @@ impl Run {
     }
 }
 
-/// Returns [`Cluster::doubts`] with their reasons.
+/// Returns the messages of [`Cluster::doubts`], each classified with its [`Reason`].
 fn doubts_of(cluster: &Cluster) -> Vec<Doubt> {
     let of_members = cluster.slots.doubts().iter().map(|why| Reason::MembershipStuck.because(why));
     let of_harness = cluster.breakdown().into_iter().chain(cluster.mounted.overflows());

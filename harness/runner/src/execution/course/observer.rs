@@ -36,7 +36,8 @@ impl Observer {
         is_followed: bool,
         cancel: &CancellationToken,
     ) -> Observer {
-        // A system file's `leader` command is too expensive for the shorter interval.
+        // Poll faster if faults react to leader changes, unless each poll runs the system file's `leader`
+        // command, which is expensive.
         let round = if is_followed && !cluster.layout.needs_leader { QUICK_ROUND } else { ROUND };
         let mut tasks = Vec::new();
         let mut watch_role = |role: &Role| {

@@ -22,16 +22,17 @@ use crate::execution::doubt::{ATTEMPTS_WITHOUT_SUCCESS, Reason};
 use crate::execution::drive::{Drive, End};
 use crate::execution::recorder::{Recorder, Tally};
 
-/// How long clients continue at least after the heal, and between two checks of their results.
+/// The minimum time for which clients keep running after the heal. It is also the interval at which their
+/// results are checked.
 pub(super) const AFTER_HEAL: Duration = Duration::from_millis(500);
-/// The number of op timeouts for which clients continue in a run without faults.
+/// In a run without faults, clients retry failing ops after the main phase for this many op timeouts.
 const TIMEOUTS_WITHOUT_FAULTS: u32 = 3;
-/// The number of op timeouts that a working system needs at most for its clients to reconnect and to try
-/// every op.
+/// The time that clients get to reconnect and try every kind of op, as a multiple of the op timeout.
 const TIMEOUTS_TO_RECONNECT: u32 = 15;
 
 impl Run {
-    /// Waits until the nodes of the healed cluster are ready, and records the beginning and the result.
+    /// Waits until the nodes of the healed cluster are ready. Records the start and the result of the wait in
+    /// the history.
     pub(super) async fn recover(&mut self, cluster: &mut Cluster, recorder: &Recorder) -> Result<(), Error> {
         recorder.nemesis("await-health", Value::Null)?;
         let limit = cluster.layout.timeouts.for_recovery();
@@ -39,7 +40,8 @@ impl Run {
         let mut repaired = Nodes::new();
         self.revive(cluster, &mut revived)?;
         let missing = loop {
-            // The crashes have decided the verdict, and the other nodes would wait for a quorum in vain.
+            // Don't wait if crashes have destroyed the quorum. The verdict is already decided, and the other
+            // nodes can't recover.
             if self.ends_at_crash()
                 && self.system.protocol().elects_leaders()
                 && let Some(crashed) = cluster.crashed_quorum()
@@ -52,7 +54,8 @@ impl Run {
             if self.revive(cluster, &mut revived)? {
                 continue;
             }
-            // A node that detects a flipped bit may refuse to read that file, and keep running.
+            // Also repair nodes that are still running but report a corrupt file, or have stopped writing
+            // after a disk error.
             let damaged = self.cancel.run_until_cancelled(cluster.damaged_by_flips(&repaired)).await;
             let Some(mut damaged) = damaged else { break missing };
             let stalled = &cluster.nodes_stalled_by_disk_errors() - &repaired;
@@ -101,7 +104,7 @@ impl Run {
         let refusal = refusal.or_else(|| cluster.health_error(*first));
         let why = refusal.map_or_else(String::new, |why| format!(" ({first}: {why:.300})"));
 
-        // More time would only help a node that is still running.
+        // Suggest a longer timeout only if one of the nodes is still running.
         let has_waited = missing.iter().any(|node| !cluster.has_ended(*node).unwrap_or(true));
         let wait = if has_waited {
             format!("; the harness waited {} s, so raise --start-timeout to wait longer", limit.as_secs())
@@ -157,7 +160,7 @@ impl Run {
             drive.go_on();
             drive.run(Instant::now() + AFTER_HEAL, &self.cancel).await?;
         }
-        // The report already names nodes that have not recovered.
+        // Don't wait for ops to succeed if some nodes haven't recovered, which is already reported.
         if !self.ending.failings.stuck.is_empty() {
             return Ok(());
         }
@@ -166,11 +169,11 @@ impl Run {
         let mut repaired = Nodes::new();
         let mut can_continue = true;
         let gaps = loop {
-            // The system has not had its time to close the gaps.
+            // Report nothing after a cancellation, because the system didn't get its full time to recover.
             if self.cancel.is_cancelled() {
                 return Ok(());
             }
-            // A restarted node has to recover from the beginning.
+            // Reset the timeout if a node was just restarted after a disk fault.
             if !block_in_place(|| self.ending.played.follow_disk_faults(cluster))?.is_empty() {
                 began = Instant::now();
             }
@@ -182,7 +185,8 @@ impl Run {
                 break gaps;
             }
 
-            // A rare op that the workload just hasn't chosen yet is not worth the whole timeout.
+            // Give up after `short_limit` if the only ops still missing are rare ones that the workload
+            // hasn't invoked.
             if gaps.iter().any(|gap| gap.is_decisive || gap.cause != Cause::NotInvoked) {
                 last_failure = Instant::now();
             } else if last_failure.elapsed() >= short_limit {
@@ -209,7 +213,8 @@ impl Run {
     }
 
     fn report_gaps(&mut self, gaps: &[Gap], waited: Duration, has_had_faults: bool) {
-        // The first gap is the most general one, and explains the others.
+        // Report only the first gap that affects the verdict. Gaps are ordered from general to specific, so
+        // the first usually explains the rest.
         let Some(gap) = gaps.iter().find(|gap| gap.is_decisive) else {
             if has_had_faults && !gaps.is_empty() {
                 let subjects = gaps.iter().map(|gap| &gap.subject).join(", ");

@@ -1,7 +1,8 @@
-//! What a run has shown, as clients and the nemesis have observed it from outside.
+//! Determines what a run actually tested, from the observations of clients and the nemesis.
 //!
-//! One [log of ops](op_log) has three readers: [`service`] says what a valid run must have shown,
-//! [`symptoms`] whether clients have noticed a fault, and this file counts what the run has tried.
+//! All of it is based on the [op log](op_log). [`service`] checks that the system still works at the end,
+//! [`symptoms`] decides whether clients noticed a fault, and this file counts faults, failovers and ops for
+//! the report.
 
 pub(crate) mod op_log;
 pub(crate) mod service;
@@ -22,19 +23,20 @@ use super::play::Played;
 use crate::cluster::leaders::LeaderChange;
 use crate::settings::layout::Layout;
 
-/// An op that ends this long after a time is not taken to have begun before it.
+/// The assumed maximum duration of an op. The log is sorted by end time, so this bounds a search by start
+/// time.
 const LONGEST_OP: Duration = Duration::from_mins(1);
-/// A deposed leader must be asked if it is cut off for this long.
+/// If a deposed leader stays partitioned for this long, the run is expected to have sent it a request.
 const LONGEST_SILENCE: Duration = Duration::from_secs(3);
 
-/// A fault of either sort that took effect.
+/// A built-in or custom fault that took effect.
 struct EffectiveFault<'a> {
     name: &'a str,
-    /// None for a fault of the user.
+    /// The built-in fault, or `None` for a custom fault.
     built_in: Option<&'a Fault>,
     nodes: Nodes,
     began: Time,
-    /// When its heal was requested or, if its nodes had to restart, when they were back.
+    /// When the heal was requested. If the fault restarts nodes, this is when they were back instead.
     ended: Time,
 }
 
@@ -59,7 +61,7 @@ impl EffectiveFault<'_> {
         self.built_in.and_then(Fault::harm).is_some_and(|(harm, _)| harm.ends_nodes())
     }
 
-    /// Whether this node may still run, without knowing what the others do.
+    /// True if this fault may cut `node` off from its peers without killing it.
     fn isolates(&self, node: NodeId) -> bool {
         match self.built_in {
             Some(Fault::Partition { grudge, .. }) => {
@@ -71,7 +73,8 @@ impl EffectiveFault<'_> {
     }
 }
 
-/// Counts the faults that took effect, and what they have led to. The system allows the kinds in `supported`.
+/// Computes the run's coverage: the faults that took effect, and events such as failovers. `supported` lists
+/// the kinds of fault that the system allows.
 pub(super) fn tried(
     layout: &Layout,
     supported: &[Kind],
@@ -82,7 +85,7 @@ pub(super) fn tried(
     let mut coverage = Coverage::default();
     let faults = effective_faults(played);
 
-    // A fault that the system allows is listed even if it was not requested.
+    // Start every supported fault at zero, so that the report lists unused ones as not tested.
     let roles = layout.roles.as_slice();
     let nodes = layout.roles.nodes().len();
     for kind in supported.iter().copied().filter(|kind| kind.is_fair() && kind.needs_nodes() <= nodes) {
@@ -101,7 +104,7 @@ pub(super) fn tried(
         count_by_role(&mut coverage, roles, &faults, &played.disturbed);
     }
 
-    // Count the faults that came together.
+    // Count the faults that overlapped with an earlier fault.
     if coverage.faults().count() > 1 || nodes > 1 {
         coverage.add(
             Fact::OVERLAP,
@@ -110,8 +113,8 @@ pub(super) fn tried(
             }),
         );
     }
-    // A power failure that lost no data has still restarted its nodes, and so has a bit flip that nobody
-    // noticed.
+    // Count the restarts of a majority. Include power failures and bit flips that had no effect on the data,
+    // because they still restarted their nodes.
     let is_restart = |report: &&FaultReport| {
         report.took_effect || matches!(report.fault, Fault::Power { .. } | Fault::BitFlip { .. })
     };
@@ -119,7 +122,8 @@ pub(super) fn tried(
     for role in roles.iter().filter(|role| role.nodes().len() > 1 && role.allows(Kind::Kill)) {
         coverage.add(Fact::MAJORITY_RESTART, majority_restarts(&restarts, role.nodes()));
     }
-    // A run without any restart already lists kills as not tested.
+    // Mention crashes during recovery only if some node restarted. Otherwise the report already says that
+    // kills weren't tested.
     if played.faults.iter().any(|report| report.fault.restarts_nodes()) {
         coverage.add(Fact::CRASH_DURING_RECOVERY, played.crashes_during_recovery);
     }
@@ -171,8 +175,8 @@ fn count_by_role(
     }
 }
 
-/// Says so if a leader was cut off and replaced, and clients never asked it meanwhile. They would have missed
-/// stale reads.
+/// Returns a message if a leader was partitioned and replaced, but no client sent it a request in that time.
+/// Such a run can't have detected stale reads.
 pub(super) fn silence(
     layout: &Layout,
     played: &Played,
@@ -193,7 +197,8 @@ pub(super) fn silence(
     })
 }
 
-/// Whether a run notices a new leader, and its clients stay with the old one.
+/// True if clients can send requests to a deposed leader: the run can detect failovers, and clients use every
+/// node instead of following the leader.
 fn asks_deposed_leaders(layout: &Layout) -> bool {
     let asks_every_node = layout.roles.default_role().nodes().is_subset(&layout.clients);
     layout.can_show_failover() && asks_every_node && !layout.follows_leader
@@ -207,7 +212,7 @@ fn count<T>(all: impl Iterator<Item = T>, counts: impl FnMut(&T) -> bool) -> u64
     all.filter(counts).count() as u64
 }
 
-/// In the order of their beginnings.
+/// Returns the built-in and custom faults that took effect, sorted by start time.
 fn effective_faults(played: &Played) -> Vec<EffectiveFault<'_>> {
     let built_in = played.faults.iter().filter(|report| report.took_effect).map(EffectiveFault::from);
     let own = played.own.reports.iter().filter(|report| report.took_effect).map(|report| EffectiveFault {
@@ -222,7 +227,7 @@ fn effective_faults(played: &Played) -> Vec<EffectiveFault<'_>> {
     all
 }
 
-/// How often a fault has taken the running nodes of a role below a majority.
+/// Counts the times that faults took down a majority of the role's nodes.
 fn majority_restarts(faults: &[EffectiveFault<'_>], role: &Nodes) -> u64 {
     let is_majority = |down: &Nodes| down.intersection(role).count() > role.len() / 2;
     count(faults.iter().enumerate(), |(index, fault)| {
@@ -233,7 +238,7 @@ fn majority_restarts(faults: &[EffectiveFault<'_>], role: &Nodes) -> u64 {
     })
 }
 
-/// The changes of leadership after which a write succeeded, before the next one.
+/// Counts the leader changes that were followed by a successful write before the next change.
 fn failovers(leaders: &[(NodeId, LeaderChange)], log: &OpLog) -> u64 {
     count(leaders.iter().enumerate(), |(index, (_, change))| {
         let next = leaders.get(index + 1).map(|(_, next)| next.at);
@@ -243,11 +248,12 @@ fn failovers(leaders: &[(NodeId, LeaderChange)], log: &OpLog) -> u64 {
     })
 }
 
-/// The time from the first write of a new leader until the old one is no longer isolated.
+/// An old leader that was still isolated after its successor accepted a write. `lasted` is the time from that
+/// write until the isolation ended.
 struct DeposedLeader {
     node: NodeId,
     lasted: Duration,
-    /// The ops that were sent to the old leader meanwhile.
+    /// The number of ops that were sent to the old leader during that time.
     ops: u64,
 }
 

@@ -1,4 +1,4 @@
-//! What clients have experienced, in a few bytes for each op and in the same terms for all workloads.
+//! A compact, workload-independent log of the timing and outcome of each op.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
@@ -9,38 +9,40 @@ use nemesis::{NodeId, Time};
 use super::service_record::ServiceRecord;
 use super::thinning::thin;
 
-/// One or two failures between successes can be accidents of the service.
+/// How many times an error must occur between successes before it counts as a normal rejection, such as "seat
+/// taken". One or two occurrences may be glitches.
 const ENOUGH_ALTERNATIONS: u32 = 3;
-/// Bounds the memory if every error has a different text.
+/// The maximum number of distinct error messages to track, which bounds memory use.
 const MAX_REASONS: usize = 10_000;
-/// A number after one of these words, or at the start of an error, tells its kind.
+/// The words that introduce a status code in an error message, as in "HTTP 409". The empty string matches the
+/// start of the message.
 const BEFORE_STATUS: [&str; 5] = ["", "http", "status", "code", "error"];
 
-/// How an op has ended.
+/// The outcome of an op.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub(crate) enum Answer {
     Success,
-    /// The system has refused it because of the data, as when a seat is taken.
+    /// The system rejected the op because of its data, for example because a seat is taken.
     Refusal,
-    /// It did not happen, for any other reason.
+    /// The op definitely failed, for a reason other than an explicit rejection.
     Failure(Reason),
-    /// Its outcome is unknown.
+    /// The op may or may not have taken effect.
     Unknown,
 }
 
-/// What the nemesis did while an op was open.
+/// The state of fault injection while an op was in flight.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub(crate) enum Phase {
     /// No fault was active.
     Calm,
-    /// A fault was in effect all the time.
+    /// A fault was active for the op's whole duration.
     Fault,
     /// A fault was being injected or healed.
     Transition,
 }
 
-/// The text of an error. Texts that differ only in their numbers are the same reason, unless the number is a
-/// status.
+/// A hash of an error message that ignores numbers other than status codes. "seat 1 is taken" equals "seat 2
+/// is taken", but "HTTP 409" differs from "HTTP 401".
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub(crate) struct Reason(u64);
 
@@ -66,14 +68,16 @@ pub(crate) struct LoggedOp {
     pub(crate) began: Time,
     pub(crate) ended: Time,
     pub(crate) node: NodeId,
-    /// Its name, as [`OpLog::number_of`] has numbered it.
+    /// The ID of the op's name, from [`OpLog::number_of`].
     pub(crate) name: usize,
     pub(crate) is_write: bool,
-    /// An op can be both, like a transaction, or neither, like the close of a queue.
+    /// True if the op reads. This is independent of `is_write`: a transaction can do both, and closing a
+    /// queue does neither.
     pub(crate) is_read: bool,
     pub(crate) phase: Phase,
     pub(crate) answer: Answer,
-    /// The number of ops that this entry stands for. It is 1 until the log is [thinned](super::thinning).
+    /// The number of ops that this entry represents. It is 1 unless old entries were
+    /// [merged](super::thinning).
     pub(crate) count: u32,
 }
 
@@ -91,11 +95,12 @@ impl LoggedOp {
     }
 }
 
-/// Learns which plain failures the data has caused: those that alternate with successes of the same op at the
-/// same node, before the first fault.
+/// Infers which error messages are normal rejections, such as "seat taken", for clients that report them as
+/// plain failures. An error qualifies if, before the first fault, it alternates with successes of the same op
+/// at the same node.
 #[derive(Default)]
 pub(super) struct Refusals {
-    /// For each op that has succeeded at a node, the reasons for which it has failed there since.
+    /// The errors since the latest success, by op name, write flag and node.
     recent: HashMap<(usize, bool, NodeId), HashSet<Reason>>,
     alternations: HashMap<(usize, Reason), u32>,
     has_met_fault: bool,
@@ -107,7 +112,7 @@ impl Refusals {
         if self.has_met_fault {
             return;
         }
-        // Transactions have one name, whether they write or not.
+        // Include `is_write` in the key, because read-only and writing transactions have the same name.
         let place = (op.name, op.is_write, op.node);
         if op.answer == Answer::Success {
             for reason in self.recent.entry(place).or_default().drain() {
@@ -125,7 +130,7 @@ impl Refusals {
         }
     }
 
-    /// Whether an op has succeeded, or was refused because of the data.
+    /// True if the op succeeded, or was rejected because of its data.
     pub(super) fn is_served(&self, op: &LoggedOp) -> bool {
         match op.answer {
             Answer::Success | Answer::Refusal => true,
@@ -137,15 +142,16 @@ impl Refusals {
     }
 }
 
-/// All ops of a run that have ended, in that order. In a long run, one entry may stand for several old ops.
+/// A run's completed ops, in order of completion. In a long run, similar old ops are merged into one entry.
 #[derive(Default)]
 pub(crate) struct OpLog {
     ops: Vec<LoggedOp>,
-    /// The number of entries at the start of `ops` that have been thinned.
+    /// The length of the prefix of `ops` in which similar ops have been merged.
     thinned: usize,
     names: Vec<Name>,
     refusals: Refusals,
-    /// The service record without the learned refusals, and with them.
+    /// Two records of when ops last worked. The first counts every plain failure as an error. The second
+    /// excludes those that `refusals` has identified as normal rejections.
     services: [ServiceRecord; 2],
     outcomes: BTreeMap<(NodeId, usize, bool), Outcomes>,
 }
@@ -157,7 +163,7 @@ struct Name {
     last_rejection: String,
 }
 
-/// Counts of ops.
+/// The numbers of successful and unsuccessful ops.
 #[derive(Clone, Copy, Default)]
 pub(super) struct Outcomes {
     pub(super) successes: u64,
@@ -165,7 +171,7 @@ pub(super) struct Outcomes {
 }
 
 impl OpLog {
-    /// The number that stands for this name of ops.
+    /// Interns an op name, and returns its ID.
     pub(crate) fn number_of(&mut self, name: &str) -> usize {
         self.names.iter().position(|known| known.text == name).unwrap_or_else(|| {
             self.names.push(Name { text: name.to_owned(), ..Name::default() });
@@ -173,7 +179,7 @@ impl OpLog {
         })
     }
 
-    /// `error` says why the op did not succeed.
+    /// Appends a completed op, with its error message if it didn't succeed.
     pub(crate) fn push(&mut self, op: LoggedOp, error: Option<&str>) {
         let name = &mut self.names[op.name];
         let outcomes = self.outcomes.entry((op.node, op.name, op.is_read)).or_default();
@@ -203,13 +209,13 @@ impl OpLog {
         &self.refusals
     }
 
-    /// Returns the service record. With `has_plain_refusals`, the [learned refusals](Refusals) count as
-    /// served.
+    /// Returns the record of when ops last worked. With `has_plain_refusals`, failures that [`Refusals`] has
+    /// identified as normal rejections don't count as errors.
     pub(super) fn service(&self, has_plain_refusals: bool) -> &ServiceRecord {
         &self.services[usize::from(has_plain_refusals)]
     }
 
-    /// The outcomes of all ops, by their node, their name, and whether they read.
+    /// Returns the outcome counts, keyed by node, op name ID and `is_read`.
     pub(super) fn outcomes(&self) -> &BTreeMap<(NodeId, usize, bool), Outcomes> {
         &self.outcomes
     }

@@ -5,7 +5,8 @@
 //! each node if all nodes used to serve. The [service record](super::service_record) defines what *works*
 //! means.
 //!
-//! A slow system is not a broken one, so clients continue after the time limit until these gaps have closed.
+//! A slow system is not a broken one, so clients continue after the time limit until everything has worked
+//! again or a timeout expires.
 
 use std::time::Duration;
 
@@ -36,7 +37,8 @@ pub(crate) struct Requirement<'a> {
     pub(crate) login: Option<&'a str>,
 }
 
-/// A set of ops that is not shown to work.
+/// A group of ops, such as the writes at one node, that worked earlier but hasn't been shown to work at the
+/// end of the run.
 pub(crate) struct Gap {
     pub(crate) cause: Cause,
     /// The name of the op, if the gap is about one kind of op.
@@ -45,7 +47,7 @@ pub(crate) struct Gap {
     pub(crate) is_decisive: bool,
     /// The ops in question, such as "write at n2".
     pub(crate) subject: String,
-    /// The time since which they haven't worked, such as "the last fault".
+    /// The point since which the ops haven't worked, such as "the last fault".
     since: String,
     attempts: u64,
     last_error: String,
@@ -63,8 +65,8 @@ pub(crate) enum Cause {
 }
 
 impl Gap {
-    /// Describes a gap that is still open after clients have waited this long. `flag` would let them wait
-    /// longer.
+    /// Describes the gap for the report. `waited` is how long clients kept trying, and `flag` is the
+    /// command-line option that extends that time.
     pub(crate) fn sentence(&self, waited: Duration, flag: &str) -> String {
         let Gap { subject, since, last_error, .. } = self;
         let attempts = count(self.attempts, "attempt");
@@ -99,7 +101,8 @@ pub(crate) fn nodes_without_service(log: &OpLog, login: Option<&str>) -> Nodes {
             if !is_login {
                 all.successes += successes;
             }
-            // A client may send its writes elsewhere, so these say little about the node.
+            // Count reads separately. A client may redirect its writes to another node, so their success says
+            // little about this one.
             if is_read && !is_login {
                 reads.successes += successes;
                 reads.failures += failures;
@@ -134,7 +137,7 @@ impl Requirement<'_> {
         let op = if let Group::Name(name) = group { Some(log.name(name)) } else { None };
         let is_before_heal = |time: Time| self.healed.is_some_and(|healed| time < healed);
 
-        // Decide whether anything is missing.
+        // There is a gap if the group has started failing, or hasn't worked since the last heal.
         let needs_success = !service.is_exhausted && service.last_success.is_some_and(is_before_heal);
         let is_unproven = needs_success || is_before_heal(last_served);
         let is_login = op.is_some() && op == self.login;
@@ -155,8 +158,8 @@ impl Requirement<'_> {
         let attempts = service.errors + rejections;
         let can_be_invoked = self.can_choose_ops && !record.groups.values().any(|other| other.is_exhausted);
         let was_requested = is_unproven && op.is_some() && !is_login && can_be_invoked;
-        // The clients of a slow node can lose every race for a key, and no built-in workload requires
-        // fairness.
+        // Tolerate a node whose writes are all rejected under contention. Its clients may just lose every
+        // race for a key, and no built-in workload requires fairness.
         let is_built_in = !self.is_application && !self.has_plain_refusals;
         let may_be_outraced = cause == Cause::Rejections
             && matches!(group, Group::Node { is_write: true, .. })

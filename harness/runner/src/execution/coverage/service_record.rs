@@ -11,11 +11,12 @@ use nemesis::{NodeId, Time};
 
 use super::op_log::{Answer, LoggedOp, Phase};
 
-/// The number of recent results that show whether the data for an op has run out.
+/// The number of recent outcomes used to decide whether an op's test data has run out, as when all seats are
+/// sold.
 const WINDOW: usize = 20;
-/// The data has run out if no more than this many ops in the window succeeded.
+/// The test data counts as exhausted if at most this many of the last `WINDOW` ops succeeded.
 const FEW_SUCCESSES: usize = 3;
-/// The data has also run out if this many rejections follow a window of nothing but successes.
+/// The test data counts as exhausted if an unbroken series of successes is followed by this many rejections.
 const SUDDEN_REJECTIONS: usize = 2;
 
 /// A set of ops that must keep working.
@@ -26,18 +27,19 @@ pub(super) enum Group {
     Node { node: NodeId, is_write: bool },
 }
 
-/// The state of all groups.
+/// Tracks when each [`Group`] of ops last worked.
 #[derive(Default)]
 pub(super) struct ServiceRecord {
     pub(super) groups: BTreeMap<Group, Service>,
-    /// True once an op has met a fault, or a fault was healed.
+    /// True once an op has overlapped with a fault, or a fault has been healed.
     has_had_fault: bool,
     /// True if a node has rejected a write and then accepted one since the latest heal, as when clients
     /// compete for a key.
     pub(super) has_contention: bool,
 }
 
-/// The state of one group.
+/// The recent outcomes of one [`Group`]. An op counts as *served* if it succeeded or was rejected because of
+/// its data.
 #[derive(Default)]
 pub(super) struct Service {
     /// When the latest served op began.
@@ -51,9 +53,11 @@ pub(super) struct Service {
     pub(super) rejections: u64,
     /// The latest op that didn't succeed.
     pub(super) last_failed: Option<LoggedOp>,
-    /// True if ops were already being rejected before any fault could have caused that.
+    /// True if the test data seems to have run out, because ops were being rejected when no fault could
+    /// explain it.
     pub(super) is_exhausted: bool,
-    /// True if a fault was active at or after the latest success. Rejections then say nothing about the data.
+    /// True if a fault was active at or after the latest success. Rejections may then be due to the fault, so
+    /// they don't update `is_exhausted`.
     has_fault_since_success: bool,
     /// Whether each of the latest served ops succeeded, oldest first.
     window: VecDeque<bool>,
@@ -95,7 +99,7 @@ impl Service {
         }
         self.has_fault_since_success |= op.phase != Phase::Calm;
 
-        // An op that began before the heal had no chance, so it doesn't count against the system.
+        // Count errors and rejections only for ops that didn't overlap with a fault.
         let counts = u64::from(op.phase == Phase::Calm);
         if !is_served {
             self.errors += counts;
@@ -116,8 +120,8 @@ impl Service {
         }
     }
 
-    /// True if the window shows that the data has run out: slowly, like random seats, or suddenly, like a
-    /// counter of stock.
+    /// True if recent outcomes suggest that the test data has run out. Either most ops are rejected, as when
+    /// few free seats remain, or successes turn abruptly into rejections, as when stock reaches zero.
     fn has_run_out(&self) -> bool {
         let successes = self.window.iter().filter(|is_success| **is_success).count();
         let rejections = self.window.len() - successes;

@@ -1,9 +1,9 @@
-//! Whether clients have noticed a fault.
+//! Decides whether clients noticed a fault.
 //!
-//! Some faults leave no trace of their own: a user's command may do nothing, and a paused database may be one
-//! that nothing uses. Errors alone are no evidence either, since some services return them all the time. So
-//! the ops during the fault are compared with the latest calm ones, and clearly more of them must have
-//! failed, or been slow.
+//! Injecting a fault doesn't prove that it mattered: a custom command may do nothing, and a paused database
+//! may be unused. Errors alone are no evidence either, because some services return them all the time. So the
+//! ops during the fault are compared with recent fault-free ops, and significantly more of them must have
+//! failed or been slow.
 
 use std::time::Duration;
 
@@ -12,42 +12,42 @@ use nemesis::{NodeId, Nodes, Time};
 
 use super::op_log::{LoggedOp, OpLog, Phase};
 
-/// How many calm ops are compared.
+/// The maximum number of recent fault-free ops to use as the baseline.
 const CALM_OPS: usize = 10_000;
-/// A busy machine can delay any op this long.
+/// An op must take longer than this to count as slow, because a busy machine can cause shorter delays.
 const SHORTEST_DELAY: Duration = Duration::from_millis(300);
-/// An op is slow if it takes this many times as long as the median of calm ones.
+/// An op is slow if its latency exceeds the fault-free median by this factor.
 const SLOWDOWN: u32 = 4;
-/// Equal rates give a G statistic this large less than once in a thousand times.
+/// The significance threshold for the G-test, which corresponds to p < 0.001.
 const SIGNIFICANT: f64 = 12.0;
 
-/// What an op looks like to its client.
+/// The latency and outcome of an op.
 struct Sample {
     node: NodeId,
     latency: Duration,
     is_error: bool,
-    /// The number of ops that it stands for.
+    /// The number of ops that this sample represents, which exceeds 1 for merged log entries.
     count: usize,
 }
 
 type HasSymptom<'a> = &'a dyn Fn(&Sample) -> bool;
 
-/// How many of some ops show a symptom.
+/// The proportion of ops that show a symptom, such as an error.
 #[derive(Clone, Copy)]
 struct Share {
     with_symptom: usize,
     all: usize,
 }
 
-/// How the ops since `began` differ from calm ones, if they clearly do. `open` has the node and the age of
-/// each open op.
+/// Describes how the ops since `began` were significantly slower or less successful than fault-free ops, if
+/// they were. `open` has the node and age of each in-flight op, and `nodes` are the fault's targets.
 pub(crate) fn symptom(
     log: &OpLog,
     open: &[(NodeId, Duration)],
     began: Time,
     nodes: &Nodes,
 ) -> Option<String> {
-    // Collect both groups. An open op tells nothing until it is slow.
+    // Collect the baseline and the ops during the fault. Include an in-flight op only if it is already slow.
     let (before, since) = log.split_at(began);
     let refusals = log.refusals();
     let sample = |op: &LoggedOp| Sample {
@@ -64,7 +64,8 @@ pub(crate) fn symptom(
     let hanging = hanging.map(|&(node, latency)| Sample { node, latency, is_error: false, count: 1 });
     let during = since.iter().map(sample).chain(hanging).collect_vec();
 
-    // Many ops at healthy nodes can hide a few at the nodes of the fault, so those are also compared alone.
+    // Compare all ops, and then only those at the targeted nodes, where the ops at healthy nodes can't drown
+    // out a symptom.
     let slow = format!("took more than {} ms", limit.as_millis());
     let symptoms: [(&str, HasSymptom<'_>); 2] =
         [("ended with an error", &|op| op.is_error), (&slow, &|op| op.latency > limit)];
@@ -89,14 +90,14 @@ pub(crate) fn symptom(
 }
 
 impl Share {
-    /// The G-test for two proportions.
+    /// True if this proportion is significantly higher than `other`, according to a G-test.
     fn is_clearly_above(self, other: Share) -> bool {
         let both = Share { with_symptom: self.with_symptom + other.with_symptom, all: self.all + other.all };
         let g = 2.0 * (self.log_likelihood() + other.log_likelihood() - both.log_likelihood());
         self.with_symptom * other.all > other.with_symptom * self.all && g >= SIGNIFICANT
     }
 
-    /// The logarithm of the probability of these ops, at the rate that fits them best.
+    /// Returns the binomial log-likelihood of these counts at their observed rate.
     #[expect(clippy::cast_precision_loss, reason = "a run has far fewer than 2^52 ops")]
     fn log_likelihood(self) -> f64 {
         let counts = [self.with_symptom, self.all - self.with_symptom];

@@ -1,4 +1,4 @@
-//! Recorded outcomes of systems that work, that stop, and that only seem to notice a fault.
+//! Tests the recovery check, symptom detection and coverage counts on synthetic op logs.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -30,12 +30,12 @@ fn failure(text: &str) -> Answer {
     Answer::Failure(Reason::of(text))
 }
 
-/// A run in which one op follows another.
+/// Builds the op log of a fake run, in which ops execute one at a time.
 #[derive(Default)]
 struct Recording {
     log: OpLog,
     now: Time,
-    /// When its fault began.
+    /// When the latest fault was injected.
     fault: Option<Time>,
     healed: Option<Time>,
 }
@@ -58,7 +58,7 @@ impl Recording {
         self.log.push(op, Some("boom"));
     }
 
-    /// Writes at n1 with these answers in turn, so many times.
+    /// Records one write at n1 for each outcome in `answers`, and repeats that sequence `times` times.
     fn writes(&mut self, times: usize, answers: &[Answer]) -> &mut Recording {
         for answer in answers.repeat(times) {
             self.op(1, &write(), answer);
@@ -91,7 +91,7 @@ impl Recording {
         requirement.gaps(&self.log)
     }
 
-    /// Why a run with these nodes is unknown, if it ends now.
+    /// Returns the reason why the verdict would be *unknown* if the run ended now, if there is one.
     fn doubt(&self, nodes: u16, has_plain_refusals: bool) -> Option<String> {
         let gap = self.gaps(nodes, has_plain_refusals, false).into_iter().find(|gap| gap.is_decisive)?;
         Some(gap.sentence(Duration::from_secs(30), "--start-timeout"))
@@ -102,7 +102,7 @@ impl Recording {
     }
 }
 
-/// Collects the ops that a workload sends to a system that does not answer.
+/// Collects the ops that a workload generates when every op ends as `info`.
 struct Invoked(Choice);
 
 impl Visitor for Invoked {
@@ -215,7 +215,7 @@ fn op_whose_data_ran_out_may_stay_rejected() {
     assert_eq!(doubt(new().writes(50, &[Success]).writes(2, &[Refusal]).inject()), None, "the stock ran out");
     assert_eq!(doubt(new().writes(50, &[Refusal]).inject()), None, "it never succeeded");
 
-    // Random seats get rare, and the last one is sold during the fault.
+    // Successes become rare as free seats run out, and the last seat is sold during the fault.
     let rarely = [[Refusal; 9].as_slice(), &[Success]].concat();
     assert_eq!(doubt(new().writes(20, &[Success, Refusal]).inject().writes(3, &rarely)), None);
 }
@@ -275,7 +275,7 @@ fn node_that_never_served_is_named() {
         run.op(4, &("ping".to_owned(), false), Success);
         run.op(4, &("list".to_owned(), false), Refusal);
         run.op(5, &("login".to_owned(), false), failure("403"));
-        // Logins that failed during a fault are not failed reads.
+        // Failed logins don't count as failed reads, so n6 must not be reported.
         run.op(6, &("login".to_owned(), false), failure("503"));
         run.op(6, &write(), Success);
     }
@@ -290,10 +290,10 @@ fn plain_failure_is_a_refusal_if_it_alternated_with_successes() {
         .writes(3, &[Success, failure("seat 1 is taken"), Success])
         .writes(9, &[failure("seat 2 is taken")]);
     assert_eq!(sold_out.doubt(1, true), None);
-    assert!(sold_out.doubt(1, false).is_some(), "other clients know a refusal");
+    assert!(sold_out.doubt(1, false).is_some(), "other clients mark rejections");
     assert!(sold_out.writes(3, &[failure("token expired")]).doubt(1, true).is_some());
 
-    // A replica fails from the start, while its primary succeeds.
+    // "not the primary" is a real error here, because it never alternates with successes at the same node.
     let mut no_primary = Recording::default();
     for _ in 0..3 {
         no_primary.writes(1, &[Success]).op(2, &write(), failure("not the primary"));

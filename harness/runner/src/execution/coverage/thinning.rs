@@ -2,7 +2,7 @@
 //!
 //! The readers of the log count ops, and look for the first op of some kind after a given time. For old ops
 //! it is enough to know those answers to within a second. So of all similar ops that ended in the same
-//! second, we keep the first and the last, and let the last one stand for those in between.
+//! second, we keep the first and the last, and add the count of the others to the last one.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -11,13 +11,13 @@ use super::op_log::LoggedOp;
 
 /// The number of recent ops that are never merged.
 const EXACT_OPS: usize = 50_000;
-/// Ops are merged only if they ended within this time.
+/// The length of the time buckets within which ops are merged.
 const PERIOD: Duration = Duration::from_secs(1);
-/// An op that took longer is never merged, because its latency may be the symptom of a fault.
+/// Ops slower than this are never merged, because their latency may be the symptom of a fault.
 const MAX_LATENCY: Duration = Duration::from_millis(300);
 
-/// Merges the oldest period of `ops[from..]`, if that leaves enough exact ops. Returns the new start of the
-/// exact ops.
+/// Merges the oldest `PERIOD` of the unmerged ops, `ops[from..]`, if at least `EXACT_OPS` would remain.
+/// Returns the new index of the first unmerged op.
 pub(super) fn thin(ops: &mut Vec<LoggedOp>, from: usize) -> usize {
     let old = &ops[from..ops.len().saturating_sub(EXACT_OPS).max(from)];
     let Some((first, last)) = old.first().zip(old.last()) else { return from };
@@ -34,7 +34,8 @@ pub(super) fn thin(ops: &mut Vec<LoggedOp>, from: usize) -> usize {
 
 fn merge(ops: &[LoggedOp]) -> Vec<LoggedOp> {
     let mut merged = Vec::new();
-    // For each kind of op, the last one after the first.
+    // The first op of each kind goes straight into `merged`. This map accumulates the later ones into a
+    // single entry.
     let mut latest: HashMap<_, Option<LoggedOp>> = HashMap::new();
     for &op in ops {
         let kind = (op.node, op.name, op.is_write, op.is_read, op.phase, op.answer);

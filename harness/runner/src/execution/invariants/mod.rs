@@ -52,7 +52,7 @@ pub(crate) struct Evaluation {
     history: PathBuf,
     /// The timeout for evaluating one invariant at the start or end of the run.
     limit: Duration,
-    /// When clients stopped giving the system work.
+    /// When the clients stopped sending ops. The `eventually` deadlines count from this time.
     idle_since: Option<Instant>,
     /// True if a final op may write, and so trigger more background work.
     has_final_writes: bool,
@@ -83,7 +83,8 @@ impl Evaluation {
         Ok(())
     }
 
-    /// Begins to repeat the queries that have an interval.
+    /// Starts a background task for each query and node, which repeats the query if it has an `every`
+    /// interval.
     pub(crate) fn watch(&mut self, recorder: &Arc<Recorder>) {
         for watched in &self.invariants {
             let Subject::Query { query, .. } = &watched.invariant.subject else { continue };
@@ -125,17 +126,20 @@ impl Evaluation {
                     Subject::Durability { source: Source::Query(_), .. } => {
                         Some(durability::check(watched, &self.history, self.limit).await)
                     }
-                    // A final op runs only once, so it has to wait for the whole time.
+                    // A final op runs only once and can't be polled, so wait for the whole `eventually`
+                    // period.
                     Subject::Durability { source: Source::FinalOp { .. }, .. } => None,
                     Subject::Program(_) | Subject::Model { .. } => break,
                 };
                 if results.as_ref().is_some_and(holds) {
-                    // This trend says nothing about a violation that appears later.
+                    // The invariant holds, so discard the row counts. They wouldn't explain a later
+                    // violation.
                     watched.update_record(|record| record.trend = None);
                     break;
                 }
                 let waited = idle_since.elapsed();
-                // After final writes, there is a second wait with different rows.
+                // Track the number of offending rows for the report. Skip this if final ops write, because a
+                // second wait with different rows then follows.
                 if let Some(Ok(findings)) = &results
                     && !self.has_final_writes
                 {
@@ -166,7 +170,7 @@ impl Evaluation {
             if watched.invariant.eventually.is_none() {
                 self.stop().await?;
             }
-            // Its violation is in the history already, but the user wants to know whether it has lasted.
+            // The violation is already in the history, so only check whether it persists at the end.
             if watched.is_violated.load(Ordering::Relaxed) {
                 watched.check_again(self.limit).await;
                 continue;
@@ -194,7 +198,8 @@ impl Evaluation {
         Ok(())
     }
 
-    /// Adds all attempts of the operations involved to the evidence. The violation stands even if that fails.
+    /// Adds the retries of a finding's ops to its evidence. Leaves the finding unchanged if the history can't
+    /// be read.
     fn add_retries(&self, finding: &mut Finding) {
         if self.has_retries
             && let Ok(history) = block_in_place(|| read_history(&self.history))
@@ -210,7 +215,7 @@ impl Evaluation {
             return self.evaluate(watched, recorder).await;
         };
         if let Subject::Durability { source: Source::FinalOp { .. }, .. } = watched.invariant.subject {
-            // The final op has already waited, and its result doesn't change.
+            // Evaluate only once. The final op ran after the `eventually` wait, and its result can't change.
             return self.evaluate(watched, recorder).await;
         }
         let idle_since = self.idle_since.unwrap_or_else(Instant::now);

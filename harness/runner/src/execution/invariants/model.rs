@@ -1,4 +1,5 @@
-//! Runs a user's program that implements a model.
+//! Runs a user's program as the sequential model for a linearizability check, and exchanges lines with it
+//! over pipes.
 
 use std::io::{self, BufRead as _, BufReader, Read as _, Write as _};
 use std::path::Path;
@@ -13,10 +14,10 @@ use workload::application::{Steps, UserModel};
 
 use crate::cluster::inquiries::last_line;
 
-/// How long the program may take to start, and for each step.
+/// The timeout for the model program's startup, and for each of its responses.
 const TIMEOUT: Duration = Duration::from_secs(10);
-/// How long past its time limit the search may keep sending steps. This lets it stop cleanly and keep its
-/// results.
+/// The time for which the model still accepts steps after the checker's time limit, so that the checker can
+/// stop cleanly and keep its results.
 const GRACE: Duration = Duration::from_secs(2);
 /// The maximum length of a response line, in bytes.
 const MAX_LINE: u64 = 16 << 20;
@@ -37,7 +38,7 @@ pub fn model_of(command: &str, errors: &Path, limit: Duration) -> Result<UserMod
     )
 }
 
-/// Starts a model's program. It ends when the checker is dropped.
+/// Starts a model's program, which runs until the returned `UserModel` is dropped.
 pub(super) fn start(
     launch: &Launch,
     limit: Duration,
@@ -114,7 +115,8 @@ impl Steps for Program {
     }
 
     fn send(&mut self, line: String) -> Result<(), String> {
-        // Check the time limit here too. The search checks it too rarely for steps that can take seconds.
+        // Enforce the time limit on every step. The checker's own time checks are too infrequent if a step
+        // takes seconds.
         if self.first_step.get_or_insert_with(Instant::now).elapsed() > self.limit + GRACE {
             return Err("it is too slow for the time limit".to_owned());
         }

@@ -144,7 +144,8 @@ mod tests {
         run_program("it adds up", &program, DEADLINE, 10).await
     }
 
-    /// A script whose argument is the history in this directory.
+    /// Prepares a shell script as an invariant's program. `$1` is the path of the history file in
+    /// `directory`.
     fn shell(script: &str, directory: &Path, secrets: &Arc<Secrets>) -> Unredacted {
         let history = directory.join("history.jsonl");
         let launch = Launch {

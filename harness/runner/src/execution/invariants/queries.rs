@@ -34,13 +34,14 @@ const QUOTED_ROWS: usize = 4;
 /// The results of an invariant's query over time, which explain a violation.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct QueryRecord {
-    /// True if the query ran only at the end, and `every` would make it run earlier.
+    /// True if the query ran only at the end, but the user could set `every` to check it during the run too.
     pub(crate) could_be_watched: bool,
     /// The start time of the last query that found no rows, on the node that later showed the violation.
     pub(crate) last_held: Option<Time>,
-    /// `None` unless the invariant was violated while the clients ran.
+    /// Whether a violation that was found during the run persisted to the end. `None` if there was no such
+    /// violation.
     pub(crate) final_state: Option<FinalState>,
-    /// The violations that the history records, but with their rows.
+    /// The violations, including their offending rows, which the history omits.
     pub(crate) violations: Vec<Finding>,
     pub(crate) trend: Option<Trend>,
     /// The number of new rows at which the result may be incomplete. `None` unless the invariant is a query.
@@ -52,8 +53,8 @@ impl QueryRecord {
         self.row_limit.is_some_and(|limit| self.violations.iter().any(|one| one.rows.len() >= limit))
     }
 
-    /// Counts the rows if the reason doesn't quote them all. The reason itself must not change between
-    /// releases, because it is in the history, and so in the checksum of a saved case.
+    /// Returns a sentence with the number of offending rows, if the finding doesn't quote them all. The count
+    /// can't go into the finding's `reason`, because that would change the history checksums of saved cases.
     pub(crate) fn describe_count(&self) -> Option<String> {
         let rows = self.violations.first()?.rows.len();
         let at_least = if rows >= self.row_limit? { "at least " } else { "" };
@@ -66,7 +67,7 @@ impl QueryRecord {
 pub(crate) enum FinalState {
     Violated,
     Holds,
-    /// The query failed, or the run ended before it.
+    /// The final query failed or never ran.
     NotChecked,
 }
 
@@ -113,8 +114,8 @@ impl Watched {
         };
         let name = &self.invariant.name;
         let answers = query.run_everywhere(limit).await;
-        if let Some((node, Err(why))) =
-            answers.first().filter(|_| answers.iter().all(|(_, rows)| rows.is_err()))
+        if let Some((node, Err(why))) = answers.first()
+            && answers.iter().all(|(_, rows)| rows.is_err())
         {
             return Err(Error::Plan(format!("the query of the invariant \"{name}\" fails at {node}: {why}")));
         }
@@ -134,7 +135,8 @@ impl Watched {
         self.old_rows.get().map_or(&[], Vec::as_slice)
     }
 
-    /// Repeats the query at one node, if it has an interval, until it is violated.
+    /// Runs the query at one node on its `every` interval, until the invariant is violated. Does nothing if
+    /// there is no interval.
     pub(super) async fn watch(
         self: Arc<Watched>,
         node: NodeId,
@@ -151,7 +153,8 @@ impl Watched {
             let rows = match session.rows(QUERY_TIMEOUT).await {
                 Ok(rows) => rows,
                 Err(QueryError::Unavailable(_)) => continue,
-                // The error may come from the very rows that violate the invariant.
+                // A rejected query makes the invariant undecided, because the offending rows may be what
+                // caused the error.
                 Err(QueryError::Refused(why)) => {
                     self.doubt.get_or_init(|| format!("during the run, its query failed at {node}: {why}"));
                     continue;
@@ -217,7 +220,7 @@ impl Watched {
     /// Runs the query on every node after the last op. An error explains why the invariant is undecided.
     pub(super) async fn ask_at_end(&self, limit: Duration) -> Result<Finding, String> {
         let Subject::Query { query, every } = &self.invariant.subject else {
-            unreachable!("only a query is asked");
+            unreachable!("the invariant must be a query");
         };
         let answers = query.run_everywhere(limit).await;
         let violation = answers.iter().find_map(|(node, rows)| self.violation(*node, rows.as_ref().ok()?));
@@ -242,7 +245,7 @@ impl Watched {
         Ok(Finding::new(&self.invariant.name, Ruling::Valid, reason))
     }
 
-    /// The violation that the run has caused, if these rows show one.
+    /// Returns a violation if `rows` has any row that the query didn't already return before the run.
     fn violation(&self, node: NodeId, rows: &[Row]) -> Option<Finding> {
         let old_rows = self.old_rows();
         // If the old rows hit the row limit, some of them are unknown, so no row can be shown to be new.
@@ -257,7 +260,8 @@ impl Watched {
             format!("its query found {} on {}{others}", self.quoted(&new_rows), self.names.node(node));
 
         let mut finding = Finding::new(&self.invariant.name, Ruling::Invalid, reason);
-        // PostgreSQL folds the names of columns to lower case.
+        // Match columns to unique op arguments, so that the finding can identify the ops. Ignore case,
+        // because PostgreSQL lowercases column names.
         let argument = |column: &str| self.unique.iter().find(|name| name.eq_ignore_ascii_case(column));
         let cells = new_rows.iter().take(QUOTED_ROWS).flatten();
         let named = cells.filter_map(|(column, text)| Some((argument(column)?.clone(), text.clone()?)));

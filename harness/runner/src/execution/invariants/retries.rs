@@ -10,7 +10,7 @@ use itertools::Itertools as _;
 use serde_json::Value;
 use workload::application::{Call, RETRY_OF, merge_retries};
 
-/// The client lines that remain after merging: the index of each, and its process.
+/// Maps the index of each client line that remains after merging retries to the process that it should show.
 pub(super) struct MergedLines(HashMap<u64, u64>);
 
 impl MergedLines {
@@ -20,8 +20,8 @@ impl MergedLines {
         let mut last_process = attempts.iter().map(|attempt| attempt.process.0).max().unwrap_or_default();
         let mut lines = HashMap::new();
         for op in merge_retries(attempts) {
-            // The first client may have moved on before a retry completed, and a process has only one open
-            // op.
+            // If a retry completed the op, assign a new process ID. The original process may have started
+            // another op by then, and a process can't have two ops in flight.
             let process = if own_ends[&op.invoked] == op.completed {
                 op.process.0
             } else {
@@ -35,7 +35,7 @@ impl MergedLines {
 
     /// Returns a line as the program should see it, or `None` if it is left out.
     pub(super) fn rewrite(&self, mut line: Value) -> Option<Value> {
-        // Only clients have numbers.
+        // Rewrite only client lines, whose `process` is a number. Nemesis lines pass through.
         if line["process"].is_u64() {
             let process = *self.0.get(&line["index"].as_u64()?)?;
             line["process"] = process.into();
@@ -71,7 +71,7 @@ mod tests {
 
     use super::*;
 
-    /// A duplicate overtakes the first attempt, which is rejected.
+    /// A history in which the first attempt to add 1 fails, while a concurrent retry succeeds.
     const HISTORY: &str = r#"{"index":0,"process":0,"type":"invoke","f":"add","value":{"id":1}}
 {"index":1,"process":1,"type":"invoke","f":"add","value":{"id":1,"@retry-of":0}}
 {"index":2,"process":0,"type":"fail","f":"add","value":{"id":1}}

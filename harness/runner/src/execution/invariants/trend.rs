@@ -3,7 +3,8 @@
 
 use std::time::Duration;
 
-/// The first and the latest number of rows. Times count from the start of the wait.
+/// How an invariant's number of offending rows changed during its `eventually` wait. Times are relative to
+/// the start of the wait.
 #[derive(Clone, Debug)]
 pub(crate) struct Trend {
     first: usize,
@@ -27,7 +28,8 @@ impl Trend {
         self.checked = at;
     }
 
-    /// Returns `None` if the trend is unknown.
+    /// Describes the trend for the report. Returns `None` after only one check, or if the latest result hit
+    /// the row limit.
     pub(crate) fn describe(&self) -> Option<String> {
         let Trend { first, latest, limit, .. } = *self;
         let stable = self.checked.saturating_sub(self.changed);

@@ -1,4 +1,4 @@
-//! Gives the program of an invariant the real values, and keeps them out of the files that remain.
+//! Lets an invariant's program see secrets, without leaving them in the run directory.
 //!
 //! The recorded history has placeholders, so the program reads a temporary copy with the secrets put back. It
 //! may print them, so its output also goes to temporary files, and is redacted afterwards. Only the owner can
@@ -20,21 +20,23 @@ use super::retries::MergedLines;
 use crate::folder::create_private;
 use crate::settings::secrets::{PREFIX, Secrets};
 
-/// A program with temporary files. Dropping it saves the redacted output, and deletes the files.
+/// An invariant's program, set up to use temporary unredacted files. Dropping it saves a redacted copy of the
+/// output, and deletes those files.
 pub(super) struct Unredacted {
     pub(super) launch: Launch,
-    /// The history with the real values.
+    /// The path of the history in which secrets have their real values.
     pub(super) history: PathBuf,
     secrets: Arc<Secrets>,
     /// The files for the redacted output.
     outputs: Vec<PathBuf>,
-    /// Deletes the temporary files when its input closes. A run without secrets or retries needs no such
-    /// files.
+    /// The helper process that deletes the temporary files when its stdin closes. `None` if there are no
+    /// temporary files.
     cleaner: Option<Child>,
 }
 
 impl Unredacted {
-    /// Prepares a program that would otherwise read the recorded `history`.
+    /// Creates an unredacted copy of `history`, and rewrites `launch` to use it. Does neither if the run has
+    /// no secrets or retries.
     pub(super) fn new(
         launch: &Launch,
         history: &Path,
@@ -60,7 +62,8 @@ impl Unredacted {
         create_private(&stdout)?;
         create_private(&stderr)?;
 
-        // `{history}` may be a part of any argument or variable.
+        // Point the program at the copy. The history's path may occur inside any argument or environment
+        // variable.
         let variables = program.launch.environment.iter_mut().filter_map(|(_, value)| value.as_mut());
         for word in program.launch.arguments.iter_mut().chain(variables) {
             replace_path(word, history, &copy);
@@ -92,13 +95,14 @@ impl Drop for Unredacted {
             }
         }
         if let Some(cleaner) = &mut self.cleaner {
-            // Waiting closes its input first.
+            // `wait` closes the cleaner's stdin, which makes it delete the files and exit.
             drop(cleaner.wait());
         }
     }
 }
 
-/// Returns a path in the same directory, since a program may look for other files beside the history.
+/// Returns the path for a file's unredacted copy. The copy stays in the same directory, because a program may
+/// look for other files next to the history.
 fn temporary_path(path: &Path) -> PathBuf {
     let mut name = OsString::from("unredacted-");
     name.push(path.file_name().unwrap_or_default());
@@ -109,7 +113,7 @@ fn start_cleaner(files: &[PathBuf]) -> io::Result<Child> {
     let mut command = Command::new("/bin/sh");
     command.args(["-c", r#"read -r line; command -p rm -f -- "$@""#, "cleaner"]).args(files);
     command.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null());
-    // Ctrl-C must not reach it.
+    // Give the cleaner its own process group, so that Ctrl-C doesn't kill it.
     command.process_group(0).spawn()
 }
 

@@ -10,7 +10,7 @@
 //! the verdict and the evidence are as exact as in a short run, and memory grows only with the number of
 //! keys.
 //!
-//! Generic code is compiled once per workload, so ops keep the file's form wherever possible.
+//! Ops stay untyped wherever possible, because generic code is compiled once per workload.
 
 mod read_back;
 mod selection;
@@ -31,19 +31,21 @@ use selection::{KeyResult, Selection};
 use crate::execution::any_history::AnyHistory;
 use crate::execution::resources::check_budget;
 
-/// The number of lines between two looks at the size of the file.
+/// The number of history lines between checks of the file's size.
 const LINES_PER_SIZE_CHECK: u64 = 1000;
-/// The HTML report of a valid run draws the first ops, so we keep the keys that begin within this many lines.
+/// Keys whose first op is within this many lines are always kept, because the HTML report shows the start of
+/// the history.
 const SHOWN_LINES: u64 = 2500;
-/// The time limit for one key during the pass. A key that needs longer is left to the final check.
+/// The time limit for checking one key while reading the file back. A key that needs longer is left to the
+/// final check.
 const TIME_PER_KEY: Duration = Duration::from_secs(1);
-/// The number of nemesis lines that are enough to tell where the final reads begin.
+/// The number of trailing nemesis lines that each per-key check gets. They show where the final reads begin.
 const LAST_NEMESIS_LINES: usize = 2;
 
 type KeyChecker<O> = dyn Checker<O, <O as Operation>::Ret>;
 
-/// A function that checks one key. It gets the key's ops from the file and the positions of its ops in
-/// memory, and also returns the history that they form.
+/// A function that checks one key, given its ops from the file and the indexes of its in-memory ops. Returns
+/// the result and the key's combined history.
 type CheckKey<'a> =
     &'a dyn Fn(&[PlainOp], &[usize], &Budget) -> Result<(Assessment, Box<dyn AnyHistory>), Unreadable>;
 
@@ -51,10 +53,12 @@ type CheckKey<'a> =
 pub(super) struct LongHistory {
     path: PathBuf,
     max_resident_bytes: u64,
-    /// The ops that are only in the file. `None` while the whole history is in memory.
+    /// The per-key counts of the ops that were evicted from memory. `None` while the whole history is in
+    /// memory.
     dropped: Option<OpCounts>,
     has_concluded: bool,
-    /// The processes whose open op is in memory, after earlier ops were dropped.
+    /// The processes with an in-flight op that was kept in memory despite eviction, so its completion must be
+    /// kept too.
     resident: Vec<Process>,
     /// The key of the latest client line.
     latest_key: Option<Key>,
@@ -67,13 +71,13 @@ pub(super) struct LongHistory {
 struct Pass {
     overview: Overview,
     selection: Selection,
-    /// The dropped ops of the selected keys.
+    /// The evicted ops of the keys that were selected for the final check.
     ops: Vec<PlainOp>,
-    /// The number of ops that were in memory at the time.
+    /// The number of ops that were in memory when the file was read back.
     resident_ops: usize,
 }
 
-/// The facts about the keys that the final check doesn't get.
+/// A summary of the keys that were checked one at a time and left out of the final check.
 pub(super) struct Omitted {
     pub(super) totals: Totals,
     /// The reason why the whole history could not have shown a violation, if there is one.
@@ -85,7 +89,8 @@ pub(super) struct Omitted {
 }
 
 impl LongHistory {
-    /// Creates the state for the history in `path`, which leaves memory once the file is larger than this.
+    /// Creates the state for the history file at `path`. Ops are evicted from memory once the file exceeds
+    /// `max_resident_bytes`.
     pub(super) fn new(path: PathBuf, max_resident_bytes: u64) -> LongHistory {
         LongHistory {
             path,
@@ -100,7 +105,7 @@ impl LongHistory {
         }
     }
 
-    /// Adds a line, which must already be in the file, to `memory` if it belongs there.
+    /// Adds a line to `memory`, unless its op is evicted. The line must already be in the file.
     pub(super) fn push<Op, Ret>(&mut self, line: Line<Op, Ret>, memory: &mut Pairing<Op, Ret>) {
         let Line::Client(seen) = &line else { return memory.push(line) };
         self.lines = seen.index + 1;
@@ -113,7 +118,8 @@ impl LongHistory {
         }
     }
 
-    /// Accounts for a client line on the latest key. Returns true if the line belongs in memory.
+    /// Returns true if this client line should stay in memory. An invocation that doesn't is counted under
+    /// `latest_key`.
     fn admit(&mut self, process: Process, line: u64, is_invocation: bool) -> bool {
         let Some(dropped) = &mut self.dropped else { return true };
         if !is_invocation {
@@ -127,7 +133,8 @@ impl LongHistory {
             dropped.add(self.latest_key.clone(), line);
             return false;
         }
-        // A new op on a key that the pass has dropped must be checked against that key's earlier ops.
+        // If the last pass over the file discarded this key, force another pass, so that the new op is
+        // checked against the key's earlier ops.
         if self.pass.iter().flatten().any(|pass| !pass.selection.contains(&self.latest_key)) {
             self.pass = None;
         }
@@ -151,7 +158,7 @@ impl LongHistory {
         }
     }
 
-    /// Notes that only final reads follow.
+    /// Marks the start of the final reads, which always stay in memory.
     pub(super) fn conclude(&mut self) {
         self.has_concluded = true;
     }
@@ -167,7 +174,8 @@ impl LongHistory {
         memory: &History<O, O::Ret>,
         checker: &KeyChecker<O>,
     ) -> Vec<(Key, Duration)> {
-        // Before the final reads no key is settled, and the caller needs only one.
+        // Before the final reads, the caller only needs some key to test reads with. Return the latest key
+        // instead of reading the file back.
         if !self.has_concluded {
             let Some(key) = &self.latest_key else { return Vec::new() };
             return vec![(key.clone(), Duration::ZERO)];
@@ -209,8 +217,8 @@ impl LongHistory {
         }
     }
 
-    /// Returns all ops of the selected keys, with all nemesis lines. Reads the file back unless that has
-    /// happened.
+    /// Returns the history of the keys that the final check needs, with all nemesis lines. Reads the file
+    /// back if that hasn't been done yet.
     fn selected<O: Operation + 'static>(
         &mut self,
         memory: &History<O, O::Ret>,

@@ -12,13 +12,13 @@ use history::{
     Unreadable,
 };
 
-/// Whether a history could have shown a violation is decided from the ops around this many nemesis lines.
+/// The maximum number of nemesis lines in the excerpt from which we decide whether the run tested enough.
 const MAX_EXCERPT_FAULT_LINES: usize = 2000;
 
-/// An op as the file has it.
+/// An untyped op, as read from the history file.
 pub(super) type PlainOp = Attempt<Plain, Answered>;
 
-/// The numbers of ops on each key in the first part of a history.
+/// The number of evicted ops on each key.
 #[derive(Default)]
 pub(super) struct OpCounts {
     pub(super) by_key: HashMap<Option<Key>, usize>,
@@ -27,7 +27,7 @@ pub(super) struct OpCounts {
 }
 
 impl OpCounts {
-    /// Counts the op that this line invokes.
+    /// Counts an op on `key` that was invoked at the history index `line`.
     pub(super) fn add(&mut self, key: Option<Key>, line: u64) {
         *self.by_key.entry(key).or_default() += 1;
         self.until = line + 1;
@@ -57,7 +57,8 @@ pub(super) struct Overview {
 /// A function that receives all ops of one key, in the order of their invocations.
 type Visit<'a> = &'a mut dyn FnMut(Vec<PlainOp>, &mut Totals) -> Result<(), Unreadable>;
 
-/// Calls `visit` for each key in `counts`, with the ops that were counted.
+/// Reads the history file, and calls `visit` for each key in `counts` as soon as all of its evicted ops have
+/// been read.
 pub(super) fn read_keys(path: &Path, counts: &OpCounts, visit: Visit<'_>) -> Result<Overview, ReadBackError> {
     let file = BufReader::with_capacity(64 << 10, File::open(path)?);
     let mut keys = Keys { counts, partial: HashMap::new(), visited: 0, totals: Totals::default(), visit };

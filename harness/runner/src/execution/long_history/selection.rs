@@ -5,7 +5,7 @@ use std::collections::HashSet;
 use checker::{AnomalyReport, Assessment, Verdict};
 use history::Key;
 
-/// The most keys that are kept for each [`Reason`].
+/// The maximum number of keys to keep for each [`Reason`].
 pub(super) const MAX_KEYS: usize = 200;
 
 /// The reason to keep a key. Each has its own quota, so that many lost writes can't displace one stale read.
@@ -25,7 +25,7 @@ pub(super) struct Selection {
     /// The number of keys for each [`Reason`], whether they were kept or not.
     counts: [usize; 4],
     valid: usize,
-    /// The names of the anomalies so far.
+    /// The names of the anomalies that were found so far.
     anomalies: HashSet<Option<String>>,
 }
 
@@ -56,7 +56,8 @@ impl Selection {
             self.counts[reason as usize] += 1;
             is_kept |= self.counts[reason as usize] <= MAX_KEYS;
         }
-        // A frequent anomaly fills the quota, but it must not hide a rare one.
+        // Always keep the first key with each kind of anomaly, even if a more frequent anomaly has filled the
+        // quota.
         for anomaly in result.anomalies {
             is_kept |= self.anomalies.insert(anomaly.name().map(str::to_owned));
         }

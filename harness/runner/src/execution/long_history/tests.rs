@@ -9,10 +9,10 @@ use tempfile::NamedTempFile;
 use super::selection::MAX_KEYS;
 use super::*;
 
-/// Enough keys to pass the first size check and the ops that the report shows.
+/// Enough keys for the history to exceed both `LINES_PER_SIZE_CHECK` and `SHOWN_LINES`.
 const KEYS: u64 = 900;
 
-/// A run whose history leaves memory at the first opportunity.
+/// A fake run whose ops are evicted from memory at the first size check.
 struct Run {
     file: NamedTempFile,
     writer: Writer<File, Op>,
@@ -32,7 +32,7 @@ impl Run {
             memory: Pairing::default(),
             checker: register().into(),
         };
-        // This op is open while the history leaves memory, and takes effect long afterwards.
+        // This write is still in flight when ops are evicted, and takes effect long afterwards.
         run.invoke(1, 0, Op::Write(7));
         for key in 0..KEYS {
             run.op(key, Op::Write(1), Ret::Written);

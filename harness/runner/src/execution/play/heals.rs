@@ -1,8 +1,8 @@
-//! Heals faults without holding up the schedule.
+//! Heals faults without blocking the schedule.
 //!
-//! A node is down until it has started again, which may take much longer than its fault. So the heal of such
-//! a fault stays unfinished until its nodes respond, exit, time out or are stopped by another fault. Only
-//! then does the history get the heal's second line. Other steps begin and end in the meantime.
+//! Restarting a node can take much longer than the fault that stopped it. Such a heal therefore stays pending
+//! until each node responds, exits, times out or is stopped by another fault. Only then is its completion
+//! recorded in the history. Other steps continue in the meantime.
 
 use std::time::Duration;
 
@@ -42,7 +42,7 @@ impl Player {
             return self.publish(played);
         };
         let active = played.active.iter().position(|active| active.fault == *fault);
-        let mut active = played.active.remove(active.expect("only what was injected is healed"));
+        let mut active = played.active.remove(active.expect("only active faults are healed"));
         let name = fault.kind().heal_name();
         let requested = self.recorder.nemesis(name, line_value(fault, active.request.as_ref(), None))?;
         let met = met(&active, requested, self.recorder.client_state(&fault.nodes()));

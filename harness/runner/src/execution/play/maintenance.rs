@@ -1,8 +1,8 @@
 //! Runs maintenance commands in the background, so that other faults can hit their nodes meanwhile.
 //!
-//! A step ends when its time is over and its command has exited, timed out or been interrupted. It counts
-//! only if the command is known to work: it succeeded, or it was interrupted and had succeeded earlier in the
-//! run.
+//! A maintenance step ends when its scheduled duration has passed and its command has exited, timed out or
+//! been interrupted. The step counts as tested only if the command is known to work: it succeeded, or it was
+//! interrupted and had succeeded earlier in the run.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -19,13 +19,13 @@ use crate::execution::findings::{OwnFaultReport, Standing};
 use crate::execution::own_faults;
 use crate::execution::recorder::ClientState;
 
-/// The name of the history lines that end a step.
+/// The `f` of the history lines that end a maintenance step.
 const HEAL: &str = "heal-maintenance";
 
-/// How long a command may outlast its step. Later steps and the end of the run wait for it.
+/// How long a command may keep running after its step's scheduled end, before it is killed.
 const GRACE_PERIOD: Duration = Duration::from_secs(10);
 
-/// The maintenance of a run.
+/// The running maintenance commands, and the results of earlier ones.
 #[derive(Default)]
 pub(crate) struct Maintenance {
     pub(super) active: Vec<ActiveCommand>,
@@ -40,9 +40,9 @@ pub(super) struct ActiveCommand {
     name: String,
     began: Time,
     clients: ClientState,
-    /// `None` if a fault has interrupted the command.
+    /// The task that runs the command, or `None` if a fault has interrupted it.
     task: Option<AbortOnDropHandle<Result<(), String>>>,
-    /// When the time of its step was over.
+    /// When the step reached its scheduled end, or `None` if it hasn't yet.
     due: Option<Time>,
 }
 
@@ -53,7 +53,7 @@ struct Results {
 }
 
 impl Maintenance {
-    /// True if a command is still running after the time of its step.
+    /// True if a step has passed its scheduled end but is still waiting for its command.
     pub(super) fn is_overdue(&self) -> bool {
         self.active.iter().any(|command| command.due.is_some())
     }
@@ -66,8 +66,8 @@ impl Maintenance {
             .collect()
     }
 
-    /// Abandons the commands that were `running` when a fault began to stop their nodes. Their errors aren't
-    /// their own, and they could retry after the restart.
+    /// Kills the `running` commands whose nodes a fault has just stopped. Any error would be due to the
+    /// fault, and a command that kept running could retry after the restart.
     pub(super) fn interrupt(&mut self, running: &[usize], stopped: &Nodes) {
         for index in running {
             let command = &mut self.active[*index];
@@ -144,7 +144,8 @@ impl Player {
         Ok(())
     }
 
-    /// Notes that the time of a step is over.
+    /// Records that a maintenance step has reached its scheduled end. `finish_maintenance` completes it once
+    /// the command exits.
     pub(super) fn end_maintenance(&self, fault: &AnyFault, played: &mut Played) -> Result<(), Error> {
         let due = self.recorder.nemesis(HEAL, line_value(fault, None))?;
         for command in played.maintenance.active.iter_mut().filter(|command| command.fault == *fault) {
@@ -187,7 +188,8 @@ impl Player {
     }
 }
 
-/// Returns the value of a history line. The second line of each pair has the evidence.
+/// Builds the `value` of a maintenance history line. The start and the end each write two lines, and only the
+/// second has `evidence`.
 fn line_value(fault: &AnyFault, evidence: Option<&str>) -> Value {
     let mut value = own_faults::line_value(&fault.nodes(), evidence);
     value["command"] = fault.command().into();

@@ -1,8 +1,8 @@
-//! Injects faults at the requests that the switch has caught.
+//! Injects faults that are triggered by individual requests between nodes.
 //!
-//! The switch only holds a connection. This module records the fault and then releases the connection:
-//! immediately for a reset, after the process has exited for a kill, and at the heal for a delay or a silent
-//! loss.
+//! When the network switch intercepts a matching request (a *hit*), it holds the connection. This module
+//! records the fault and then releases the connection. A reset releases it immediately, a kill once the
+//! process has exited, and a delay or a silent loss when the fault is healed.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -19,22 +19,23 @@ use crate::execution::doubt::{Doubt, Reason};
 use crate::execution::findings::OwnFaultReport;
 use crate::execution::recorder::ClientState;
 
-/// These faults are too frequent to rewrite `schedule.toml` after each one.
+/// The minimum interval between saves of `schedule.toml`. Request faults are too frequent to save it after
+/// each one.
 const SAVE_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The faults at the requests of a run.
+/// The state of a run's request-triggered faults.
 #[derive(Default)]
 pub(crate) struct RequestFaults {
-    /// True if the run has asked for such faults.
+    /// True if the run uses request-triggered faults.
     pub(super) is_enabled: bool,
-    /// The losses and delays that haven't been healed.
+    /// The faults that lost or delayed a message and haven't been healed yet.
     pub(super) active: Vec<ActiveHit>,
     /// The description of each fault's request, by the fault's start time.
     pub(crate) injected: BTreeMap<Time, Value>,
-    /// The bytes that each fault has hit, by the `id` in its description.
+    /// An excerpt of the intercepted traffic for each fault, by the ID of its `RequestHit`.
     pub(crate) excerpts: BTreeMap<u64, Excerpt>,
     pub(crate) table: RequestTable,
-    /// A description of each step whose request never came.
+    /// A message for each schedule step that no request matched.
     pub(crate) missed_steps: Vec<String>,
     overflows: Vec<(String, String)>,
     next_save: Time,
@@ -48,7 +49,7 @@ pub(super) struct ActiveHit {
 }
 
 impl RequestFaults {
-    /// Returns the reason why the run has tested nothing, if it has asked for these faults and injected none.
+    /// Returns an explanation if request faults were enabled but none was injected.
     pub(crate) fn doubt(&self) -> Option<String> {
         let why = if self.table.is_empty() {
             "no role was seen sending a TCP request to another role after its startup"
@@ -59,7 +60,8 @@ impl RequestFaults {
             .then(|| format!("no fault was injected at a request: {why}"))
     }
 
-    /// Returns a doubt if only some of the steps have fired. [`Self::doubt`] covers a run in which none has.
+    /// Returns a reason for an *unknown* verdict if only some steps matched a request. [`Self::doubt`] covers
+    /// the case in which none did.
     pub(crate) fn missed_step_doubt(&self) -> Option<Doubt> {
         if self.injected.is_empty() {
             return None;
@@ -83,7 +85,8 @@ impl RequestFaults {
 }
 
 impl Player {
-    /// Injects the faults of new hits, and sets the traps for the next ones.
+    /// Injects a fault for each newly intercepted request, and tells the switch which requests to intercept
+    /// next.
     pub(super) fn follow_requests(&mut self, played: &mut Played, runtime: &Handle) -> Result<(), Error> {
         let Some(hits) = self.cluster.with_traps(RequestTraps::take_hits) else { return Ok(()) };
         for hit in hits {
@@ -110,7 +113,7 @@ impl Player {
         Ok(())
     }
 
-    /// Stops catching requests until the next call of [`Player::follow_requests`].
+    /// Stops intercepting requests until the next call of [`Player::follow_requests`].
     pub(in crate::execution) fn disarm_requests(&self) -> Result<(), Error> {
         self.cluster.with_traps(RequestTraps::disarm);
         for hit in self.cluster.with_traps(RequestTraps::take_hits).unwrap_or_default() {
@@ -130,8 +133,8 @@ impl Player {
         };
         self.cluster.reset_held_connections()?;
         played.requests.excerpts = self.cluster.take_excerpts();
-        // A token can be part of a request before a client receives it, and only then is it known to be a
-        // secret.
+        // Redact the request names again. A token may have appeared in a request before the harness learned
+        // that it is a secret.
         for row in &mut rows {
             row.name = self.cluster.layout.secrets.concealed_name(&row.name);
         }
@@ -153,7 +156,7 @@ impl Player {
 
     fn kill_sender(&mut self, hit: &RequestHit, played: &mut Played) -> Result<(), Error> {
         let request = self.describe_hit(hit);
-        // This returns once the process has exited, so it can never read the response.
+        // `inject` returns only after the sender has exited, so the sender can't read the held response.
         self.inject(Fault::Kill { nodes: [hit.link.from].into() }, Some(request.clone()), played)?;
         let kill = played.active.last_mut().expect("the kill was just injected");
         if kill.evidence.deaths.iter().any(|exit| exit.killed) {
@@ -187,7 +190,7 @@ impl Player {
         Ok(())
     }
 
-    /// Heals the active loss or delay at this position.
+    /// Heals the lost or delayed message at this index of `played.requests.active`.
     pub(super) fn heal_hit(&self, position: usize, played: &mut Played) -> Result<(), Error> {
         let ActiveHit { fault, hit, began, clients } = played.requests.active.remove(position);
         let (how, evidence) = if hit.fault == RequestFault::DelayRequest {
@@ -221,7 +224,7 @@ impl Player {
         Ok(time)
     }
 
-    /// Returns the value of the key `request` in the history and in the record of a fault.
+    /// Describes an intercepted request as JSON, for the `request` field of history lines and fault records.
     fn describe_hit(&self, hit: &RequestHit) -> Value {
         let RequestHit { id, from, to, name, sever, .. } = hit;
         json!({ "id": id, "from": from, "to": to, "name": name, "sever": sever, "sentence": self.sentence(hit) })

@@ -4,7 +4,7 @@ use std::fmt;
 use std::fs::read_to_string;
 use std::path::Path;
 
-/// The limit that leaves the least memory.
+/// The source of a memory limit.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Limit {
     Machine,
@@ -40,8 +40,8 @@ impl Memory {
         let status = read("self/status");
         let used = kibibytes(&status, "RssAnon:").or_else(|| kibibytes(&status, "VmRSS:"))?;
 
-        // An allocator reserves far more address space than it uses, and fills those reservations first. So
-        // we count on half of such a limit even if all of it seems to be taken.
+        // Assume that at least half of an rlimit is usable, even if it all seems to be taken. Allocators
+        // reserve far more address space than they use, and fill those reservations first.
         let limits = read("self/limits");
         let under_rlimit = |name: &str, counter: &str| {
             let limit = number(&limits, name)?;
@@ -82,7 +82,8 @@ fn left_in_cgroups(line: &str, root: &Path) -> Option<u64> {
         let read =
             |name: &str| read_to_string(root.join(controller).join(group).join(name)).unwrap_or_default();
         let limit = limits.iter().filter_map(|name| number(&read(name), "")).min()?;
-        // The usage includes the page cache, which holds our own history file. The kernel frees it on demand.
+        // Subtract the page cache from the usage. It grows with our history file, but the kernel frees it on
+        // demand.
         let statistics = read("memory.stat");
         let cached: u64 = caches.iter().filter_map(|name| number(&statistics, name)).sum();
         Some(limit.saturating_sub(number(&read(usage), "")?.saturating_sub(cached)))

@@ -16,20 +16,20 @@ use nemesis_net::process::is_in_virtual_time;
 use nix::sys::statvfs::statvfs;
 
 const MIB: u64 = 1 << 20;
-/// The time between two measurements.
+/// The interval between checks of the free memory and disk space.
 const INTERVAL: Duration = Duration::from_millis(500);
-/// The end of a run may allocate this many times the memory that the harness has gained during the main
-/// phase.
+/// The memory to reserve for the final check and the report, as a multiple of the harness's memory growth
+/// during the main phase.
 const FINAL_MEMORY_FACTOR: u64 = 3;
-/// The memory that the end of any run may need.
+/// The fixed amount of memory to reserve for the final check and the report.
 const MIN_FINAL_MEMORY: u64 = 32 * MIB;
 /// The disk space that the logs and the report of a long run may need.
 const MAX_REPORT_SIZE: u64 = 128 * MIB;
-/// A history whose file is larger than this stays in memory only if its checker needs all of it.
+/// The history file size above which old ops are evicted from memory, if the workload's checker allows it.
 const MAX_RESIDENT_HISTORY: u64 = 128 * MIB;
-/// The final check gets another minute for this many ops.
+/// The final check's time limit grows by one minute per `OPS_PER_MINUTE` ops.
 const OPS_PER_MINUTE: u64 = 250_000;
-/// The final check may use this many more bytes for each op.
+/// The number of bytes per op by which the final check's memory limit grows.
 const SEARCH_BYTES_PER_OP: u64 = 2048;
 
 /// Reads the memory usage. Returns `None` in virtual time, where a run must not depend on the state of the
@@ -65,7 +65,7 @@ fn memory_shortage(used_at_start: u64, Memory { used, available, limit }: Memory
 }
 
 fn disk_shortage(history_size: u64, free: u64) -> Option<String> {
-    // The final reads make the history longer by a small fraction.
+    // Reserve 1/16 of the history's size for the final reads, plus room for the logs and the report.
     let needed = history_size / 16 + history_size.min(MAX_REPORT_SIZE);
     (free < needed).then(|| {
         format!(
@@ -78,13 +78,13 @@ fn disk_shortage(history_size: u64, free: u64) -> Option<String> {
 }
 
 fn free_disk_space(path: &Path) -> Option<u64> {
-    // Some file systems report no size at all.
+    // Treat the free space as unknown if the file system reports a size of zero.
     let disk = statvfs(path).ok().filter(|disk| disk.blocks() > 0)?;
     Some(disk.blocks_available().saturating_mul(disk.fragment_size()))
 }
 
-/// Returns the size of `history.jsonl` beyond which the history should leave memory, if its workload allows
-/// that.
+/// Returns the size of `history.jsonl` beyond which old ops should be evicted from memory, if its workload
+/// allows that.
 ///
 /// The size is small enough for this to happen well before [`shortage`] would end the run.
 pub(crate) fn max_resident_history() -> u64 {
@@ -100,8 +100,8 @@ fn scaled_budget(ops: u64, available: Option<u64>) -> Budget {
     let base = Budget::default();
     let time = base.time + Duration::from_secs(ops.saturating_mul(60) / OPS_PER_MINUTE);
     let wanted = base.memory as u64 + ops.saturating_mul(SEARCH_BYTES_PER_OP);
-    // The budget counts only the search. A search that gives up still leaves a report, but a killed process
-    // doesn't.
+    // Give the checker's search at most half of the free memory, because the budget doesn't cover other
+    // allocations. If the search gives up there is still a report, but not if the process is killed.
     let memory = available.map_or(wanted, |available| wanted.min(available / 2));
     Budget { time, memory: usize::try_from(memory).unwrap_or(usize::MAX), ..base }
 }

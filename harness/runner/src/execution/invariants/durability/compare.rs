@@ -1,8 +1,8 @@
-//! Compares the acknowledged writes with the values that have survived.
+//! Compares the acknowledged writes with the values that exist at the end of a run.
 //!
-//! The rule holds only if it could have failed: some write had to appear, and nothing else can account for
-//! its value. It is violated only if the listing is complete as far as we can tell. Everything in between is
-//! undecided.
+//! The rule passes only if at least one write had to survive, and each surviving value can only have come
+//! from its write. A missing write is a violation only if the list of values appears to be complete. In all
+//! other cases the result is undecided.
 
 use itertools::Itertools as _;
 use system_file::Durability;
@@ -16,10 +16,10 @@ use crate::settings::secrets::Secrets;
 
 /// How many writes a finding names as evidence.
 const MAX_EVIDENCE: usize = 8;
-/// Common limits for the entries of one page.
+/// Common page sizes. A result with exactly this many entries may be paginated.
 const PAGE_SIZES: [usize; 14] = [5, 10, 15, 20, 25, 30, 40, 50, 100, 200, 250, 500, 1_000, 10_000];
 
-/// One rule, and the writes that it applies to.
+/// A durability rule, and the writes that it applies to.
 pub(super) struct Comparison<'a> {
     pub(super) name: &'a str,
     pub(super) rule: &'a Durability,
@@ -30,14 +30,14 @@ pub(super) struct Comparison<'a> {
 }
 
 impl Comparison<'_> {
-    /// Takes the listing of each node, or the reason why it has none.
+    /// Evaluates the rule. `listings` holds each node's surviving values, or the error from reading them.
     pub(super) fn judge(&self, listings: &[Result<Listing, String>]) -> Results {
         let (listings, errors): (Vec<&Listing>, Vec<&String>) =
             listings.iter().map(Result::as_ref).partition_result();
         let required = self.required();
         let has_all_nodes = errors.is_empty() && !listings.iter().any(|listing| listing.omits_nodes);
 
-        // A violation counts even if there are doubts about the other writes or nodes.
+        // Collect the reasons for an undecided result. They are reported only if no violation is found.
         let mut doubts =
             errors.iter().map(|why| (*why).clone()).chain(self.writes.doubt.clone()).collect_vec();
         let mut findings = Vec::new();
@@ -113,7 +113,7 @@ impl Comparison<'_> {
         }
         let mut finding = self.violation(anomaly, &reason, listing, shown);
         let kept = required.iter().filter(|write| listings.iter().all(|other| self.is_kept(write, other)));
-        // Each removal of an unknown value may explain any one of the losses.
+        // Discount one lost write for each op that may have removed an unknown value.
         let proven = lost.iter().skip(self.writes.unknown_removals).map(|write| write.invoked);
         finding.writes = Some(self.survival(required.len(), kept.count(), proven.collect()));
         Ok(Some(finding))
@@ -168,7 +168,8 @@ impl Comparison<'_> {
         }
     }
 
-    /// True if only the oldest or only the newest writes appear, and no fault explains that.
+    /// True if the result looks truncated: it has only the oldest or only the newest writes, and no fault
+    /// explains the rest being lost.
     fn is_cut_off(&self, kept: &[&Write], missing: &[&Write]) -> bool {
         let last_invoked =
             |writes: &[&Write]| writes.iter().map(|write| write.invoked).max().unwrap_or_default();
@@ -186,7 +187,8 @@ impl Comparison<'_> {
         has_oldest || has_newest
     }
 
-    /// A client repeats only idempotent ops, so not even an op that timed out may appear twice.
+    /// Finds a value that was written once but appears several times. This includes ops that timed out,
+    /// because clients retry only idempotent ops.
     fn find_duplicates(&self, listing: &Listing) -> Option<Finding> {
         let is_duplicate = |write: &&Write| {
             self.writes.counts[&write.id] == 1 && listing.count(&write.id) > self.before.count(&write.id) + 1
@@ -221,12 +223,14 @@ impl Comparison<'_> {
         Some(self.violation(Anomaly::Duplicate, &reason, listing, &pair))
     }
 
-    /// True if only this write can account for an entry of the listing.
+    /// True if the write provably survived: no other write has its value, and the value appears more often
+    /// than before the run.
     fn is_kept(&self, write: &Write, listing: &Listing) -> bool {
         self.writes.counts[&write.id] == 1 && listing.count(&write.id) > self.before.count(&write.id)
     }
 
-    /// Describes a write whose value appears, but may come from somewhere else.
+    /// Describes a write whose survival can't be proven, because another write or pre-existing data has the
+    /// same value.
     fn find_ambiguous(&self, required: &[&Write], listings: &[&Listing]) -> Option<String> {
         let write =
             required.iter().find(|write| listings.iter().any(|listing| !self.is_kept(write, listing)))?;

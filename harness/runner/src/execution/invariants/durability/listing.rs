@@ -1,4 +1,4 @@
-//! Reads the values that have survived from the rows of a query, or from the result of a final op.
+//! Extracts the surviving values for a durability check, from a query's rows or a final op's result.
 
 use std::collections::HashMap;
 
@@ -14,10 +14,10 @@ use crate::cluster::interface::invariant::{MAX_LISTED_ROWS, Row};
 use crate::cluster::interface::pagination::Pagination;
 use crate::settings::secrets::Secrets;
 
-/// The values that one node has listed.
+/// The values that one node returned for a durability check.
 #[derive(Default)]
 pub(super) struct Listing {
-    /// Its name in messages, such as "the result of `list`".
+    /// The origin of the values, for messages, such as "the result of `list`".
     pub(super) source: String,
     counts: HashMap<Id, usize>,
     /// The number of values, including duplicates.
@@ -26,9 +26,10 @@ pub(super) struct Listing {
     pub(super) example: Option<String>,
     /// The index at which the final op was invoked. `None` for a query.
     pub(super) final_op: Option<u64>,
-    /// True if the final op asked one of several nodes. The others may have the values that it lacks.
+    /// True if the final op read from only one of several nodes, so a missing value may still exist on
+    /// another.
     pub(super) omits_nodes: bool,
-    /// The reason to believe that the final op has returned only a part of the values.
+    /// The evidence, if any, that the final op's result is paginated.
     pub(super) sign_of_more: Option<String>,
 }
 
@@ -60,7 +61,8 @@ impl Listing {
         })
     }
 
-    /// Reads the last invocation of the op. An earlier result would not show the loss of later writes.
+    /// Builds a listing from the last invocation of the final op. An earlier result wouldn't show the loss of
+    /// later writes.
     pub(super) fn from_final_op(
         history: &History<Call, Value>,
         field: &OpField,
@@ -86,7 +88,7 @@ impl Listing {
         let ids: Vec<Id> =
             values.iter().map(|value| Id::from_json(value).ok_or_else(not_a_list)).try_collect()?;
 
-        // A client program has no HTTP response, but its result may have the same fields.
+        // Look for pagination fields in the result too, because a client program reports no HTTP response.
         let mut signs = [pagination, Pagination::from_body(&result)].into_iter();
         let name = field.path.last().map_or("", String::as_str);
         Ok(Listing {
@@ -115,9 +117,10 @@ fn value_column(row: &Row, rule: &Durability) -> Result<usize, String> {
     })
 }
 
-/// False if the path selects a single value, or if the result is empty, like the body of a 204 response.
+/// True if `path` selects a list. False for a single value or an empty result, such as the body of a 204
+/// response.
 fn is_list(result: &Value, path: &[String]) -> bool {
-    // Go, for example, writes an empty list as `null`.
+    // Accept a `null` field too, because Go, for example, serializes an empty list that way.
     let mut fields = path.iter().scan(result, |value, step| {
         *value = value.get(step)?;
         Some(*value)

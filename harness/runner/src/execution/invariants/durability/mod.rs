@@ -28,7 +28,7 @@ use crate::cluster::interface::invariant::{Source, Subject};
 /// How long a replica may lack a write that another node has.
 const MAX_LAG: Duration = Duration::from_secs(5);
 
-/// Evaluates the rule against the history in this file. `limit` is the time for a query.
+/// Evaluates a durability rule against the history file. `limit` is the timeout for each query.
 pub(super) async fn check(watched: &Watched, history: &Path, limit: Duration) -> Results {
     let Subject::Durability { rule, source } = &watched.invariant.subject else {
         unreachable!("only a durability rule is checked here");

@@ -1,4 +1,4 @@
-//! Rules against small histories.
+//! Tests durability rules against small scripted histories.
 
 use std::collections::BTreeSet;
 
@@ -72,7 +72,8 @@ fn with_final_op(keys: &str, script: &str) -> String {
     }))
 }
 
-/// `before` and each of `nodes` are values with commas between them. A node with `down` doesn't respond.
+/// Evaluates a rule that uses a SQL query. `before` lists the pre-existing values, and `nodes` each node's
+/// final values, separated by commas. The entry `down` makes a node's query fail.
 fn with_query(keys: &str, script: &str, before: &str, nodes: &[&str]) -> String {
     let rule = &rule(keys);
     let secrets = &Secrets::default();
@@ -231,7 +232,8 @@ fn one_page_of_a_list_proves_no_loss() {
     assert_says(&page(r#""totalCount": 2"#), "Unknown", "gives a total of 2");
     assert_says(&page(r#""next": null, "has_more": false, "count": 1"#), "Invalid", "lost write");
 
-    // Without such fields, only the shape of the result is a sign, unless a fault explains it.
+    // Without pagination fields, a result with exactly the oldest or newest five writes looks paginated,
+    // unless a kill could have lost the others.
     let five = |first: u32| (first..first + 5).map(|id| format!("ok add {id}")).join("; ");
     let judge = |between: &str, after: &str, listed: &str| {
         with_final_op(LISTED, &format!("{}; {between}; {}; {after}; ok list 0 {listed}", five(1), five(6)))

@@ -4,7 +4,7 @@ use serde_json::Value;
 
 use crate::settings::secrets::Secrets;
 
-/// A value in a form that is the same in a request, in a response and in a row of a database.
+/// A normalized value, which compares equal whether it comes from a request, a response or a database row.
 ///
 /// For example, SQL returns the number 7 as the string `7` or `7.00`, and may store a UUID without its
 /// hyphens.
@@ -23,7 +23,7 @@ impl Id {
     }
 
     pub(crate) fn from_text(text: &str) -> Id {
-        // A column of the type `CHAR` pads its values.
+        // Strip the padding that SQL `CHAR` columns add.
         let text = text.trim_end_matches(' ');
         if let Some((whole, fraction)) = text.split_once('.')
             && whole.parse::<i128>().is_ok()
@@ -57,7 +57,7 @@ pub(super) fn select<'a>(value: &'a Value, path: &[String]) -> Option<Vec<&'a Va
             select(elements.get(step.parse::<usize>().ok()?)?, rest)
         }
         (Value::Array(elements), _) => select_in_each(elements.iter(), path),
-        // Go, for example, writes an empty list as `null`.
+        // Treat `null` as an empty list, which is how Go, for example, serializes one.
         (Value::Null, _) => Some(Vec::new()),
         (_, Some((step, rest))) => select(value.get(step)?, rest),
         (_, None) => Some(vec![value]),
@@ -76,7 +76,8 @@ pub(super) fn passes_list(value: &Value, path: &[String]) -> bool {
     }
 }
 
-/// Some elements may lack the path, but not all of them.
+/// Applies `select` to each element, and concatenates the results. Returns `None` if there are elements but
+/// none has the path.
 fn select_in_each<'a>(
     elements: impl ExactSizeIterator<Item = &'a Value>,
     path: &[String],

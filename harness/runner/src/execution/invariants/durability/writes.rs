@@ -15,7 +15,7 @@ use crate::settings::secrets::Secrets;
 /// A value that an op has written, or may have written.
 pub(super) struct Write {
     pub(super) id: Id,
-    /// The value as the op has it. It may be a secret.
+    /// The original value, before normalization. It may be a secret.
     pub(super) text: String,
     /// The index of the op's first invocation.
     pub(super) invoked: u64,
@@ -31,11 +31,11 @@ pub(super) struct Writes {
     pub(super) counts: HashMap<Id, usize>,
     /// Pairs of positions in `all`, where two attempts of one op returned different values.
     pub(super) diverged: Vec<(usize, usize)>,
-    /// The values that an op of `unless` has removed, or may have removed.
+    /// The values that may have been deleted on purpose, by the ops in the rule's `unless` list.
     pub(super) removed: HashSet<Id>,
-    /// The number of ops of `unless` that may have removed a value without saying which.
+    /// The number of `unless` ops that may have deleted a value that we can't identify.
     pub(super) unknown_removals: usize,
-    /// True if one of those ops may have removed any number of values.
+    /// True if an op counted in `unknown_removals` may have deleted more than one value.
     pub(super) has_unknown_batch: bool,
     /// The index of each line that begins or ends a fault.
     pub(super) faults: Vec<u64>,
@@ -44,7 +44,8 @@ pub(super) struct Writes {
 }
 
 impl Writes {
-    /// `listed_at` is the index at which the final op was invoked, if the rule has one.
+    /// Collects the rule's writes and removals from the history. `listed_at` is the index at which the final
+    /// op was invoked, if the rule has one.
     pub(super) fn new(
         history: &History<Call, Value>,
         rule: &Durability,
@@ -67,7 +68,8 @@ impl Writes {
         writes
     }
 
-    /// Adds the values of one operation. A value that several of its attempts have is a single write.
+    /// Adds the values that one operation wrote. A value that appears in several of its retries counts as a
+    /// single write.
     fn add_operation(
         &mut self,
         attempts: &[&Attempt<Call, Value>],
@@ -95,7 +97,8 @@ impl Writes {
             }
         }
 
-        // A retry may just say "already done", after the response with the value was lost.
+        // An acknowledged op must have a value, unless an attempt's response was lost. Its retry may then
+        // just return "already done".
         let has_lost_response = attempts.iter().any(|attempt| attempt.is_open());
         if acknowledged.is_some() && self.all.len() == start && !has_lost_response {
             self.doubt.get_or_insert_with(|| missing_field(field, invoked));
@@ -124,7 +127,7 @@ impl Writes {
                     None => lacks_field = true,
                 }
             }
-            // A retry can reveal the value that a lost response had.
+            // After a lost response the removed value is unknown, unless a retry returned it.
             if has_lost_response && !names_value {
                 has_timed_out = true;
                 self.unknown_removals += 1;
@@ -134,8 +137,8 @@ impl Writes {
         }
         self.has_unknown_batch |= has_timed_out && returns_lists;
 
-        // Some ops may remove nothing, like a pop from an empty queue. If none has the field, its name is
-        // wrong.
+        // A missing field is normal for an op that removed nothing, such as a pop from an empty queue. But if
+        // no op has the field, the rule probably misspells it.
         if !has_field && let Some(first) = without_field.first() {
             self.doubt.get_or_insert_with(|| missing_field(field, *first));
             self.unknown_removals += without_field.len();
@@ -162,8 +165,8 @@ pub(super) fn attempts_of<'a>(
     history.attempts.iter().filter(move |attempt| attempt.op.ask().f == op)
 }
 
-/// Returns the real values of a field, with their text. An argument has priority over a field of the result,
-/// so that a service can't hide a loss by responding with another value.
+/// Returns a field's unredacted values, each in normalized and original form. Prefers an argument to a result
+/// field of the same name, so that a service can't hide a loss by responding with a different value.
 fn values_of(
     attempt: &Attempt<Call, Value>,
     field: &OpField,
