@@ -1,5 +1,5 @@
-//! Compares the two placements of the cache with each other and with jump hashing: how many copies move when a node
-//! joins or leaves, and how even the result is.
+//! Compares the cache's two placement strategies with each other and with jump hashing. Prints how many
+//! copies move when a node joins or leaves, and how even the result is.
 //!
 //! ```sh
 //! cargo run --release -p cache --features measure --example placement
@@ -14,7 +14,8 @@ use raft::NodeId;
 
 const SHARDS: usize = 256;
 const COPIES: usize = 3;
-/// Results of hashing depend on the numbers of the nodes, so the table has means over clusters with different numbers.
+/// The number of clusters to average over. Each cluster has different node IDs, because the results of
+/// hashing depend on the IDs.
 const CLUSTERS: u16 = 100;
 
 #[derive(Clone, Copy)]
@@ -25,7 +26,7 @@ enum Method {
     Jump,
 }
 
-/// The nodes before and after a change, as numbers within the cluster.
+/// A membership change, given as the node numbers before and after it.
 struct Change {
     name: &'static str,
     before: Vec<u16>,
@@ -58,7 +59,8 @@ fn main() {
     println!("\nWith 30 nodes, a join takes {join:.1?} to compute, and a first placement {first:.1?}.");
 }
 
-/// The moved copies, the copies and the primaries of the node that has the most, and the slot ranges.
+/// Measures a membership change, averaged over all clusters. Returns `[copies moved, most copies on one node,
+/// most primaries on one node, slot ranges]`.
 fn means(method: Method, before: &[u16], after: &[u16]) -> [usize; 4] {
     let mut sums = [0; 4];
     for cluster in 0..CLUSTERS {
@@ -99,8 +101,9 @@ fn grown(nodes: &[NodeId]) -> Assignment {
     (1..=nodes.len()).fold(empty, |current, count| placed(&nodes[..count], &current))
 }
 
-/// Jump hashing: when the cluster grows to `n` nodes, each key jumps to the new node with probability `1/n`. So a key
-/// is on the last node to which it jumped. Nodes are known by their place in the list only.
+/// Picks a node for a shard by jump hashing. When the cluster grows to `n` nodes, each shard jumps to the new
+/// node with probability `1/n`, so a shard ends up on the last node to which it jumped. Only a node's
+/// position in `nodes` matters, not its ID.
 fn jump(shard: usize, attempt: u64, nodes: &[NodeId]) -> NodeId {
     let jumps =
         |count: &usize| hash(&[3, shard as u64, attempt, *count as u64]).is_multiple_of(*count as u64);
@@ -108,7 +111,7 @@ fn jump(shard: usize, attempt: u64, nodes: &[NodeId]) -> NodeId {
     nodes[count - 1]
 }
 
-/// The first different nodes that are drawn.
+/// Calls `draw` with 0, 1, 2 and so on, until it has produced `COPIES` distinct nodes.
 fn distinct(mut draw: impl FnMut(u64) -> NodeId) -> Vec<NodeId> {
     let mut members = Vec::new();
     for attempt in 0.. {
@@ -123,7 +126,7 @@ fn distinct(mut draw: impl FnMut(u64) -> NodeId) -> Vec<NodeId> {
     members
 }
 
-/// A hash of some numbers, by the finalizer of `SplitMix64`.
+/// Hashes a list of numbers with the `SplitMix64` finalizer.
 fn hash(numbers: &[u64]) -> u64 {
     numbers.iter().fold(0, |hash, number| {
         let mixed = (hash ^ number).wrapping_add(0x9e37_79b9_7f4a_7c15);
@@ -133,7 +136,8 @@ fn hash(numbers: &[u64]) -> u64 {
     })
 }
 
-/// Median times for 30 nodes: one of them joins, or no shard is assigned yet.
+/// Returns the median time to compute a placement for 30 nodes: first when the last node joins, and then from
+/// scratch.
 fn times() -> [Duration; 2] {
     let mut times = [Vec::new(), Vec::new()];
     for cluster in 0..21 {

@@ -23,7 +23,7 @@ impl Bugs {
         Bugs(bugs.into_iter().fold(0, |set, bug| set | 1 << (bug as u32)))
     }
 
-    /// Also switches on these bugs, whose bits follow the bits of [`Bug`].
+    /// Returns this set with `bugs` added. In the bitset, they come after all variants of [`Bug`].
     #[cfg(feature = "bugs")]
     #[must_use]
     pub fn with_added(self, bugs: impl IntoIterator<Item = AddedBug>) -> Bugs {

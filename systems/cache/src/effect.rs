@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use crate::request::{LONGEST, LONGEST_IN_CLUSTER};
 use crate::store::Millis;
 
-/// One change.
+/// A change to a string, a hash or a whole key.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub enum Effect {
     /// A key gets this value and this expiry time.
@@ -48,9 +48,9 @@ pub enum Effect {
     Overwrite {
         /// The key.
         key: Bytes,
-        /// Where the part begins.
+        /// The byte offset at which to write.
         offset: usize,
-        /// The new part.
+        /// The bytes to write.
         bytes: Bytes,
     },
     /// Sets or removes hash fields. Setting the first field creates the hash, and removing the last field
@@ -60,7 +60,8 @@ pub enum Effect {
         key: Bytes,
         /// The fields and their new values. `None` removes a field.
         fields: Vec<(Bytes, Option<Bytes>)>,
-        /// True if the hash must be converted to a hash table, unless it already is one.
+        /// True if the hash must be converted from the packed encoding to a hash table, if it is still
+        /// packed.
         is_large: bool,
     },
     /// Copies a key's value and expiry time to a new key. The value isn't sent, so that no effect is much
@@ -120,7 +121,8 @@ pub trait Journal {
     /// The longest value that can be sent to replicas, in bytes.
     const LONGEST: usize;
 
-    /// Records an effect. A journal that keeps nothing does not call the function.
+    /// Records an effect. The effect is passed as a closure, so that a journal that discards it needn't build
+    /// it.
     fn note(&mut self, effect: impl FnOnce() -> Effect);
 
     /// Records the expiry or eviction of a key in a database. By default, the database isn't recorded.
@@ -129,7 +131,7 @@ pub trait Journal {
     }
 }
 
-/// The journal of a process without replicas keeps nothing.
+/// A journal that discards all effects, for a process without replicas.
 impl Journal for () {
     const LONGEST: usize = LONGEST;
 
@@ -170,7 +172,7 @@ impl Changes {
     }
 }
 
-/// The journal of a process without replicas, when clients track keys.
+/// A journal that collects only the changed keys, for client tracking in a process without replicas.
 impl Journal for Changes {
     const LONGEST: usize = LONGEST;
 

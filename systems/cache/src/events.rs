@@ -7,10 +7,12 @@ use std::fmt;
 
 use bytes::Bytes;
 
-/// The flags of `notify-keyspace-events`, in the order of their bits. Modules (`d`) have no events.
+/// The flag letters of `notify-keyspace-events`. A letter's position in this string is its bit in `Classes`.
+/// The flag `d`, for Redis modules, is accepted but never produces events.
 const LETTERS: &str = "g$lshzxetdnKEm";
 
-/// A set of event classes, and of the channels on which their events are published.
+/// The value of `notify-keyspace-events` as a bitset. It selects event classes, and the channel types
+/// (keyspace or keyevent) on which the events are published.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
 pub struct Classes(u16);
 
@@ -28,7 +30,7 @@ impl Classes {
     const KEYSPACE: Classes = Classes(1 << 11);
     const KEYEVENT: Classes = Classes(1 << 12);
     pub(crate) const MISS: Classes = Classes(1 << 13);
-    /// The classes that the flag `A` stands for.
+    /// The classes that the flag `A` enables.
     const ALL: Classes = Classes((1 << 10) - 1);
     /// The classes whose events can make an element available to a blocked client.
     pub const UNBLOCKING: Classes =
@@ -66,7 +68,7 @@ impl fmt::Display for Classes {
     }
 }
 
-/// Something that happened to a key.
+/// A keyspace event, such as a write to a key or its expiry.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Event {
     class: Classes,
@@ -78,7 +80,8 @@ pub struct Event {
 }
 
 impl Event {
-    /// Returns the channel and the message of each notification that `enabled` asks for.
+    /// Returns the `(channel, message)` pairs to publish for this event, given the `notify-keyspace-events`
+    /// setting `enabled`.
     pub fn notifications(&self, enabled: Classes) -> impl Iterator<Item = (Bytes, Bytes)> {
         let channel =
             |kind, suffix: &[u8]| [format!("__{kind}@{}__:", self.database).as_bytes(), suffix].concat();

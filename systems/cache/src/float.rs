@@ -19,7 +19,7 @@ pub(crate) fn parse(text: &[u8]) -> Option<f64> {
     (!is_out_of_range).then_some(number)
 }
 
-/// Writes a number as a RESP3 double, or else as a bulk string.
+/// Writes a number as a RESP3 double if `as_double` is true, and as a bulk string otherwise.
 pub(crate) fn write(out: &mut Vec<u8>, number: f64, as_double: bool) {
     let text = format(number);
     if as_double {

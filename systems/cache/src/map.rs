@@ -80,7 +80,7 @@ pub struct Map {
     pub nodes: BTreeMap<NodeId, Registered>,
     /// All shards, by number.
     pub shards: Vec<Shard>,
-    /// The number of forced shard changes (C5).
+    /// The number of forced shard changes, which may leave fewer than `min_in_sync` members (C5).
     pub forced: u64,
     /// The weight and zone of each node that has reported them.
     pub traits: BTreeMap<NodeId, Traits>,
@@ -100,7 +100,8 @@ pub struct Map {
     /// The amount of shard movement in the latest rebalance. It is only used for reporting.
     #[serde(skip)]
     last_rebalance: Option<Rebalance>,
-    /// The highest feature that is enabled. Like the strategy, it is stored as the snapshot's format version.
+    /// The newest feature that is enabled, which implies all earlier features. It isn't serialized as a
+    /// field, because the snapshot's format version encodes it.
     #[serde(skip)]
     feature: Option<Feature>,
 }
@@ -443,7 +444,8 @@ impl Map {
                     && homes.iter().all(|nodes| !nodes.is_empty() && nodes.iter().all(is_known));
                 if is_valid {
                     self.last_rebalance = Some(Rebalance::between(&self.placement.homes, homes));
-                    (self.placement.of, self.placement.homes) = (*of, homes.clone());
+                    self.placement.of = *of;
+                    self.placement.homes.clone_from(homes);
                     self.placement.is_first = false;
                 }
                 is_valid
@@ -537,7 +539,7 @@ impl Map {
 
     fn register(&mut self, index: Index, node: NodeId, known: Registered, founders: usize) {
         let ended = self.nodes.insert(node, known);
-        // A new node affects the placement, but a restarted node doesn't.
+        // Request a new placement only if the node is new, not if it has merely restarted.
         if ended.is_none() {
             self.placement.changed = index;
         }
@@ -569,7 +571,8 @@ impl Map {
         let nodes: Vec<NodeId> = self.staying().collect();
         self.copies = nodes.len().min(COPIES);
         self.min_in_sync = self.copies.min(2);
-        (self.placement.of, self.placement.is_first) = (self.placement.changed, true);
+        self.placement.of = self.placement.changed;
+        self.placement.is_first = true;
         self.placement.homes = match self.strategy {
             Strategy::Balanced => in_turns(&nodes, self.shards.len(), self.copies),
             Strategy::Ring => self.next_homes(),
@@ -619,7 +622,8 @@ impl Map {
         shard.epoch = index;
         if *primary != old {
             let term = (change.shard, shard.since);
-            (shard.since, shard.primary) = (index, Some(*primary));
+            shard.since = index;
+            shard.primary = Some(*primary);
             // In async mode, a failover can lose acknowledged writes. Remember the old primary's process, so
             // that it can report how many writes were lost.
             if by != old && self.async_mode.replace(change.shard) {

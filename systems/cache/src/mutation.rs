@@ -41,7 +41,7 @@ pub enum Mutation {
     Key(Effect),
     /// A change to the members of a list, a set, a sorted set or a stream.
     Collection(CollectionEffect),
-    /// A change that involves two databases, or the choice of a database for the rest of a list of mutations.
+    /// A change that involves two databases, or a switch to another database for the mutations that follow.
     Database(DatabaseEffect),
 }
 
@@ -98,7 +98,8 @@ impl Strings {
     /// Iterates over the pairs that were passed to [`from_scored`](Strings::from_scored).
     pub(crate) fn scored(&self) -> impl Iterator<Item = (&[u8], f64)> {
         let pairs = self.iter().filter_map(<[u8]>::split_first_chunk);
-        // NaN has no place in the order of a sorted set, so a corrupt message must not insert it.
+        // Skip NaN scores, which only a corrupt message can contain. They would break the order of the sorted
+        // set.
         pairs.map(|(score, member)| (member, f64::from_le_bytes(*score))).filter(|(_, score)| !score.is_nan())
     }
 }
@@ -112,7 +113,7 @@ impl<'a> FromIterator<&'a [u8]> for Strings {
 }
 
 fn push(bytes: &mut Vec<u8>, prefix: &[u8], string: &[u8]) {
-    let length = u32::try_from(prefix.len() + string.len()).expect("a request has no longer string");
+    let length = u32::try_from(prefix.len() + string.len()).expect("strings are smaller than 4 GiB");
     bytes.reserve(4 + length as usize);
     bytes.extend_from_slice(&length.to_le_bytes());
     bytes.extend_from_slice(prefix);
@@ -153,8 +154,9 @@ impl Mutation {
         }
     }
 
-    /// Estimates the work of sending and applying this mutation, as the size of a string that takes equally
-    /// long. For example, a megabyte of short set members costs far more than a single value of that size.
+    /// Estimates the work of sending and applying this mutation, in bytes. The cost is the mutation's size
+    /// plus a fixed overhead for each key, field or member. For example, a megabyte of short set members
+    /// costs far more than a single value of that size.
     pub(crate) fn cost(&self) -> usize {
         let items = match self {
             Mutation::Key(Effect::Fields { fields, .. }) => fields.len() * KEY_COST,
@@ -198,7 +200,7 @@ impl Changes {
     }
 }
 
-/// Collects mutations, if anyone needs them.
+/// A collector for mutations. `Log(None)` discards them without building them.
 pub(crate) struct Log<'a>(pub(crate) Option<&'a mut Vec<Mutation>>);
 
 impl Log<'_> {
@@ -263,7 +265,8 @@ impl<'de> Visitor<'de> for MutationVisitor {
     }
 }
 
-/// An enum whose variant number has already been read.
+/// An adapter that replays an already consumed variant tag, so that the derived deserializer of `Effect` can
+/// decode the variant.
 struct Tagged<V> {
     tag: u32,
     fields: V,

@@ -3,13 +3,13 @@
 //! [`place`] is deterministic, so all nodes compute the same result. Its goals, in order of priority, are:
 //!
 //! 1. **Balance.** No node holds more than its *quota*, which is its share of all copies by weight, rounded
-//!    up. A node holds at most one copy of a shard, so what a heavy node cannot hold is shared by the others.
-//!    Each node leads its share of the shards, rounded up or down.
+//!    up. A node holds at most one copy of a shard, so any share beyond that is divided among the other
+//!    nodes. Each node leads its share of the shards, rounded up or down.
 //! 2. **Few moves.** As few copies as possible go to nodes that did not hold them.
 //! 3. **Zones.** The copies of a shard are in different zones. No copy is moved only for that.
 //! 4. **Few slot ranges.** A range is a run of neighbouring shards with the same primary. A change of the
-//!    primary moves no copy, but interrupts the shard for a moment. So two changes count as much as one
-//!    range, and while the primaries are balanced, none of them changes.
+//!    primary moves no copy, but interrupts the shard for a moment. Changing two primaries is therefore given
+//!    the same cost as one extra range. If the primaries are already balanced, none of them changes.
 //!
 //! The first three goals are solved exactly, as a min-cost [`flow`]. The last is approximated
 //! ([`primaries`]). A hash breaks ties, as in rendezvous hashing: it gives each node a position among the
@@ -124,11 +124,13 @@ pub fn place(nodes: &BTreeMap<NodeId, NodeSpec>, current: &[Vec<NodeId>], copies
         .collect()
 }
 
-/// Computes each node's share and quota, given the number of copies per shard.
+/// Computes each node's share of all copies by weight, rounded both down and up. `copies` is the number of
+/// copies per shard.
 fn limits(weights: &[u64], zones: &[usize], shards: usize, copies: usize) -> Vec<Limits> {
     let all = shards as u64;
     let (mut rest, mut weight) = (all * copies as u64, weights.iter().sum::<u64>());
-    // Nodes whose share would be more than all shards hold each shard once, and the others share the rest.
+    // A node can hold only one copy of each shard. Cap any larger share at the number of shards, and divide
+    // the remaining copies among the other nodes.
     let mut is_full = vec![false; weights.len()];
     while let Some(node) =
         (0..weights.len()).find(|node| !is_full[*node] && rest * weights[*node] > all * weight)
@@ -137,7 +139,7 @@ fn limits(weights: &[u64], zones: &[usize], shards: usize, copies: usize) -> Vec
         rest -= all;
         weight -= weights[node];
     }
-    // No share is greater than the number of shards.
+    // The conversion can't fail, because a share never exceeds `shards`.
     let whole = |share: u64| usize::try_from(share).unwrap_or(shards);
     let limits = weights.iter().zip(zones).zip(is_full);
     limits

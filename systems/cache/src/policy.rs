@@ -148,7 +148,7 @@ pub struct Policy {
     takes_over: Duration,
     /// The shard that this node is moving, and the time at which the move began.
     moving: Option<(usize, Duration)>,
-    /// The earliest time at which the next move can begin.
+    /// The earliest time at which the next shard move can begin.
     next_move: Duration,
 }
 
@@ -263,7 +263,7 @@ impl Policy {
             self.version = node.map().version;
             self.repeat = (self.repeat / 2).max(RETRY_BACKOFF[0]);
         }
-        // The map ignores changes proposed by an unregistered process (C1), so register first.
+        // The map ignores changes proposed by an unregistered process (rule C1 in `map`), so register first.
         if !node.is_registered() {
             return self.register(node, now).into_iter().collect();
         }
@@ -533,7 +533,8 @@ impl Policy {
                 *sight = new;
             }
             if let Some((_, since)) = sight.waiting.filter(|(batch, _)| acked >= *batch) {
-                (sight.waiting, sight.answered) = (None, since);
+                sight.waiting = None;
+                sight.answered = since;
             }
             if acked > sight.sent {
                 // The acknowledged batch was sent after the previous tick, so use that tick as its send time.
@@ -563,7 +564,8 @@ impl Policy {
                     sight.start_backoff(now);
                 }
             }
-            (*epoch, *members) = (known.epoch, known.members.clone());
+            *epoch = known.epoch;
+            members.clone_from(&known.members);
         }
     }
 
@@ -620,8 +622,8 @@ impl Policy {
             known.members.iter().copied().filter(|peer| !self.hears_or_is(node, *peer, now)).collect();
         let heard = known.members.len() - silent.len();
         let can_remove_silent = !silent.is_empty() && heard >= node.map().min_in_sync;
-        // Finish or cancel a copy that is in progress before starting anything else. But a long copy must not
-        // delay the removal of a member that blocks replies.
+        // Finish or cancel a copy that is in progress before starting anything else. The exception is a
+        // silent member that can be removed during a long copy, because that member is blocking replies.
         if let Some((joining, is_proposed)) = node.joining(shard)
             && !(can_remove_silent && node.is_mid_copy(shard))
         {
@@ -671,7 +673,8 @@ impl Policy {
         // Shards move off a leaving node even while rebalancing is paused.
         let is_paused = node.map().placement.is_paused && known.members.is_disjoint(&node.map().leaving);
         let may_move = !is_paused && self.moving.is_none() && now >= self.next_move;
-        if if is_under_replicated { *copies < MAX_CONCURRENT_COPIES } else { may_move } {
+        let may_copy = if is_under_replicated { *copies < MAX_CONCURRENT_COPIES } else { may_move };
+        if may_copy {
             let others = if is_under_replicated { spare_nodes(node.map(), shard) } else { Vec::new() };
             let candidates = homes.iter().copied().chain(others).filter(|peer| !known.members.contains(peer));
             let returns = |peer: &NodeId| self.peers.get(peer).is_some_and(|sight| sight.returns <= now);
@@ -707,9 +710,11 @@ impl Policy {
         None
     }
 
-    /// Cancels the copy to a silent node, unless the copy is large and can wait a little longer. It can't
-    /// wait if a silent member is blocking replies, because that member is only removed once the copy has
-    /// ended.
+    /// Handles a copy whose receiver has stopped responding. A partly sent copy is only cancelled after a
+    /// longer timeout, because starting over is expensive. Any other copy is cancelled immediately.
+    ///
+    /// `blocks_replies` is true if an existing member is silent too. In that case, the copy is always
+    /// cancelled immediately, because it holds up the removal of that member.
     fn on_silent_receiver(
         &mut self,
         node: &mut Node,
@@ -722,7 +727,8 @@ impl Policy {
             if !self.is_silent(receiver, COPY_TIMEOUT + node.copy_allowance(receiver), now) {
                 return;
             }
-            // Each attempt starts from the beginning, so frequent attempts would only add load.
+            // Back off before the next copy to this peer. Each attempt starts from scratch, so frequent
+            // attempts would only add load.
             if let Some(sight) = self.peers.get_mut(&receiver).filter(|sight| sight.returns <= now) {
                 sight.start_backoff(now);
             }
@@ -758,7 +764,8 @@ impl Policy {
         // Propose a successor for a silent primary (A2). The old primary is also removed from the shard's
         // members (C4).
         if !self.hears(primary, now) {
-            // If all other members are shutting down too, one of them still has to copy the shard to safety.
+            // There is no preferred primary if all responsive members are shutting down. Take over anyway,
+            // because only a primary can copy the shard to a node that keeps running.
             let next = self.preferred[shard].unwrap_or(node.id());
             let mut members = known.members.clone();
             members.remove(&primary);

@@ -29,15 +29,15 @@ pub struct Known {
     pub name: &'static str,
     /// The number of words, including the name. A negative number is a minimum.
     pub arity: i64,
-    /// `readonly`, `write`, or `fast` if it does neither.
+    /// The command's flag: `readonly`, `write`, or `fast` for a command that neither reads nor writes keys.
     pub flag: &'static str,
     /// The positions of the first and the last key (counted from the end if negative), and the distance
     /// between keys.
     pub keys: [i64; 3],
 }
 
-/// The first 100 commands of [`TABLE`]. The length is part of this constant's type, so later commands are
-/// missing.
+/// The first 100 commands of [`TABLE`]. Later commands are omitted, because changing the array's length would
+/// break the public API.
 pub const COMMANDS: [Known; 100] = {
     let mut all = [Known { name: "", arity: 0, flag: "", keys: [0; 3] }; 100];
     let mut line = 0;
@@ -126,7 +126,7 @@ pub struct Sent {
     pub may_end: bool,
 }
 
-// A message and a frame have the same encoding.
+// Convert by encoding and decoding, which works because `Message` and `Frame` have the same wire format.
 fn to_frame(message: &Message) -> Frame {
     Frame::decode(&message.frame()[4..]).expect("every message is a valid frame")
 }

@@ -2,18 +2,18 @@
 
 use std::io::Write as _;
 
-/// The destination of replies, in one of the two versions of the protocol.
+/// A destination for replies, which encodes them in RESP2 or RESP3.
 pub trait Sink {
-    /// The buffer, for replies that are the same in both versions.
+    /// Returns the output buffer, for writing replies that have the same encoding in RESP2 and RESP3.
     fn bytes(&mut self) -> &mut Vec<u8>;
 
     /// Writes the null value: there is no such key or entry.
     fn nil(&mut self);
 
-    /// Begins a map of this many pairs, which follow.
+    /// Writes the header of a map. The caller must then write `pairs` keys and values.
     fn map(&mut self, pairs: usize);
 
-    /// Begins a set of this many replies, which follow. In RESP2 it is an array.
+    /// Writes the header of a set, or of an array in RESP2. The caller must then write `count` elements.
     fn set(&mut self, count: usize) {
         list(self.bytes(), count);
     }
@@ -44,7 +44,7 @@ pub struct Counts {
 /// A sink that writes replies in the client's protocol version, and counts hits and misses.
 #[derive(Debug)]
 pub struct Counted<'a> {
-    /// The replies.
+    /// The output buffer.
     pub out: &'a mut Vec<u8>,
     /// Whether the client speaks RESP3.
     pub speaks_resp3: bool,
@@ -75,7 +75,7 @@ impl Sink for Counted<'_> {
     }
 }
 
-/// RESP2.
+/// A plain buffer encodes replies in RESP2.
 impl Sink for Vec<u8> {
     fn bytes(&mut self) -> &mut Vec<u8> {
         self
@@ -90,7 +90,7 @@ impl Sink for Vec<u8> {
     }
 }
 
-/// RESP3.
+/// A sink that encodes replies in RESP3.
 #[derive(Debug)]
 pub struct Resp3<'a>(pub &'a mut Vec<u8>);
 
@@ -104,11 +104,11 @@ impl Sink for Resp3<'_> {
     }
 
     fn map(&mut self, pairs: usize) {
-        write!(self.0, "%{pairs}\r\n").expect("a vector takes everything");
+        write!(self.0, "%{pairs}\r\n").expect("writing to a vector can't fail");
     }
 
     fn set(&mut self, count: usize) {
-        write!(self.0, "~{count}\r\n").expect("a vector takes everything");
+        write!(self.0, "~{count}\r\n").expect("writing to a vector can't fail");
     }
 }
 
@@ -119,7 +119,8 @@ pub fn status(out: &mut Vec<u8>, text: &str) {
 
 /// Writes an error, such as `-ERR syntax error`.
 pub fn error(out: &mut Vec<u8>, text: &str) {
-    // A line break in text from the client would end the reply too early.
+    // Replace line breaks, which would end the reply too early. They can occur because errors quote client
+    // input.
     let plain: String = text.chars().map(|c| if matches!(c, '\r' | '\n') { ' ' } else { c }).collect();
     line(out, b'-', plain.as_bytes());
 }
@@ -145,7 +146,7 @@ pub fn nil(out: &mut Vec<u8>) {
     out.extend_from_slice(b"$-1\r\n");
 }
 
-/// Begins an array of this many replies, which follow.
+/// Writes the header of an array. The caller must then write `count` elements.
 pub fn list(out: &mut Vec<u8>, count: usize) {
     number(out, b'*', count);
 }

@@ -14,8 +14,8 @@ pub const LONGEST: usize = 512 << 20;
 pub const LONGEST_IN_CLUSTER: usize = 32 << 20;
 /// The maximum number of strings in a request, as in Redis. The request size limit also applies.
 const MOST: usize = i32::MAX as usize;
-/// The maximum number of strings in a request to a cluster, where a node that is busy for too long is
-/// replaced.
+/// The maximum number of strings in a request to a cluster. The limit is lower than on a standalone server,
+/// because a request that blocks a node for too long causes a failover.
 const MAX_CLUSTER_WORDS: usize = 1 << 20;
 /// The maximum length of an inline request, in bytes.
 const LONGEST_LINE: usize = 64 << 10;
@@ -43,13 +43,13 @@ pub struct Requests {
     pub bytes: BytesMut,
     /// The minimum length of the next request. Parsing isn't retried until this many bytes have arrived.
     least: usize,
-    /// The words of the next request that were found so far.
+    /// The positions in `bytes` of the next request's words, as far as they have been parsed.
     words: Vec<Range<usize>>,
 }
 
 impl Requests {
-    /// The next request: the command and its arguments, or an empty list for an empty line. `None` until more
-    /// bytes arrive.
+    /// Parses the next request into the command name and its arguments. Returns an empty list for an empty
+    /// line, and `None` if the request is incomplete.
     ///
     /// # Errors
     /// The bytes are not a valid request.
@@ -91,7 +91,7 @@ impl Requests {
 pub enum Found {
     /// A complete request of this length.
     Whole(usize),
-    /// A part of a request that has at least this many bytes.
+    /// An incomplete request. The complete request will have at least this many bytes.
     Part(usize),
 }
 
@@ -117,8 +117,9 @@ fn list(bytes: &[u8], longest: usize, words: &mut Vec<Range<usize>>) -> Result<F
     let Some((count, first)) = number(bytes, 1, "invalid multibulk length")? else {
         return Ok(Found::Part(bytes.len() + 1));
     };
-    let count = usize::try_from(count).unwrap_or(0); // Redis takes a negative one for none
-    if count > if longest > LONGEST_IN_CLUSTER { MOST } else { MAX_CLUSTER_WORDS } {
+    let count = usize::try_from(count).unwrap_or(0); // Redis treats a negative count as 0.
+    let max_words = if longest > LONGEST_IN_CLUSTER { MOST } else { MAX_CLUSTER_WORDS };
+    if count > max_words {
         return Err(Malformed::new("invalid multibulk length"));
     }
     let mut at = words.last().map_or(first, |word| word.end + 2);
@@ -145,8 +146,8 @@ fn list(bytes: &[u8], longest: usize, words: &mut Vec<Range<usize>>) -> Result<F
     Ok(Found::Whole(at))
 }
 
-/// The number in the line that begins at `from`, and the start of the next line. `None` if the line is
-/// incomplete.
+/// Parses the number in the line that begins at `from`. Returns the number and the offset of the next line,
+/// or `None` if the line is incomplete. `what` is the error message for an invalid number.
 fn number(bytes: &[u8], from: usize, what: &'static str) -> Result<Option<(i64, usize)>, Malformed> {
     let rest = &bytes[from.min(bytes.len())..];
     match rest {
@@ -160,7 +161,7 @@ fn number(bytes: &[u8], from: usize, what: &'static str) -> Result<Option<(i64, 
 
 #[inline(never)]
 fn long_number(rest: &[u8], from: usize, what: &'static str) -> Result<Option<(i64, usize)>, Malformed> {
-    // No valid number has a longer line.
+    // Search only 32 bytes for the end of the line, which is enough for any valid number.
     let line = &rest[..rest.len().min(32)];
     let Some(end) = line.iter().position(|byte| *byte == b'\r') else {
         return if line.len() < 32 { Ok(None) } else { Err(Malformed::new(what)) };
@@ -280,7 +281,7 @@ mod tests {
         std::iter::from_fn(|| requests.read().transpose()).collect()
     }
 
-    /// The request at the beginning of `bytes`, as another implementation parses it.
+    /// Parses the first request with the `redis_protocol` crate. Returns its words and its length in bytes.
     fn theirs(bytes: &[u8]) -> Option<(Vec<Vec<u8>>, usize)> {
         let Ok(Some((OwnedFrame::Array(texts), length))) = decode(bytes) else { return None };
         let word = |text| if let OwnedFrame::BulkString(word) = text { Some(word) } else { None };
@@ -336,7 +337,7 @@ mod tests {
     }
 
     proptest! {
-        /// The requests do not depend on how the bytes are split on their way.
+        /// Parsing must give the same requests no matter how the input is split into reads.
         #[test]
         fn requests_do_not_depend_on_packet_boundaries(
             sent in prop::collection::vec(prop::collection::vec(prop::collection::vec(any::<u8>(), 0..20), 1..5), 1..5),
@@ -365,7 +366,7 @@ mod tests {
             prop_assert_eq!(read, sent);
         }
 
-        /// Another implementation of the protocol finds the same requests, also in corrupted bytes.
+        /// Our parser must agree with the `redis_protocol` crate, even on corrupted input.
         #[test]
         fn requests_match_another_parser(
             sent in prop::collection::vec(prop::collection::vec(any::<u8>(), 0..12), 1..4),
@@ -389,7 +390,8 @@ mod tests {
                 }
                 _ => None,
             };
-            // Like Redis, this parser does not check the bytes that end a line or a string.
+            // Repair the CRLF terminators before the comparison. Like Redis, our parser skips them without
+            // checking, but the reference parser may reject them.
             for word in words.iter().filter(|_| ours.is_some()) {
                 bytes[word.start - 2..word.start].copy_from_slice(b"\r\n");
                 bytes[word.end..word.end + 2].copy_from_slice(b"\r\n");

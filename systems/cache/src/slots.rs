@@ -59,7 +59,7 @@ mod tests {
             assert_eq!(slot(key.as_bytes()), expected, "{key}");
         }
         assert_eq!(slot(b"{user1000}.following"), slot(b"user1000"));
-        assert_eq!(slot(b"foo{}{bar}"), checksum(b"foo{}{bar}") % SLOTS, "an empty tag is none");
+        assert_eq!(slot(b"foo{}{bar}"), checksum(b"foo{}{bar}") % SLOTS, "an empty tag is ignored");
         assert_eq!(slot(b"foo{{bar}}zap"), slot(b"{bar"));
         assert_eq!(slot(b"foo{bar}{zap}"), slot(b"bar"));
         assert_eq!((shard(0), shard(63), shard(64), shard(SLOTS - 1)), (0, 0, 1, SHARDS - 1));

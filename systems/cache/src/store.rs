@@ -1,7 +1,7 @@
 //! Keys, their values, and their expiry times.
 //!
 //! An expired key is removed by the next command that reads it, or by [`Store::expire`], which a server calls
-//! from time to time. Clients see no difference.
+//! from time to time. Either way, clients can't read an expired key.
 
 mod changes;
 mod collections;
@@ -36,14 +36,14 @@ pub use pipeline::read_ahead;
 pub(crate) use snapshot::Snapshot;
 use table::Table;
 
-/// The reply to a command that needs memory when no key may be removed.
+/// The error for a command that needs memory when the store is full and no key can be evicted.
 pub const FULL: &str = "OOM command not allowed when used memory > 'maxmemory'.";
 
 /// The number of databases in a single node or an unsharded cluster.
 pub const DATABASES: usize = 16;
 
-/// The number of parts of each hash table in an unsharded cluster. Growing a table and `SCAN` both process a
-/// whole part in one step, which is a few thousand keys if there are five million.
+/// The number of partitions of each hash table in an unsharded cluster. Resizing and `SCAN` process a whole
+/// partition in one step, so partitions must be small. With five million keys, each has about 5,000.
 const UNSHARDED_PARTS: usize = 1024;
 
 /// Milliseconds since 1970.
@@ -79,8 +79,9 @@ impl Default for Store {
 const EVICTED: usize = 10_000;
 
 impl Store {
-    /// An empty store with a random hash seed, so that clients cannot choose keys that collide (hash
-    /// flooding). Its table has `parts` parts that grow separately, so each pause is shorter.
+    /// Creates an empty store with a random hash seed, so that clients can't choose keys that collide (hash
+    /// flooding). The hash table has `parts` partitions that are resized separately, which shortens the pause
+    /// for each resize.
     pub fn with_random_seed(parts: usize) -> Store {
         let hasher = SeedableRandomState::random();
         let eviction = Eviction::with_seed(hasher.hash_one(0));
@@ -98,7 +99,8 @@ impl Store {
         self.keys.large.hasher()
     }
 
-    /// Selects the classes of events that are recorded from now on. The caller must take them regularly.
+    /// Selects the classes of keyspace events to record. The events accumulate until the caller calls
+    /// [`take_events`](Store::take_events).
     pub fn record_events(&mut self, classes: Classes) {
         self.recorder.wanted = classes;
     }
@@ -112,7 +114,8 @@ impl Store {
         !self.recorder.events.is_empty()
     }
 
-    /// Skips a random number, so that this store makes other random choices than a clone of it.
+    /// Advances the random number generator, so that a cloned store makes different random choices from the
+    /// original.
     pub(crate) fn skip_random_number(&mut self) {
         self.eviction.number();
     }
@@ -152,7 +155,7 @@ impl Store {
         self.len() == 0
     }
 
-    /// Removes up to `most` expired keys. Returns whether there are more.
+    /// Removes up to `most` expired keys. Returns true if expired keys remain.
     pub fn expire(&mut self, now: Millis, most: usize) -> bool {
         self.expire_noting(now, most, &mut ());
         self.has_expired_keys(now)
@@ -186,7 +189,8 @@ impl Store {
             .tables()
             .zip(0..)
             .flat_map(|(keys, database)| keys.iter().map(move |entry| (database, keys, entry)));
-        // A sum does not depend on the order of the keys, which differs from store to store.
+        // Add up the hashes of the entries, so that the digest doesn't depend on the iteration order, which
+        // differs between stores.
         entries.fold(0, |sum: u64, (database, keys, entry)| {
             let expires = entry.expires().map_or(u64::MAX, |Millis(at)| at);
             let hash = mix(mix(database, &expires.to_le_bytes()), entry.key());
@@ -211,7 +215,7 @@ impl Store {
         Snapshot::new(once(&mut self.keys).chain(&mut self.others))
     }
 
-    /// Iterates over the memory of each key that has expired but hasn't been removed yet.
+    /// Iterates over the sizes in bytes of the keys that have expired but haven't been removed yet.
     pub(crate) fn expired_sizes(&self, now: Millis) -> impl Iterator<Item = usize> {
         self.tables().flat_map(move |keys| keys.expired(now).map(move |place| keys.bytes_of(place)))
     }
@@ -220,9 +224,9 @@ impl Store {
         self.tables().filter_map(Table::next_due).any(|at| at <= now)
     }
 
-    /// Executes a parsed command, and writes its reply. Commands about the server or the connection do not
-    /// belong here.
-    #[expect(clippy::needless_pass_by_value, reason = "programs of earlier releases pass it so")]
+    /// Executes a parsed command, and writes its reply. The caller must handle server and connection commands
+    /// itself.
+    #[expect(clippy::needless_pass_by_value, reason = "the signature is part of the public API")]
     pub fn execute(&mut self, command: Command, now: Millis, out: &mut Vec<u8>) {
         command.as_call(now, out, |spec, words, context| self.run(spec, words, context, None));
     }
@@ -240,7 +244,8 @@ impl Store {
             if !self.is_over() {
                 return true;
             }
-            // Expired keys go first, whatever the policy is, because no client can miss them.
+            // Remove expired keys before evicting live keys, under every policy. Clients can't read expired
+            // keys anyway.
             if self.has_expired_keys(now) {
                 self.expire_noting(now, 1, journal);
                 continue;
@@ -263,7 +268,8 @@ impl Store {
         self.eviction.limit.bytes > 0 && self.used_memory() > self.eviction.limit.bytes
     }
 
-    /// For each database from 0 up to the last one in use: how many keys it has, and how many of them expire.
+    /// Returns `(keys, keys with an expiry time)` for each database, from 0 up to the highest database in
+    /// use.
     pub fn databases(&self) -> impl Iterator<Item = (usize, usize)> {
         self.tables().map(|keys| (keys.len(), keys.expiring()))
     }
@@ -293,7 +299,8 @@ impl Store {
     }
 }
 
-/// Extends a hash by these bytes. It takes eight bytes at a time, since there may be gigabytes.
+/// Mixes `bytes` into `hash`. It processes eight bytes at a time for speed, because a digest can cover
+/// gigabytes.
 fn mix(hash: u64, bytes: &[u8]) -> u64 {
     let step = |hash: u64, word: u64| {
         let product = (hash ^ word).wrapping_mul(0x9e37_79b9_7f4a_7c15);

@@ -26,7 +26,7 @@ fn with_stable_primary(cluster: &Cluster, scenario: impl Fn(&Running, &Running))
     });
 }
 
-/// Returns a client of `node` that waits for an element of the list `jobs`.
+/// Returns a client of `node` that is blocked in `BLPOP` on the list `jobs`.
 fn blocked_client(node: &Running) -> Client {
     until("the client is blocked", || {
         let mut client = Client::of(node.address);
@@ -40,7 +40,9 @@ fn blocked_client(node: &Running) -> Client {
 #[test]
 fn relayed_connection_behaves_like_a_direct_connection() {
     with_stable_primary(&Cluster::start_unsharded(&[]), |primary, replica| {
-        // Node commands keep their position in a pipeline, and the client half-closes before it reads.
+        // The replica executes `ROLE` and `CACHE STATUS` itself and relays the other commands, but the
+        // responses must stay in order. They must also arrive although `ask` half-closes the socket before it
+        // reads.
         let responses = replica.ask(b"SET a @1\r\nROLE\r\nCACHE STATUS\r\nGET a\r\n");
         assert!(responses.starts_with("+OK\r\n*5\r\n$5\r\nslave\r\n"), "{responses}");
         assert!(responses.contains("smallest_set:") && responses.ends_with("$2\r\n@1\r\n"), "{responses}");
@@ -55,20 +57,21 @@ fn relayed_connection_behaves_like_a_direct_connection() {
         assert_eq!(client.receive().line(), ">3 message news hello");
         assert_eq!(worker.receive().line(), "*2 jobs first");
 
-        // Notifications are configured at the primary, even if that is the connection's first request.
+        // The replica must relay the notification setting to the primary, even as the first request of a
+        // connection.
         assert_eq!(replica.ask(b"CONFIG SET notify-keyspace-events El\r\n"), "+OK\r\n");
         client.ask("SUBSCRIBE __keyevent@0__:lpush");
         primary.ask(b"LPUSH list first\r\n");
         assert_eq!(client.receive().line(), ">3 message __keyevent@0__:lpush list");
 
-        // The primary knows the client's own address.
+        // `CLIENT INFO` must report the address of the client, not the address of the relaying replica.
         let mut stream = replica.connect();
         stream.write_all(b"CLIENT INFO\r\nQUIT\r\n").unwrap();
         let mut info = String::new();
         stream.read_to_string(&mut info).unwrap();
         assert!(info.contains(&format!(" addr={} ", stream.local_addr().unwrap())), "{info}");
 
-        // This pipeline and its responses are larger than all socket buffers.
+        // The relay must not deadlock on a pipeline that is larger than all socket buffers.
         let value = format!("$65536\r\n{}\r\n", "x".repeat(65_536));
         let pipeline = format!("*2\r\n$4\r\nECHO\r\n{value}").repeat(768);
         assert_eq!(replica.ask(pipeline.as_bytes()).matches(&value).count(), 768);
@@ -152,14 +155,14 @@ fn handover_delivers_the_response_of_every_executed_command() {
     let mut writer = reader.try_clone().unwrap();
     let mut responses = vec![0];
 
-    // The client is still sending when its connection is closed.
+    // Send commands nonstop, so that the client is still sending when the handover closes its connection.
     let sender = thread::spawn(move || while writer.write_all(b"INCR count\r\n").is_ok() {});
     reader.read_exact(&mut responses).unwrap();
     thread::scope(|scope| {
         scope.spawn(|| reader.read_to_end(&mut responses).unwrap());
         cluster.nodes[primary].process.stop(TIMEOUT).unwrap();
     });
-    // This only stops the sender early. It fails if the node has already closed the socket.
+    // Stop the sender thread. Ignore errors, because the node may already have closed the socket.
     let _ = reader.shutdown(Shutdown::Write);
     sender.join().unwrap();
 

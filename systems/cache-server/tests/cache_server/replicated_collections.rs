@@ -1,5 +1,5 @@
-//! Checks that the changes which a store reports are enough to keep a replica equal. No process is needed for
-//! that.
+//! Tests that a replica stays equal to its primary by applying the primary's mutations. The tests use two
+//! stores directly, without a server process.
 
 use std::collections::{BTreeSet, VecDeque};
 
@@ -33,8 +33,8 @@ impl Pair {
         }
     }
 
-    /// Executes a command on the primary, and replicates it. Returns the lines of the reply that aren't
-    /// headers.
+    /// Executes a command on the primary, and replicates it. Returns the lines of the reply, without the RESP
+    /// length headers.
     fn run(&mut self, command: &str) -> Vec<String> {
         let words: Vec<&[u8]> = command.split_whitespace().map(str::as_bytes).collect();
         let mut reply = Vec::new();
@@ -53,7 +53,7 @@ impl Pair {
         lines.filter(|line| !line.starts_with(['*', '$'])).map(str::to_owned).collect()
     }
 
-    /// Checks the replica, and a full copy of the primary.
+    /// Asserts that the primary equals both the replica and a store rebuilt from a snapshot of the primary.
     fn assert_equal(&self) {
         let mut copy = Store::default();
         copy.apply_mutations(&self.primary.mutations());
@@ -62,7 +62,8 @@ impl Pair {
     }
 }
 
-/// Returns a member that is usually short, but may be longer than a length byte or than a block.
+/// Returns a random member, which is usually short. One in 50 is padded to test the storage limits: a length
+/// of 255 needs a longer encoding than 254, and 3000 bytes exceed a block.
 fn member(random: &mut Random) -> String {
     let width = if random.below(50) == 0 { [254, 255, 3000][random.below(3)] } else { 1 };
     format!("{:0width$}", random.below(30_000))

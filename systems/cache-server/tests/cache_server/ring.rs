@@ -19,8 +19,8 @@ fn holders(cluster: &Cluster) -> Vec<Vec<String>> {
     (0..KEYS).map(&mut locate).collect()
 }
 
-/// Waits until the cluster has this many nodes and every shard is on its assigned nodes. Returns the keys'
-/// nodes.
+/// Waits until the cluster has `nodes` nodes and every shard is on its assigned nodes. Returns the nodes that
+/// hold each key.
 fn until_placed(cluster: &Cluster, nodes: usize) -> Vec<Vec<String>> {
     until("every shard is on its assigned nodes", || {
         let before = cluster.served_by(0, b"CACHE STATUS\r\n")?;
@@ -28,7 +28,7 @@ fn until_placed(cluster: &Cluster, nodes: usize) -> Vec<Vec<String>> {
         if !is_placed {
             return None;
         }
-        // On a busy machine, a failover can happen between the lookups.
+        // Retry if the map's version changes during the lookups, because a busy machine can cause a failover.
         let holders = holders(cluster);
         before.contains(&format!("\nversion:{}\r", cluster.status(0, "version"))).then_some(holders)
     })
@@ -64,7 +64,7 @@ fn fifth_node_takes_a_fifth_of_the_copies_and_no_key_is_lost() {
     assert_keys(summary, "unplaced_shards moves_paused lost_shards lost_writes");
     assert_keys(&summary["last_rebalance"], "copies total_copies primaries");
 
-    // The joining node had no flag, and a founder doesn't need it again.
+    // The cluster remembers its placement, so a node can restart without `--placement`.
     cluster.nodes[0].process.kill().unwrap();
     cluster.drop_flag(0, "--placement");
     cluster.restart(0);

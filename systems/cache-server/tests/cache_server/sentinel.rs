@@ -1,5 +1,5 @@
-//! Tests of the Sentinel port. On a busy machine the primary can change at any time, so they poll its
-//! description.
+//! Tests of the Sentinel port. On a busy machine the primary can change at any time, so the tests poll until
+//! they get the expected reply.
 
 use crate::client::Client;
 use crate::cluster::Cluster;
@@ -90,7 +90,8 @@ fn subscribers_get_failovers_but_no_application_messages() {
 #[test]
 fn isolated_primary_reports_itself_as_down() {
     let mut cluster = Cluster::start_unsharded(&[]);
-    // A node that holds the only copy can't be replaced, so it would rightly stay up.
+    // Pause both replicas, and retry unless they were in sync at that moment. A primary with the only copy
+    // can't be replaced, so it wouldn't report itself as down.
     let primary = until("the primary is cut off from a replica", || {
         cluster.until_whole();
         let primary = cluster.unsharded_primary();

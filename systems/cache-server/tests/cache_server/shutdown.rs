@@ -1,5 +1,5 @@
-//! Tests of signals, and of what the log says about lost data. The tests of `cache::policy` cover when a node
-//! exits.
+//! Tests of shutdown signals and of the log messages about lost data. The conditions under which a node may
+//! exit are tested in `cache::policy`.
 
 use std::os::unix::net::UnixDatagram;
 
@@ -70,8 +70,8 @@ fn restarted_node_is_not_ready_while_its_cluster_rejects_it() {
     cluster.restart(0);
     until("the node is ready", notification);
 
-    // The first node of a stopped cluster can't register, but it must not keep the operator from starting the
-    // others.
+    // After the whole cluster has stopped, the first node to restart can't register without a quorum. It must
+    // report readiness anyway, so that the operator can go on to start the other nodes.
     for node in &mut cluster.nodes {
         node.process.kill().unwrap();
     }

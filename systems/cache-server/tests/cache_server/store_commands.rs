@@ -1,11 +1,11 @@
-//! Commands and their replies, on a store with a simulated clock.
+//! Tests commands and their replies on a store with a simulated clock.
 
 use bytes::Bytes;
 use cache::command::table::TABLE;
 use cache::{Command, Millis, Store};
 
-/// Runs steps, each a command and its expected reply, with `~` for a line end. The step `+500` advances the
-/// clock by 500 ms.
+/// Executes `(command, expected reply)` pairs on a new store. In a reply, `~` means CRLF. The pseudo-command
+/// `+500` advances the clock by 500 ms.
 fn play(steps: &[(&str, &str)]) {
     let (mut store, mut now) = (Store::default(), Millis(1_000_000));
     for (command, expected) in steps {
@@ -74,7 +74,7 @@ fn numbers_are_added_to() {
     ]);
 }
 
-/// As in Redis.
+/// `TTL` rounds as Redis does, so 9.5 seconds are reported as 10.
 #[test]
 fn ttl_is_rounded_to_the_nearest_second() {
     play(&[
@@ -158,12 +158,13 @@ fn expired_keys_are_removed_without_a_read() {
         store.execute(Command::parse(&words, Millis(0)).unwrap(), Millis(0), &mut out);
     }
     store.expire(Millis(14), 3);
-    assert_eq!(store.len(), 7, "no more at once than it is told");
+    assert_eq!(store.len(), 7, "one call removes at most the given number of keys");
     store.expire(Millis(14), 100);
     assert_eq!(store.len(), 5);
 }
 
-/// Many requests arrive in one allocation: a stored key must not keep it in memory.
+/// Many requests share one receive buffer. The store must copy keys and values, because a slice would keep
+/// the whole buffer alive.
 #[test]
 fn store_keeps_no_request_in_memory() {
     let mut store = Store::default();

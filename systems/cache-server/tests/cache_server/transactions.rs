@@ -16,7 +16,7 @@ fn requests(commands: &[&str]) -> String {
     commands.join("; ").replace("; ", "\r\n") + "\r\n"
 }
 
-/// The lines of replies, with spaces between them.
+/// Joins the lines of RESP replies with spaces.
 fn words(replies: &str) -> String {
     replies.trim_end().replace("\r\n", " ")
 }
@@ -42,7 +42,8 @@ fn effects_survive_the_loss_of_their_primary() {
 #[test]
 fn cluster_refuses_two_slots_and_other_databases() {
     let cluster = Cluster::start_with(&[]);
-    // The replies of the primary of `k`, while it also serves the key `other`.
+    // Run `commands` on a node that is the primary of both `k` and `other`, if there is such a node. The
+    // surrounding `EXISTS` commands check that it serves both keys.
     let ask = |other: &str, commands: &str| {
         let request = requests(&[&format!("EXISTS k; EXISTS {other}; {commands}; EXISTS k; EXISTS {other}")]);
         (0..3).find_map(|node| cluster.served_by(node, request.as_bytes()))
@@ -56,7 +57,7 @@ fn cluster_refuses_two_slots_and_other_databases() {
     });
     assert!(two_slots.contains("\r\n-CROSSSLOT"), "{two_slots}");
     assert!(script.starts_with(":0\r\n:0\r\n-"), "{script}");
-    until("a script is refused a key of another node", || {
+    until("a script can't access another node's key", || {
         let other = (cluster.primary("k") + 1) % 3;
         let said = cluster.served_by(other, b"EVAL 'redis.call(\"get\", \"k\")' 0\r\n")?;
         said.starts_with("-ERR Script attempted to access a non local key").then_some(())
@@ -146,7 +147,7 @@ fn slow_pattern_reaches_the_time_limit() {
     );
 }
 
-/// A cluster client retries a failed call on the next node.
+/// Runs the script on every node, as a cluster client would when it retries the failed call.
 #[test]
 fn slow_pattern_leaves_no_node_of_a_cluster_busy() {
     let cluster = Cluster::start_with(&[]);
@@ -165,7 +166,8 @@ fn transaction_with_a_script_is_refused_whole_at_full_memory() {
     let set = r#"EVAL 'return redis.call("set", KEYS[1], "new")' 1 page"#;
     client.ask("SET page 1; SETRANGE ballast 4000000 x");
 
-    // The memory becomes full before `EXEC`, and then is full from the start.
+    // In the first transaction, memory fills up just before `EXEC`. In the second, memory is already full
+    // when the commands are queued.
     assert_eq!(client.ask(&format!("MULTI; DEL page; {set}")), "+QUEUED");
     assert_eq!(other.ask("CONFIG SET maxmemory 2mb"), "+OK");
     assert!(client.ask("EXEC").starts_with("-EXECABORT"));
@@ -174,7 +176,8 @@ fn transaction_with_a_script_is_refused_whole_at_full_memory() {
     assert_eq!(client.ask("EXISTS page"), ":1");
 }
 
-/// Otherwise, a lock that is acquired right after the script would expire early.
+/// Commands that are pipelined after a slow script must see the current time. With a stale time, a lock that
+/// is acquired right after the script would expire early.
 #[test]
 fn time_goes_on_after_a_slow_script() {
     let server = Running::start();

@@ -1,4 +1,4 @@
-//! The subcommands of commands, for `HELP`.
+//! The help text for commands that have subcommands, such as the reply to `CLIENT HELP`.
 
 use crate::reply;
 
@@ -7,7 +7,7 @@ use crate::reply;
 pub struct Help {
     /// The name of the command.
     pub name: &'static str,
-    /// The subcommands.
+    /// The usage and the description of each subcommand.
     pub subcommands: &'static [[&'static str; 2]],
 }
 
@@ -137,7 +137,7 @@ pub fn help(name: &[u8]) -> Option<&'static Help> {
     HELP.iter().find(|help| help.name.as_bytes().eq_ignore_ascii_case(name))
 }
 
-/// Whether the command `name` has this subcommand.
+/// True if `what` is a subcommand of the command `name`.
 pub(super) fn is_subcommand(name: &str, what: &[u8]) -> bool {
     let words = HELP.iter().filter(|help| help.name == name).flat_map(|help| help.subcommands);
     words

@@ -26,7 +26,7 @@ pub enum Command {
     Echo(Bytes),
     /// Read a key.
     Get(Bytes),
-    /// The length of a value.
+    /// Get the length of a value.
     Strlen(Bytes),
     /// Write a key.
     Set(Set),
@@ -40,7 +40,7 @@ pub enum Command {
     Exists(Vec<Bytes>),
     /// Set the expiry time of a key.
     Expire(Bytes, Millis),
-    /// Set the expiry time of a key, under conditions.
+    /// Set the expiry time of a key, if the conditions in [`When`] hold.
     ExpireIf(Bytes, Millis, When),
     /// Read a key, and remove it.
     GetDel(Bytes),
@@ -57,15 +57,15 @@ pub enum Command {
     },
     /// Write a key if it does not exist.
     SetNx(Bytes, Bytes),
-    /// The type of a value.
+    /// Get the type of a value.
     Type(Bytes),
-    /// The expiry time of a key, in milliseconds or seconds since 1970.
+    /// Get the expiry time of a key, as a Unix time in the given unit.
     ExpireTime(Bytes, Unit),
     /// Remove the expiry time of a key.
     Persist(Bytes),
-    /// The time until a key expires, in milliseconds or seconds.
+    /// Get the time until a key expires, in the given unit.
     Ttl(Bytes, Unit),
-    /// How many keys there are.
+    /// Count the keys.
     DbSize,
     /// Remove all keys.
     FlushAll,
@@ -73,16 +73,16 @@ pub enum Command {
     Info,
     /// The named sections of `INFO`.
     InfoAbout(Vec<Bytes>),
-    /// The settings of the server whose names match these patterns.
+    /// Get the server settings whose names match these patterns.
     Config(Vec<Bytes>),
-    /// A description of all commands.
+    /// Describe all commands.
     Command,
-    /// How many commands there are.
+    /// Count the supported commands.
     CommandCount,
-    /// A description of these commands.
+    /// Describe the named commands.
     CommandInfo(Vec<Bytes>),
-    /// How many replicas have acknowledged the earlier commands. `WAIT` is parsed as
-    /// [`WaitFor`](Command::WaitFor).
+    /// Count the replicas that have acknowledged the earlier commands. The parser never produces this
+    /// variant, because it parses `WAIT` as [`WaitFor`](Command::WaitFor).
     #[doc(hidden)]
     Wait,
     /// Wait until enough replicas have acknowledged the earlier commands, or until the timeout.
@@ -94,7 +94,7 @@ pub enum Command {
     },
     /// Select a database.
     Select(i64),
-    /// Return facts about the server, and switch to this version of the protocol.
+    /// Describe the server, and optionally switch the connection's protocol version.
     Hello(Hello),
     /// Reset the settings of the connection.
     Reset,
@@ -104,7 +104,7 @@ pub enum Command {
     Subscribe {
         /// True to subscribe, false to unsubscribe.
         is_on: bool,
-        /// The channels. With `UNSUBSCRIBE`, none means all.
+        /// The channels. For `UNSUBSCRIBE`, an empty list means all channels.
         channels: Vec<Bytes>,
     },
     /// A subcommand of `CLUSTER`.
@@ -113,9 +113,9 @@ pub enum Command {
     Help(&'static Help),
     /// A no-op that replies `OK`.
     Nothing,
-    /// The committed cluster state.
+    /// Get the committed cluster state (`CACHE STATUS`).
     Status,
-    /// A digest of each shard that this node holds.
+    /// Get a digest of each shard that this node holds (`CACHE DIGEST`).
     Digest,
     /// An administrative request for the cluster.
     Request(Request),
@@ -123,9 +123,9 @@ pub enum Command {
     Preview(Preview),
     /// End the connection.
     Quit,
-    /// Any other command of the table.
+    /// A command in the [`table`] that has no variant of its own.
     Other {
-        /// Its name and its arguments.
+        /// The command's name, followed by its arguments.
         words: Vec<Bytes>,
         /// The arguments that are keys.
         keys: Vec<Bytes>,
@@ -161,27 +161,28 @@ pub enum Expires {
 /// The condition under which a key is written.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Condition {
-    /// It is always written.
+    /// The key is always written.
     None,
-    /// It does not exist.
+    /// The key must not exist (`NX`).
     Absent,
-    /// It exists.
+    /// The key must exist (`XX`).
     Present,
-    /// It has this value.
+    /// The key must have this value (`IFEQ`).
     Equals(Bytes),
 }
 
 /// The conditions under which the expiry time of a key changes. All that are set must hold.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-#[expect(clippy::struct_excessive_bools, reason = "each is an option of its own")]
+#[expect(clippy::struct_excessive_bools, reason = "the options are independent")]
 pub struct When {
     /// The key has no expiry time (`NX`).
     pub has_none: bool,
     /// The key has an expiry time (`XX`).
     pub has_one: bool,
-    /// The new time is later than the old one (`GT`). A key without one never expires, so no time is later.
+    /// The new expiry time is later than the old expiry time (`GT`). This never holds for a key without an
+    /// expiry time.
     pub later: bool,
-    /// The new time is earlier than the old one (`LT`), or there was none.
+    /// The new expiry time is earlier than the old expiry time, or the key had no expiry time (`LT`).
     pub earlier: bool,
 }
 
@@ -209,7 +210,7 @@ pub enum Refused {
     /// The command does not exist.
     #[error("ERR unknown command '{name}', with args beginning with: {arguments}")]
     Unknown {
-        /// Its name.
+        /// The name that the client sent.
         name: String,
         /// The first arguments.
         arguments: String,
@@ -217,13 +218,13 @@ pub enum Refused {
     /// Too few or too many arguments.
     #[error("ERR wrong number of arguments for '{0}' command")]
     Count(String),
-    /// An argument that is not valid there.
+    /// An argument is unknown or misplaced.
     #[error("ERR syntax error")]
     Syntax,
-    /// Not a signed 64-bit integer.
+    /// An argument or a stored value isn't a signed 64-bit integer.
     #[error("ERR value is not an integer or out of range")]
     Number,
-    /// The number cannot be negated.
+    /// The argument of `DECRBY` is `i64::MIN`, which can't be negated.
     #[error("ERR decrement would overflow")]
     Overflow,
     /// The expiry time is out of range.
@@ -250,7 +251,7 @@ pub enum Refused {
     /// The user name or the password is wrong.
     #[error("WRONGPASS invalid username-password pair or user is disabled.")]
     Password,
-    /// There are no passwords.
+    /// The client sent `AUTH`, but no password is configured.
     #[error(
         "ERR AUTH <password> called without any password configured for the default user. Are you sure your \
          configuration is correct?"
@@ -268,13 +269,13 @@ pub enum Refused {
     /// The command belongs to an unsupported type or feature.
     #[error("ERR unknown command '{0}': cache-server does not support {1}")]
     LeftOut(String, &'static str),
-    /// Any other error, with its code.
+    /// Any other error. The string is the whole message, including a prefix such as `ERR`.
     #[error("{0}")]
     Other(&'static str),
 }
 
 impl Command {
-    /// The keys that it reads or writes.
+    /// Returns the keys that the command reads or writes.
     pub fn keys(&self) -> &[Bytes] {
         match self {
             Command::Get(key)
@@ -305,7 +306,7 @@ impl Command {
         self.spec().is_some_and(|spec| matches!(spec.runner, Runner::Store(_)))
     }
 
-    /// Whether it may change a key.
+    /// True if the command may change a key.
     pub fn writes(&self) -> bool {
         self.spec().is_some_and(table::Spec::writes)
     }
@@ -332,7 +333,9 @@ impl Command {
     /// The request is not a valid command. The error message matches Redis's.
     pub fn parse(words: &[Bytes], now: Millis) -> Result<Command, Refused> {
         let plain: Vec<&[u8]> = words.iter().map(|word| &**word).collect();
-        let (spec, name, arguments) = (table::find(&plain)?, &words[0], &words[1..]);
+        let spec = table::find(&plain)?;
+        let name = &words[0];
+        let arguments = &words[1..];
         let lower = spec.name.as_bytes();
         let add = |key: &Bytes, number: Option<i64>| {
             number.map(|number| Command::IncrBy(key.clone(), number)).ok_or(Refused::Number)
@@ -435,7 +438,7 @@ impl Command {
             (b"command", [what, names @ ..]) if what.eq_ignore_ascii_case(b"info") => {
                 Command::CommandInfo(names.to_vec())
             }
-            // We have no command docs, and clients work without them.
+            // Reply to `COMMAND DOCS` with an empty list. Clients work without the docs.
             (b"command", [what, ..]) if what.eq_ignore_ascii_case(b"docs") => {
                 Command::CommandInfo(Vec::new())
             }
@@ -473,7 +476,7 @@ impl Command {
             (b"unsubscribe", _) => Command::Subscribe { is_on: false, channels: arguments.to_vec() },
             (b"cluster", [_, ..]) => Command::Cluster(session::cluster(arguments)?),
             (b"asking" | b"readonly" | b"readwrite", []) => Command::Nothing,
-            // There are no functions to remove.
+            // Accept `FUNCTION FLUSH` as a no-op, because this server never has any functions to remove.
             (b"function", [what, ..]) if what.eq_ignore_ascii_case(b"flush") => Command::Nothing,
             (b"function", _) => return Err(Refused::Other("ERR FUNCTION is not supported; use EVAL")),
             (b"quit", _) => Command::Quit,
@@ -493,7 +496,8 @@ pub fn shown(text: &[u8]) -> String {
 }
 
 fn expire(key: &Bytes, words: &[&[u8]], clock: Clock<'_>) -> Result<Command, Refused> {
-    let (when, at) = (options::of_expire(&words[3..])?, clock.any(words[2])?);
+    let when = options::of_expire(&words[3..])?;
+    let at = clock.any(words[2])?;
     Ok(if when == When::default() {
         Command::Expire(key.clone(), at)
     } else {

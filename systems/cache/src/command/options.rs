@@ -7,8 +7,8 @@ use bytes::Bytes;
 use super::{Condition, Expires, Refused, Unit, When, number};
 use crate::store::Millis;
 
-/// How an expiry time is given: as a duration or as a point in time, in seconds or in milliseconds. `name` is
-/// the name of the command.
+/// A parser for an expiry argument, which is a duration or a timestamp in the given unit. `name` is the
+/// command's name, for error messages.
 #[derive(Clone, Copy)]
 pub(crate) struct Clock<'a> {
     pub(crate) name: &'a str,
@@ -38,7 +38,7 @@ impl Clock<'_> {
     }
 }
 
-/// The options of `EXPIRE`, `PEXPIRE`, `EXPIREAT` and `PEXPIREAT`.
+/// Parses the options of `EXPIRE`, `PEXPIRE`, `EXPIREAT` and `PEXPIREAT`.
 pub(crate) fn of_expire(options: &[&[u8]]) -> Result<When, Refused> {
     let mut when = When::default();
     for option in options {
@@ -89,8 +89,8 @@ pub(crate) fn of_getex<'a>(options: &[&'a [u8]]) -> Result<Write<'a>, Refused> {
 }
 
 fn of_write<'a>(options: &[&'a [u8]], known: &[&'static str]) -> Result<Write<'a>, Refused> {
-    let (mut write, mut options) =
-        (Write { condition: Condition::None, get: false, expiry: None }, options.iter());
+    let mut write = Write { condition: Condition::None, get: false, expiry: None };
+    let mut options = options.iter();
     while let Some(option) = options.next() {
         let option = *known
             .iter()
@@ -153,7 +153,7 @@ pub(crate) fn timeout(text: &[u8]) -> Result<Duration, Refused> {
 /// The arguments of `XREAD`. Routing, permission checks and execution all use this split, so they agree on
 /// the keys.
 pub(crate) struct StreamRead<'a, 'b> {
-    /// The names and values before `STREAMS`.
+    /// The `[name, value]` options before the `STREAMS` keyword.
     pub(crate) options: &'a [[&'b [u8]; 2]],
     pub(crate) keys: &'a [&'b [u8]],
     pub(crate) ids: &'a [&'b [u8]],

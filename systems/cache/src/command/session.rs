@@ -12,7 +12,7 @@ const MAX_NEW: usize = 100;
 /// The arguments of `HELLO`.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Hello {
-    /// The protocol version from now on: 2 or 3.
+    /// The protocol version to switch to (2 or 3), or `None` to keep the current version.
     pub version: Option<u8>,
     /// The name of the connection.
     pub name: Option<Bytes>,
@@ -27,15 +27,15 @@ pub enum Client {
     GetName,
     /// Set the name of the connection.
     SetName(Bytes),
-    /// Information about the client library. It is accepted and not kept.
+    /// Report the client library's name or version. The server accepts and discards the value.
     SetInfo,
-    /// Whether and how the client tracks keys.
+    /// Enable or disable key tracking for client-side caching.
     Tracking(TrackingOptions),
     /// Opt in to or out of tracking for the next command's keys.
     Caching(bool),
-    /// The connection that gets the invalidations.
+    /// Get the ID of the connection that receives this client's invalidations.
     GetRedirect,
-    /// The options of `TRACKING`.
+    /// Get the connection's tracking options.
     TrackingInfo,
 }
 
@@ -52,14 +52,14 @@ pub struct TrackingOptions {
     pub redirect: Option<u64>,
 }
 
-/// A way to track keys.
+/// An option of `CLIENT TRACKING` that selects which invalidations a client gets.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub enum Mode {
-    /// All keys with certain prefixes, whether the client has read them or not.
+    /// Track all keys with the given prefixes, whether or not the client has read them.
     Broadcast,
-    /// Only the keys of commands that follow `CLIENT CACHING YES`.
+    /// Track a command's keys only if the command follows `CLIENT CACHING YES`.
     OptIn,
-    /// No keys of commands that follow `CLIENT CACHING NO`.
+    /// Track a command's keys unless the command follows `CLIENT CACHING NO`.
     OptOut,
     /// The client gets no invalidations for its own writes.
     NoLoop,
@@ -102,7 +102,7 @@ pub enum Cluster {
 pub enum Request {
     /// Remove the node with this ID once its shards have moved to other nodes.
     Forget(Bytes),
-    /// Take over the shards whose other members are silent.
+    /// Make this node the sole member of each of its shards whose other members have all stopped responding.
     TakeOver,
     /// Pause (`true`) or resume (`false`) rebalancing.
     PauseMoves(bool),
@@ -118,7 +118,7 @@ pub struct Preview {
 }
 
 impl Preview {
-    /// Parses a new node: its weight, from 1 to 1000, and its zone after a colon if it has one.
+    /// Parses `weight[:zone]`, such as `2:rack1`. Returns `None` unless the weight is between 1 and 1000.
     pub fn new_node(text: &str) -> Option<(u32, String)> {
         let (weight, zone) = text.split_once(':').unwrap_or((text, ""));
         let weight = weight.parse().ok().filter(|weight| (1..=1000).contains(weight))?;
@@ -174,7 +174,8 @@ pub(super) fn hello(words: &[Bytes]) -> Result<Hello, Refused> {
                 hello.name = Some(client_name(name)?);
                 rest
             }
-            // A server with other users removes this option first, and checks the credentials itself.
+            // Accept only the default user, with any password. A server that has authentication checks and
+            // strips the `AUTH` option before it calls this parser.
             [option, user, _, rest @ ..] if option.eq_ignore_ascii_case(b"auth") => {
                 if user != "default" {
                     return Err(Refused::Password);

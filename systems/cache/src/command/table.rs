@@ -1,7 +1,7 @@
-//! The table of all commands: name, number of arguments, keys, whether they write, and what executes them.
+//! The table of all commands, with each command's name, arity, key positions, flags and handler.
 //!
-//! Servers, the router of a cluster and the reply to `COMMAND` read it. A new command is one line in
-//! [`TABLE`], and one function.
+//! Command dispatch, cluster routing and the reply to `COMMAND` all use this table. To add a command, write
+//! its handler and add a line to [`TABLE`].
 
 mod list;
 
@@ -54,16 +54,19 @@ const ALL_BUT_FIRST: [i64; 3] = [2, -1, 1];
 const ALL_BUT_LAST: [i64; 3] = [1, -2, 1];
 const PAIRS: [i64; 3] = [1, -1, 2];
 
-/// An internal single-key `EXISTS` for `WATCH`. It doesn't count as a use of the key.
+/// An internal single-key `EXISTS` for `WATCH`. It doesn't update the key's access time or the hit and miss
+/// counters.
 pub const PEEK: &Spec = &store("exists", 2, ONE_KEY, FAST, keys::peek);
 
-/// `TYPE` for internal use. Like [`PEEK`], it doesn't count as a use of the key.
+/// An internal variant of `TYPE` that doesn't update the key's access time or the hit and miss counters.
 pub const PEEK_TYPE: &Spec = &store("type", 2, ONE_KEY, FAST, keys::peek_type);
 
-/// An internal command that returns the ID for which `$` stands in `XREAD`, as a bulk string.
+/// An internal command that returns a stream's last ID as a bulk string. It is used to resolve `$` in
+/// `XREAD`.
 pub const PEEK_LAST_ID: &Spec = &store("xread", 2, ONE_KEY, FAST, streams::peek_last_id);
 
-/// The most common commands of the data types that are not supported.
+/// Unsupported features, each with the names of its most common commands. These commands get an error that
+/// names the missing feature.
 const UNSUPPORTED: [(&str, &str); 5] = [
     ("sorting", "sort sort_ro"),
     ("consumer groups", "xack xautoclaim xclaim xgroup xpending xreadgroup"),
@@ -85,7 +88,8 @@ pub struct Spec {
     /// The component that executes the command.
     pub runner: Runner,
     pub(crate) combine: Option<Combine>,
-    /// The position of an argument that counts the keys after it, or 0 if there is none.
+    /// The position of the `numkeys` argument, which gives the number of keys that follow it. 0 if the
+    /// command has no such argument.
     key_count_at: usize,
 }
 
@@ -93,11 +97,11 @@ pub struct Spec {
 /// server.
 #[derive(Clone, Copy, Debug)]
 pub enum Runner {
-    /// This function, through [`Store::run`](crate::Store::run).
+    /// The store, which calls this handler from [`Store::run`](crate::Store::run).
     Store(Function),
-    /// The transaction of the connection.
+    /// The connection's transaction state, for commands such as `MULTI` and `EXEC`.
     Transaction,
-    /// The interpreter of scripts.
+    /// The Lua interpreter.
     Script,
     /// The server.
     Server,
@@ -245,15 +249,17 @@ pub fn named(name: &[u8]) -> Option<&'static Spec> {
 
 const PLACES: usize = 512;
 
-/// A hash table of the names, with linear probing.
+/// A hash table of the commands by name. It uses linear probing and is built at compile time.
 static INDEX: [Option<&Spec>; PLACES] = {
-    let (mut index, mut left) = ([None; PLACES], TABLE);
+    let mut index = [None; PLACES];
+    let mut left = TABLE;
     while let [spec, rest @ ..] = left {
         let mut place = hash(spec.name.as_bytes());
         while index[place % PLACES].is_some() {
             place += 1;
         }
-        (index[place % PLACES], left) = (Some(spec), rest);
+        index[place % PLACES] = Some(spec);
+        left = rest;
     }
     index
 };

@@ -28,10 +28,11 @@ pub struct AsyncMode {
     pub window: Option<Duration>,
     /// The window that each node has requested. Only used until shards are assigned.
     wanted: BTreeMap<NodeId, Duration>,
-    /// The shards whose new primary has not reported its last record yet. They are not served.
+    /// The shards that are paused after a failover, until their new primary reports the last replication
+    /// record that it received.
     pub unreported: BTreeSet<usize>,
-    /// The primary terms that ended in a failover and whose losses aren't counted yet, by shard and first log
-    /// index.
+    /// The replaced primaries whose lost writes haven't been counted yet. The key is the shard number and the
+    /// log index at which the process had become its primary.
     pub replaced: BTreeMap<(usize, Index), Replaced>,
     /// The number of acknowledged writes that were lost.
     pub lost_writes: u64,
@@ -48,19 +49,22 @@ pub struct Replaced {
     pub last: Option<u64>,
 }
 
-/// A record number or a count of lost writes, for one primary term of a shard.
+/// A number that is reported after a failover. It applies to one *primary term*, which is a period in which
+/// one process is a shard's primary.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub struct TermCount {
     /// The shard.
     pub shard: usize,
-    /// The log entry with which the primary term began.
+    /// The index of the log entry that started the primary term.
     pub since: Index,
-    /// The number.
+    /// The last record's number in a [`Proposal::Report`], or the number of lost writes in a
+    /// [`Proposal::Lost`].
     pub count: u64,
 }
 
 impl AsyncMode {
-    /// The window that a node wants, if it wants async mode.
+    /// Returns the replication lag limit that a node has requested, or `None` if it hasn't requested async
+    /// mode.
     pub fn wanted_by(&self, node: NodeId) -> Option<Duration> {
         self.wanted.get(&node).copied()
     }
@@ -80,8 +84,10 @@ impl AsyncMode {
         self.wanted.clear();
     }
 
-    /// In async mode, marks a shard as waiting for its new primary's report. Returns true if acknowledged
-    /// writes of the old primary may be lost. A primary that never reported hasn't acknowledged any.
+    /// In async mode, pauses a shard after a failover until its new primary reports its last record.
+    ///
+    /// Returns true if the old primary may have lost acknowledged writes. That is impossible if the shard was
+    /// still paused from an earlier failover.
     pub(super) fn replace(&mut self, shard: usize) -> bool {
         self.window.is_some() && self.unreported.insert(shard)
     }
@@ -92,7 +98,8 @@ impl AsyncMode {
         self.survives(shard, 0, Bugs::none());
     }
 
-    /// Records that a shard's new primary and all of its possible successors have the records up to `last`.
+    /// Records that a shard's replication records up to `last` survived a failover. Each replaced primary
+    /// keeps the first such value, and uses it to count its lost writes.
     fn survives(&mut self, shard: usize, last: u64, bugs: Bugs) {
         for (_, replaced) in self.replaced.range_mut((shard, Index(0))..=(shard, Index(u64::MAX))) {
             let known = replaced.last.filter(|_| !bugs.has(Bug::ReportAgain));
@@ -100,8 +107,8 @@ impl AsyncMode {
         }
     }
 
-    /// Records that a process has exited. `may_lose` is true if it was a primary whose acknowledged writes
-    /// may be lost.
+    /// Records that a process has exited. If it had lost writes left to report, counts one loss of unknown
+    /// size. `may_lose` is true if the exit itself caused a failover that may have lost acknowledged writes.
     pub(super) fn end(&mut self, process: Incarnation, may_lose: bool) {
         let open = self.replaced.len();
         self.replaced.retain(|_, replaced| replaced.process != process);

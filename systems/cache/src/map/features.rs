@@ -62,8 +62,9 @@ impl Map {
         true
     }
 
-    /// Makes the primary of an unsharded cluster the preferred primary, if it is a home node. Handing the
-    /// shard back to an earlier primary would close every client's connection, and wouldn't balance any load.
+    /// In an unsharded cluster, makes the current primary the preferred primary by moving it to the front of
+    /// the shard's home nodes. This prevents a handover back to an earlier primary, which would close every
+    /// client's connection without balancing any load.
     pub(super) fn prefer_current_primary(&mut self) {
         if self.is_unsharded()
             && let Some(homes) = self.placement.homes.first_mut()

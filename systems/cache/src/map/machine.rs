@@ -35,7 +35,8 @@ const VERSION: u8 = 1;
 const RING_VERSION: u8 = 2;
 /// The version of log entries that hold a [`Feature`].
 const FEATURE_VERSION: u8 = 3;
-/// The snapshot versions that this build writes, each with the strategy and the feature that it stands for.
+/// The snapshot versions that this build writes. The version number encodes the map's placement strategy and
+/// newest enabled feature.
 const SNAPSHOTS: [(u8, Strategy, Option<Feature>); 7] = [
     (3, Strategy::Balanced, None),
     (4, Strategy::Ring, None),
@@ -65,7 +66,8 @@ impl From<First> for Map {
     fn from(first: First) -> Map {
         let First { version, copies, min_in_sync, losses, founders, nodes, shards } = first;
         let all: Vec<NodeId> = nodes.keys().copied().collect();
-        // In version 1, all nodes had registered by the time the shards were assigned.
+        // Version 1 didn't store the placement, so recompute the initial round-robin assignment. Nodes
+        // couldn't join later in that version.
         let homes = if copies == 0 { Vec::new() } else { in_turns(&all, shards.len(), copies) };
         let placement = Placement { homes, ..Placement::default() };
         let map = Map::new(0);
@@ -73,7 +75,8 @@ impl From<First> for Map {
     }
 }
 
-/// Reads the fields of a snapshot of version 2. The cluster replicates synchronously.
+/// Decodes a version 2 snapshot. That version predates async mode, so the result uses synchronous
+/// replication.
 fn second(fields: &[u8]) -> Result<Map, postcard::Error> {
     // Fields are encoded back to back, so append a default for the missing last field.
     postcard::from_bytes(&postcard::to_extend(&AsyncMode::default(), fields.to_vec())?)
@@ -97,10 +100,12 @@ fn decode<T: DeserializeOwned>(command: &[u8], version: u8) -> Option<T> {
     postcard::from_bytes(command.strip_prefix(&[version])?).ok()
 }
 
-/// Checks that the fields of a log entry don't come from a later release.
+/// Fails if a log entry has an unknown variant or trailing bytes, which suggests that a later release wrote
+/// it.
 fn check_fields<T: DeserializeOwned>(fields: &[u8]) -> Result<(), Unreadable> {
     match postcard::take_from_bytes::<T>(fields) {
-        // No release can execute a truncated entry, so all nodes ignore it alike.
+        // Let a truncated entry pass. No release can decode it, so every node ignores it and the maps stay
+        // equal.
         Ok((_, [])) | Err(postcard::Error::DeserializeUnexpectedEnd) => Ok(()),
         Ok((_, rest)) => Err(unreadable_entry(&format!("has {} bytes too many", rest.len()))),
         Err(_) => Err(unreadable_entry("is of an unknown kind")),
@@ -111,7 +116,7 @@ fn unreadable_entry(problem: &str) -> Unreadable {
     Unreadable(format!("a change of the cache's map {problem}"))
 }
 
-/// The replicated map. Readers share it.
+/// The Raft state machine that holds the cluster map. Queries share the map through an `Arc`.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Machine {
     map: Arc<Map>,
@@ -128,7 +133,7 @@ pub enum Reply {
 }
 
 impl Machine {
-    /// Starts with the map of a cluster in which no process has registered.
+    /// Creates the state machine of a cluster in which no process has registered yet.
     pub fn new(shards: usize, bugs: Bugs) -> Machine {
         Machine { map: Arc::new(Map::new(shards)), bugs }
     }
@@ -168,7 +173,8 @@ impl Machine {
 }
 
 impl Map {
-    /// Encodes a proposal for the log of this cluster. Unlike [`Proposal::encode`], this works in every mode.
+    /// Encodes a proposal as a log entry. Unlike [`Proposal::encode`], this also works in ring and unsharded
+    /// clusters, which use a different format for registrations.
     pub fn encode(&self, proposal: &Proposal) -> Bytes {
         if self.needs_ring_entry(proposal) {
             append(vec![RING_VERSION], &RingEntry::Register(proposal.clone())).into()
@@ -221,8 +227,9 @@ impl StateMachine for Machine {
         if command.starts_with(&[FEATURE_VERSION]) {
             return decode(command, FEATURE_VERSION).unwrap_or(Feature::Collections).level();
         }
-        // An older member halts at the entry that selected the mode, so it never sees a later one. Waiting
-        // for its upgrade would only keep restarted nodes from registering.
+        // Once the ring or the unsharded mode is selected, ring entries need no feature level. A member with
+        // an older release halts at the selecting entry, so it never reads them. Requiring the level would
+        // only stop restarted nodes from registering until that member was upgraded.
         if command.starts_with(&[RING_VERSION]) && !self.map.excludes_old_releases() { RING_LEVEL } else { 0 }
     }
 
@@ -236,7 +243,7 @@ impl StateMachine for Machine {
         } else if let Some(feature) = decode(command, FEATURE_VERSION) {
             map.enable(index, feature)
         } else {
-            // An invalid entry changes nothing, on any node.
+            // Ignore an entry that can't be decoded. Every node does so, which keeps the maps equal.
             false
         };
         if changed {

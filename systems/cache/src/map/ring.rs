@@ -19,7 +19,7 @@ use super::{Map, Proposal};
 use crate::bug::Bugs;
 use crate::placement::Strategy;
 
-/// A log entry of version 2.
+/// A log entry in format version 2, which releases without the hash ring can't read or write.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) enum RingEntry {
     /// Selects the ring, unless the shards have already been assigned.
@@ -42,7 +42,7 @@ impl Map {
         }
     }
 
-    /// Returns true if this proposal counts only as a [`RingEntry::Register`].
+    /// True if the cluster ignores this proposal unless it is wrapped in a [`RingEntry::Register`].
     pub(super) fn needs_ring_entry(&self, proposal: &Proposal) -> bool {
         self.excludes_old_releases() && matches!(proposal, Proposal::Register { .. })
     }

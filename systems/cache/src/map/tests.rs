@@ -15,7 +15,8 @@ fn nodes(numbers: &[u16]) -> BTreeSet<NodeId> {
     numbers.iter().copied().map(NodeId).collect()
 }
 
-/// The first process of each node has the incarnation ten times its node number.
+/// Returns a proposal to register a process. By convention, these tests give node 1 the incarnations 10, 11
+/// and so on, and node 2 the incarnations 20, 21 and so on.
 fn register(node: u16, incarnation: u64, replaces: Option<u64>) -> Proposal {
     Proposal::Register {
         node: NodeId(node),
@@ -26,7 +27,8 @@ fn register(node: u16, incarnation: u64, replaces: Option<u64>) -> Proposal {
     }
 }
 
-/// The map of three nodes. Shards are assigned by entry 3.
+/// Returns a map with three nodes and four shards. The shards are assigned at log index 3, so their epoch
+/// is 3.
 fn founded() -> Map {
     let mut map = Map::new(4);
     for node in 1..=3 {
@@ -70,7 +72,7 @@ fn change_leaves_at_least_min_in_sync_members() {
     assert!(!proposed(&mut map, 5, 10, change(3, 1, &[2, 3])), "the primary is a member");
     assert!(proposed(&mut map, 6, 10, change(3, 1, &[1, 2])));
     map.apply(Index(7), &register(2, 21, Some(20)));
-    assert_eq!(map.shards[0].members, nodes(&[1]), "a restart does");
+    assert_eq!(map.shards[0].members, nodes(&[1]), "a restart can leave a single member");
     assert!(proposed(&mut map, 8, 10, change(7, 1, &[1])), "a set that is too small may stay as it is");
 }
 
@@ -81,9 +83,9 @@ fn only_the_primary_adds_a_node_and_names_its_process() {
     let with =
         |process| Change { added: Some((NodeId(3), Incarnation(process))), ..change(4, 1, &[1, 2, 3]) };
     assert!(!proposed(&mut map, 5, 20, with(31)), "another member");
-    assert!(!proposed(&mut map, 6, 10, with(30)), "the process before");
-    assert!(!proposed(&mut map, 7, 10, change(4, 1, &[1, 2, 3])), "without saying so");
-    assert!(!proposed(&mut map, 8, 10, change(4, 3, &[1, 3])), "a primary that was no member");
+    assert!(!proposed(&mut map, 6, 10, with(30)), "the node's previous incarnation");
+    assert!(!proposed(&mut map, 7, 10, change(4, 1, &[1, 2, 3])), "the added member isn't declared");
+    assert!(!proposed(&mut map, 8, 10, change(4, 3, &[1, 3])), "the new primary wasn't a member");
     assert!(proposed(&mut map, 9, 10, with(31)));
 }
 
@@ -93,7 +95,7 @@ fn primary_replaced_by_others_is_removed() {
     assert!(!proposed(&mut map, 4, 20, change(3, 2, &[1, 2, 3])));
     assert!(proposed(&mut map, 5, 20, change(3, 2, &[2, 3])));
     assert_eq!((map.shards[0].primary, map.shards[0].since), (Some(NodeId(2)), Index(5)));
-    assert!(proposed(&mut map, 6, 20, change(5, 3, &[2, 3])), "one that hands over stays");
+    assert!(proposed(&mut map, 6, 20, change(5, 3, &[2, 3])), "a primary that hands over stays a member");
 }
 
 #[test]
@@ -109,8 +111,8 @@ fn restarted_node_is_removed_and_lost_shards_are_counted() {
     assert_eq!((map.losses, shard.generation, &shard.members), (4, Index(7), &nodes(&[2])));
 }
 
-/// Existing logs and snapshots have to stay readable: a change of these bytes needs a new format version, and
-/// a migration from this one.
+/// Existing logs and snapshots must stay readable. Any change to these bytes needs a new format version and a
+/// migration.
 #[test]
 fn log_and_snapshot_formats_are_stable() {
     let change = Change { added: Some((NodeId(3), Incarnation(300))), ..change(200, 1, &[1, 3]) };
@@ -135,7 +137,7 @@ fn log_and_snapshot_formats_are_stable() {
     let since = [0, 0, 0, 0, 1, 0, 0, 0, 0];
     let async_mode = [0; 6];
     assert_eq!(frozen, [[&[3], &first[..], &since, &async_mode].concat()]);
-    // Version 2 had nothing about async mode.
+    // Restore both the current format and version 2, which lacks the async mode fields.
     for bytes in [frozen[0].clone(), [&[2], &first[..], &since].concat().into()] {
         let mut other = Machine::new(1, Bugs::none());
         other.restore(&mut [bytes].into_iter()).unwrap();
@@ -145,7 +147,7 @@ fn log_and_snapshot_formats_are_stable() {
     assert_eq!(refused.unwrap_err().0, "the map of the cache: version 10, and this build reads 1 to 9");
 }
 
-/// The snapshot of a cluster of three nodes with two shards, as version 1 wrote it.
+/// Restores a version 1 snapshot of a cluster with three nodes and two shards.
 #[test]
 fn first_snapshot_format_is_migrated() {
     let node = |node: u8| [&[node, node * 10, node, 1][..], b"a"].concat();
@@ -240,7 +242,8 @@ fn shard_whose_members_all_leave_can_be_abandoned() {
     assert_eq!((map.losses, &map.shards[1].members), (1, &nodes(&[1, 2, 3])));
 }
 
-/// Otherwise, a cluster that grows from one node would reject writes until all shards were copied.
+/// If `min_in_sync` rose as soon as a second node joined, the cluster would reject writes until its shards
+/// had been copied.
 #[test]
 fn more_members_are_required_once_all_shards_have_them() {
     let mut map = Map::new(2);
@@ -266,7 +269,7 @@ fn more_members_are_required_once_all_shards_have_them() {
     assert!(!map.apply(Index(6), &Proposal::Leave { node: NodeId(2) }), "it is the last one");
 }
 
-/// Random proposals, most of which could be accepted.
+/// Generates the random inputs from which the test below builds a registration or a shard change.
 fn proposal() -> impl Strategy<Value = (u8, u16, u64, u16, BTreeSet<u16>, bool, u64)> {
     let members = prop::collection::btree_set(1..5_u16, 1..4);
     (0..4_u8, 1..5_u16, 0..3_u64, 1..5_u16, members, any::<bool>(), 0..3_u64)

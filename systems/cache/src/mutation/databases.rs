@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use super::{Log, Mutation};
 use crate::effect::Effect;
 
-/// A change that involves two databases, or the choice of a database for the mutations that follow.
+/// A change that involves two databases, or a switch to another database for the mutations that follow.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub struct DatabaseEffect(pub(crate) DatabaseOp);
 
@@ -27,8 +27,8 @@ pub(crate) enum DatabaseOp {
 }
 
 impl DatabaseEffect {
-    /// Returns an effect that changes the same keys, for users that ignore databases, such as client
-    /// tracking.
+    /// Returns an effect that changes the same key names, or `None` for `Select`. This is for code that
+    /// ignores database numbers, such as client tracking.
     pub(crate) fn to_effect(&self) -> Option<Effect> {
         match self.0.clone() {
             DatabaseOp::Select(_) => None,
@@ -66,8 +66,8 @@ impl Log<'_> {
         }
     }
 
-    /// Returns to database 0. If nothing has changed since [`enter`](Log::enter), neither call leaves a
-    /// mutation.
+    /// Switches back to database 0. If no mutation was logged since [`enter`](Log::enter), removes the
+    /// `Select` that `enter` added instead of adding a second `Select`.
     pub(crate) fn leave(&mut self, database: usize) {
         if database != 0
             && let Some(mutations) = &mut self.0

@@ -14,25 +14,25 @@
 /// lexicographically.
 pub(super) type Cost = i128;
 
-/// One step in a chain: of two equally cheap chains, the shorter one is taken.
+/// The cost of each step in a chain of reassignments. It breaks ties in favor of the shorter chain.
 const STEP: Cost = 1;
-/// The smallest unit for costs of the caller.
+/// The unit for the caller's low-priority preferences, such as keeping a node's shards adjacent.
 pub(super) const DETAIL: Cost = 1 << 16;
-/// A shard above the node's share rounded down.
+/// The penalty for a shard that takes a node above its `Limits::share`.
 const UNEVEN: Cost = 1 << 56;
 /// The penalty for an additional copy of a shard in the same zone.
 const SAME_ZONE: Cost = 1 << 76;
-/// A copy on a node that did not hold it before.
+/// The penalty for placing a copy on a node that didn't hold it before.
 pub(super) const MOVED: Cost = 1 << 96;
-/// A shard above the node's quota.
+/// The penalty for a shard that takes a node above its `Limits::quota`.
 const ABOVE_QUOTA: Cost = 1 << 116;
 
 /// How many shards a node should have, and its zone.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Limits {
-    /// The share, rounded down.
+    /// The node's fair number of shards, rounded down.
     pub share: usize,
-    /// The share, rounded up.
+    /// The node's fair number of shards, rounded up.
     pub quota: usize,
     /// The zone's ID.
     pub zone: usize,
@@ -89,9 +89,12 @@ struct Flow<'a> {
 }
 
 impl Flow<'_> {
-    /// Finds the cheapest chain of steps from this node to one that accepts another shard, and takes it.
+    /// Places one excess shard of node `from`, using the cheapest chain of reassignments. For example, `from`
+    /// passes a shard to a full node, which passes another shard to a node with room. `accepted` counts the
+    /// shards that each node has been allotted so far.
     fn pass_on(&mut self, from: usize, accepted: &mut [usize]) {
-        // Bellman-Ford: the cheapest chain to each node, and the node before it in that chain.
+        // Run Bellman-Ford. `chains[node]` holds the cost of the cheapest chain to `node`, and the previous
+        // node in that chain.
         let mut chains: Vec<Option<(Cost, usize)>> = vec![None; self.limits.len()];
         chains[from] = Some((0, from));
         let mut open = vec![from];
@@ -140,10 +143,12 @@ impl Flow<'_> {
         }
     }
 
-    /// Finds the cheapest steps from this node to all others, after some shards have changed.
+    /// Recomputes the cheapest way to move a shard from node `from` to each other node. `is_changed` marks
+    /// the shards whose nodes have changed.
     fn update_steps(&mut self, from: usize, is_changed: &[bool]) {
         let steps = &mut self.steps[from];
-        // A step in a changed shard may no longer be valid, so search all shards for a replacement.
+        // Discard the cached steps that move a changed shard, because they may no longer be valid. The loop
+        // below searches all shards for their replacements.
         let is_lost: Vec<bool> =
             steps.iter().map(|step| step.is_some_and(|(_, shard)| is_changed[shard])).collect();
         for (step, _) in steps.iter_mut().zip(&is_lost).filter(|(_, is_lost)| **is_lost) {

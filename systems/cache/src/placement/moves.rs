@@ -52,7 +52,7 @@ impl fmt::Display for Move {
     }
 }
 
-/// The moves that lead from one assignment to another one, in the order of the shards.
+/// Returns the moves that turn `current` into `next`, ordered by shard.
 pub fn moves(current: &[Vec<NodeId>], next: &[Vec<NodeId>]) -> Vec<Move> {
     let mut moves = Vec::new();
     for (shard, (old, new)) in current.iter().zip(next).enumerate() {

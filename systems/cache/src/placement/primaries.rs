@@ -11,7 +11,7 @@
 
 use super::flow::{self, Cost, DETAIL, Limits};
 
-/// The costs of a slot range and of a primary change. Prices are fractions of these costs.
+/// The cost of one more slot range (`RANGE`), and of changing one shard's primary (`CHANGED`).
 const RANGE: i64 = 128;
 const CHANGED: i64 = 64;
 /// The number of price adjustments.

@@ -32,8 +32,8 @@ pub fn place(
     copies: usize,
     virtual_nodes: u32,
 ) -> Assignment {
-    // A walk meets the nodes in the order of their nearest points. Finding only those points avoids sorting
-    // the whole ring, which has millions of points if the weights are high.
+    // A clockwise walk from a shard meets each node first at that node's nearest point, so compute only those
+    // points. This avoids sorting the whole ring, which has millions of points if the weights are high.
     let mut walks: Vec<Vec<(u64, NodeId)>> = vec![Vec::new(); shards];
     for (node, spec) in nodes {
         let points = spec.weight.saturating_mul(virtual_nodes);

@@ -11,7 +11,7 @@ type Nodes = BTreeMap<NodeId, NodeSpec>;
 
 const SHARDS: usize = 256;
 
-/// Nodes 1, 2, … with these weights and zones. Zone 0 means none.
+/// Returns nodes 1, 2, … with the given `(weight, zone)` pairs. Zone 0 means no zone.
 fn nodes(specs: &[(u32, u8)]) -> Nodes {
     let zone = |zone: u8| (zone > 0).then(|| format!("zone {zone}"));
     let spec = |(weight, number): &(u32, u8)| NodeSpec { weight: *weight, zone: zone(*number) };
@@ -22,7 +22,7 @@ fn equal_nodes(count: usize) -> Nodes {
     nodes(&vec![(1, 0); count])
 }
 
-/// Adds equal nodes one at a time.
+/// Returns the assignment after `count` nodes of equal weight have joined one at a time.
 fn grown(count: usize) -> Assignment {
     let start = vec![Vec::new(); SHARDS];
     (1..=count).fold(start, |current, count| place(&equal_nodes(count), &current, 3))
@@ -41,8 +41,8 @@ fn copies_in_same_zone(nodes: &Nodes, shards: &[Vec<NodeId>]) -> usize {
     shards.iter().map(surplus).sum()
 }
 
-/// The quota of each node if every shard has this many copies, from the definition: the rest is divided by
-/// weight among the nodes that do not hold all shards.
+/// Computes the maximum number of copies for each node, independently of the code under test. Copies are
+/// divided by weight, but no node gets more than one copy of each shard.
 fn quotas(nodes: &Nodes, shards: usize, copies: usize) -> BTreeMap<NodeId, usize> {
     let mut quotas = BTreeMap::new();
     let mut by_weight: Vec<(usize, NodeId)> =
@@ -52,7 +52,7 @@ fn quotas(nodes: &Nodes, shards: usize, copies: usize) -> BTreeMap<NodeId, usize
     while let Some((weight, id)) = by_weight.pop() {
         let others: usize = by_weight.iter().map(|(weight, _)| weight).sum();
         if rest * weight < shards * (weight + others) {
-            // No further node holds all shards.
+            // The heaviest remaining node is below the cap, so divide all remaining copies by weight.
             by_weight.push((weight, id));
             let all = weight + others;
             quotas.extend(by_weight.iter().map(|(weight, id)| (*id, (rest * weight).div_ceil(all))));
@@ -95,7 +95,8 @@ fn best_by_search(nodes: &Nodes, current: &[Vec<NodeId>], copies: usize) -> Opti
     best.into_values().min()
 }
 
-/// Checks the goals that hold for every result with equal nodes.
+/// Asserts that each shard has the right number of distinct members, and that copies and primaries are spread
+/// evenly. All nodes must have the same weight.
 fn check_balance(nodes: &Nodes, shards: &[Vec<NodeId>], copies: usize) {
     let (copies, all) = (copies.min(nodes.len()), shards.len());
     for members in shards {
@@ -123,7 +124,8 @@ fn step() -> impl Strategy<Value = Step> {
     prop_oneof![3 => Just(Step::Join), 2 => (0_usize..30).prop_map(Step::Leave)]
 }
 
-/// A cluster of up to 5 nodes, the number of copies, and up to 12 shards with any members.
+/// Generates up to 5 nodes, the number of copies per shard, and an arbitrary current assignment of up to 12
+/// shards.
 fn small_cluster() -> impl Strategy<Value = (Nodes, usize, Assignment)> {
     let members = prop::sample::subsequence((1..=6).map(NodeId).collect::<Vec<_>>(), 0..=3);
     let specs = prop::collection::vec((1_u32..4, 0_u8..3), 1..=5);
@@ -197,7 +199,8 @@ fn new_node_gets_no_more_than_its_share() {
 
 #[test]
 fn new_node_leads_its_share() {
-    // 16 nodes lead 16 shards each, which is also the quota of 17 nodes.
+    // The 16 old nodes lead 16 shards each, which is still within their limit when there are 17 nodes. The
+    // new node must get its share anyway.
     let new = place(&equal_nodes(17), &grown(16), 3);
     assert_eq!(loads(&[], &new)[&NodeId(17)][1].primaries, 15);
 }
@@ -246,7 +249,8 @@ fn copies_are_in_different_zones() {
 
 #[test]
 fn preference_does_not_follow_node_numbers() {
-    // Any of three nodes can hold the only shard.
+    // Place a single shard on one of three nodes with consecutive IDs. As the IDs vary, the lowest, middle
+    // and highest node must each win at least once.
     let first = |start: u16| {
         let nodes: Nodes = (start..start + 3).map(|id| (NodeId(id), NodeSpec::default())).collect();
         place(&nodes, &[Vec::new()], 1)[0][0].0 - start

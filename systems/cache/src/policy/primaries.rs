@@ -4,8 +4,8 @@
 //! A shard prefers its first home node. While that node is unavailable, the shard prefers its least loaded
 //! member. For example, if one of three nodes fails, each survivor takes over half of its shards.
 //!
-//! That choice doesn't depend on which survivor leads the shard now. So all nodes that hear the same peers
-//! propose the same successors, and a handover never causes another handover.
+//! That choice doesn't depend on which survivor leads the shard now. So all nodes that can reach the same
+//! peers propose the same successors, and a handover never causes another handover.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,7 +13,8 @@ use raft::NodeId;
 
 use crate::map::Map;
 
-/// The load of one shard on a node of weight 1. It is large enough to be divided by any weight.
+/// The load of one shard on a node of weight 1. The value is large, so that integer division by a weight
+/// loses little precision.
 const SHARD_LOAD: u64 = 1 << 32;
 
 /// Returns the preferred primary of each shard, or `None` for a shard without an available member.
@@ -29,9 +30,9 @@ pub(super) fn preferred(map: &Map, available: &BTreeSet<NodeId>) -> Vec<Option<N
         if primary.is_some() {
             continue;
         }
-        // A node that is being removed would have to hand the shard over again, so it comes last. The same
-        // goes for a spare node, which matters in an unsharded cluster because each handover closes all
-        // connections.
+        // Pick the member with the lowest load for its weight. Avoid a node that is leaving, because it would
+        // have to hand the shard over again. In an unsharded cluster, also avoid a node that holds only a
+        // temporary copy, because each handover closes all client connections.
         let rank = |node: &NodeId| {
             let weight = map.traits.get(node).map_or(1, |traits| traits.weight.max(1));
             let is_spare = map.is_unsharded() && map.homes(0).all(|home| home != *node);
@@ -45,13 +46,15 @@ pub(super) fn preferred(map: &Map, available: &BTreeSet<NodeId>) -> Vec<Option<N
     primaries
 }
 
-/// Returns the primary that a shard should have while its first home node is available.
+/// Returns the primary that a shard should have while its first home node is available. Returns `None` if the
+/// primary has to be chosen by load instead.
 fn regular_primary(map: &Map, shard: usize, available: &BTreeSet<NodeId>) -> Option<NodeId> {
     let home = map.homes(shard).next().filter(|home| available.contains(home))?;
     let current = &map.shards[shard];
     if current.members.contains(&home) {
         return Some(home);
     }
-    // The home node is about to get a copy, so a handover to any other node would be wasted.
+    // Keep the current primary. The home node is about to get a copy and take over, so a handover to any
+    // other node would be wasted.
     current.primary.filter(|primary| available.contains(primary))
 }

@@ -1,17 +1,18 @@
-//! Decides when a node that is shutting down may exit (A7).
+//! Decides when a node that is shutting down may exit (rule A7 in `policy`).
 //!
 //! A node hands over its shards before it exits. The handover has no timeout, because its duration depends on
 //! the amount of data. But a node must not wait for a handover that can never finish. It exits in these
 //! cases:
 //!
-//! | Case | Wait | Data |
-//! |---|---|---|
-//! | It holds no shards. | None | Safe |
-//! | No other node can take its copies, but each of its shards has a member that keeps running. | `GIVE_UP_TIMEOUT` | Safe, with fewer copies |
-//! | All running nodes are shutting down. | At most `RESTART_GRACE` | Lost |
-//! | No peer responds. | `GIVE_UP_TIMEOUT` | Lost, unless an unreachable member survives |
+//! * The node holds no shards. It exits immediately, and no data is lost.
+//! * No other node can take its copies, but each of its shards has a member that keeps running. The node
+//!   exits after `GIVE_UP_TIMEOUT`, and the data survives with fewer copies.
+//! * All running nodes are shutting down. The node exits within `RESTART_GRACE`, and the data is lost.
+//! * No peer responds. The node exits after `GIVE_UP_TIMEOUT`, and the data is lost unless an unreachable
+//!   member survives.
 //!
-//! So a node with the last copy of a shard stays for as long as it hears a peer that isn't shutting down.
+//! A node with the last copy of a shard therefore keeps running as long as it can reach a peer that isn't
+//! shutting down.
 //!
 //! Nodes announce a shutdown on their replication streams instead of through Raft, because a cluster that is
 //! being stopped loses its quorum.
@@ -25,15 +26,16 @@ use super::Policy;
 use crate::map::{Incarnation, Shard};
 use crate::replication::Node;
 
-/// How long a node waits for an impossible handover to become possible, for example because a peer is
-/// restarting.
+/// How long a stopping node waits when it can't hand over its shards, before it exits anyway. The wait gives
+/// a restarting peer time to return.
 const GIVE_UP_TIMEOUT: Duration = Duration::from_secs(10);
-/// How long a stopping cluster waits for nodes that stopped earlier. Such a node may have restarted already.
+/// How long to delay the exit when all running nodes are shutting down, but some peer stopped earlier. That
+/// peer may be restarting, and could then take the data.
 const RESTART_GRACE: Duration = Duration::from_secs(3);
 /// A peer that has acknowledged nothing for this long doesn't count as running.
 const CONTACT_TIMEOUT: Duration = Duration::from_secs(2);
-/// The most that one tick adds to a timer. If this process was paused, its peers had no chance to be heard
-/// (A4).
+/// The maximum time that one tick adds to a shutdown timer. The cap keeps a pause of this process from
+/// counting as silence of its peers (rule A4 in `policy`).
 const MAX_STEP: Duration = Duration::from_millis(500);
 
 /// The situation of a node that is shutting down.
@@ -81,8 +83,9 @@ pub(super) struct Shutdown {
     all_stopping_for: Option<Duration>,
 }
 
-/// A peer's latest sign of life. Unlike the failure detector's timers, `silence` isn't reset by a stall, so
-/// it runs out on a busy machine too.
+/// A peer's last observed progress (its incarnation and acknowledged batch), and the time since that progress
+/// changed. Unlike the failure detector's timers, `silence` isn't reset when this process stalls, so a
+/// shutdown times out even on a busy machine.
 #[derive(Clone, Debug)]
 struct Contact {
     progress: (Option<Incarnation>, u64),
@@ -90,7 +93,7 @@ struct Contact {
 }
 
 impl Policy {
-    /// Starts a graceful shutdown (A7).
+    /// Starts a graceful shutdown (rule A7 in `policy`).
     pub fn leave(&mut self, now: Duration) {
         self.shutdown.get_or_insert(Shutdown {
             ticked: now,
@@ -100,13 +103,13 @@ impl Policy {
         });
     }
 
-    /// Tells the policy whether Raft has a leader. By default, the policy assumes that it has.
+    /// Sets whether Raft currently has a leader. The default is true.
     pub fn set_has_leader(&mut self, has_leader: bool) {
         self.has_leader = has_leader;
     }
 
     /// True if a node that is shutting down can exit now. A node with the last copy of a shard can exit only
-    /// if all running nodes are shutting down, or if it has heard from no peer for 10 seconds.
+    /// if all running nodes are shutting down, or if no peer has responded for 10 seconds.
     pub fn may_end(&self, node: &Node, _now: Duration) -> bool {
         let Some(shutdown) = &self.shutdown else { return false };
         if held_shards(node).next().is_none() {
@@ -179,27 +182,30 @@ impl Policy {
 
     /// True if this node is shutting down, and the shard has enough copies without it.
     pub(super) fn may_drop_copy(&self, node: &Node, shard: &Shard, now: Duration) -> bool {
-        // A member that crashed just before the signal isn't silent yet, so count only those that have
-        // responded since.
+        // Count only the members that have acknowledged this node's shutdown notice. A member that crashed
+        // just before the shutdown began would still look responsive.
         let confirmed = shard.members.iter().filter(|member| node.knows_of_stop(**member));
         self.shutdown.is_some()
             && confirmed.count() >= node.map().min_in_sync
             && !self.is_cluster_stopping(node, now)
     }
 
-    /// True if this node will soon exit as a member of its shards. It should stop leading them first, because
-    /// the last member of a shard needs a forced takeover to replace its primary (A8).
+    /// True if this node can't get its copies replaced, and will soon exit anyway. It should hand over
+    /// leadership first, because a sole surviving replica would need a slow forced takeover to become the
+    /// primary (rule A8 in `policy`).
     pub(super) fn is_giving_up(&self) -> bool {
         self.has_leader
             && self.shutdown.as_ref().is_some_and(|shutdown| shutdown.blocked_for >= GIVE_UP_TIMEOUT / 2)
     }
 
-    /// True if every peer has announced a shutdown or has been down for a long time.
+    /// True if the whole cluster is being stopped. Every peer must have announced a shutdown or have been
+    /// down for a long time.
     fn is_cluster_stopping(&self, node: &Node, now: Duration) -> bool {
         let is_gone =
             |peer| self.silence(peer) >= GIVE_UP_TIMEOUT || self.is_silent(peer, GIVE_UP_TIMEOUT, now);
-        // In a rolling restart, all peers may have announced a shutdown too, and their new processes may be
-        // about to register. The difference is that a rolling restart never stops two nodes at the same time.
+        // Require that some peer's shutdown overlaps with ours, to rule out a rolling restart. In a rolling
+        // restart, every peer may also have announced a shutdown, but the nodes stop one at a time and are
+        // about to return.
         let is_concurrent =
             peers(node).next().is_none() || peers(node).any(|peer| node.stops_together_with(peer));
         is_concurrent && peers(node).all(|peer| node.is_stopping(peer) || is_gone(peer))
@@ -216,8 +222,8 @@ fn peers(node: &Node) -> impl Iterator<Item = NodeId> {
     node.peers().map(|(peer, ..)| peer)
 }
 
-/// Returns the shards of which this process is a member. Until it registers, the map describes its
-/// predecessor.
+/// Returns the shards of which this process is a member. An unregistered process has none, because the map's
+/// entries still refer to the node's previous process.
 fn held_shards(node: &Node) -> impl Iterator<Item = usize> {
     let shards = &node.map().shards;
     let is_registered = node.is_registered();

@@ -24,9 +24,10 @@ const DECIDED: u64 = 3;
 struct Process {
     node: Node,
     policy: Policy,
-    /// Messages from each node: when they arrive, from which process, and the message.
+    /// The messages in flight from each node, as `(arrival time, sender's incarnation, message)`.
     arriving: BTreeMap<NodeId, VecDeque<(u64, Incarnation, Message)>>,
-    /// The pending command of each shard, with its execution time and the wait for its reply.
+    /// The pending command of each shard: the time at which it was executed, and the condition for sending
+    /// its reply.
     asked: BTreeMap<usize, (u64, Wait)>,
     is_paused: bool,
 }
@@ -35,13 +36,13 @@ struct Process {
 struct TestCluster {
     now: u64,
     step_millis: u64,
-    /// The size of the pieces of a copy.
+    /// The target size of each piece of a shard copy, in bytes.
     piece: usize,
     /// True if clients read instead of writing.
     only_reads: bool,
     map: Map,
     processes: BTreeMap<NodeId, Process>,
-    /// Proposals, and when the log decides them.
+    /// The pending proposals, each with the time at which Raft commits it.
     log: VecDeque<(u64, Proposal)>,
     /// The node that can send but receives nothing.
     deaf: Option<NodeId>,
@@ -51,7 +52,8 @@ struct TestCluster {
     founders: usize,
     /// One key of each shard.
     keys: Vec<Bytes>,
-    /// When each shard last replied, and the longest time that any shard took.
+    /// The time of each shard's last reply. `longest` is the longest time that any shard went without a
+    /// reply.
     answered: Vec<u64>,
     longest: u64,
 }
@@ -128,7 +130,7 @@ impl TestCluster {
         }
     }
 
-    /// One pass of the event loop of a process.
+    /// Runs one iteration of a process's event loop.
     fn pass(&mut self, id: NodeId) {
         let (now, time) = (self.now, Duration::from_millis(self.now));
         let is_deaf = self.deaf == Some(id);
@@ -164,11 +166,12 @@ impl TestCluster {
         let map = Arc::clone(process.node.map());
         self.log.extend(proposals.into_iter().map(|proposal| (now + DECIDED, proposal)));
         for (to, message) in out {
-            // A process rejects a stream that was meant for its predecessor.
+            // Drop messages that are addressed to a previous incarnation of the receiver, as a real server
+            // does.
             if let Some(process) = self.processes.get_mut(&to)
                 && map.incarnation(to) == Some(process.node.incarnation())
             {
-                // The delay depends on the receiver.
+                // Give each receiver a different latency: 1 ms for n1, 2 ms for n2, and so on.
                 let delay = u64::from(to.0);
                 process.arriving.entry(id).or_default().push_back((now + delay, from, message));
             }
@@ -239,12 +242,16 @@ fn failed_node_is_replaced_and_returns() {
     cluster.processes.remove(&NodeId(1));
     cluster.run(1_000);
     assert!((400..600).contains(&cluster.longest), "after {} ms", cluster.longest);
-    assert_eq!((cluster.leader(0), cluster.smallest()), (2, 2), "the next one leads");
+    assert_eq!((cluster.leader(0), cluster.smallest()), (2, 2), "n2 takes over");
     cluster.restart(NodeId(1));
     cluster.run(200);
-    assert_eq!((cluster.leader(0), cluster.smallest()), (2, 3), "it has its copies at once");
+    assert_eq!(
+        (cluster.leader(0), cluster.smallest()),
+        (2, 3),
+        "the restarted node gets its copies immediately"
+    );
     cluster.run(5_500);
-    assert_eq!((cluster.leader(0), cluster.map.losses), (1, 0), "and leads again what it led");
+    assert_eq!((cluster.leader(0), cluster.map.losses), (1, 0), "the restarted node leads its shards again");
 }
 
 #[test]
@@ -285,9 +292,9 @@ fn copy_waits_longer_for_a_piece_that_cannot_be_split() {
     assert!(!is_copying(&cluster));
 }
 
-/// The node can't tell that its peers only seem silent because of its own fault. It must not remove the peer
-/// that happens to go silent first. That would leave just the faulty node and one other member, and neither
-/// could continue alone.
+/// To a node that can send but not receive, all peers seem to go silent. It must not remove the peer that
+/// happens to go silent first. That would leave just the faulty node and one other member, and neither could
+/// continue alone.
 ///
 /// The fault starts at an offset of 0 to 49 ms. CI tests every seventh offset, and nightly CI tests all 50.
 #[test]
@@ -307,7 +314,7 @@ fn node_that_receives_nothing_is_replaced() {
     }
 }
 
-/// While a node is down, others hold its shards. After its restart it gets all of them back.
+/// While a node is down, other nodes hold its shards. After a restart, the node gets all of its shards back.
 #[test]
 fn shards_return_to_their_home_nodes() {
     let mut cluster = TestCluster::of(5, 0);
@@ -323,7 +330,8 @@ fn shards_return_to_their_home_nodes() {
     assert_eq!(cluster.map.losses, 0);
 }
 
-/// Otherwise the third node would serve everything until the last one is back.
+/// n1 must get its shards back even though n2 is down. Otherwise, n3 would lead every shard until n2
+/// returned.
 #[test]
 fn returned_node_leads_again_while_another_is_down() {
     let mut cluster = TestCluster::new(0);
@@ -366,8 +374,8 @@ fn paused_node_removes_no_peer() {
     assert_eq!(cluster.map.version, before);
 }
 
-/// The nodes restart one after the other, each as soon as the one before has started again. No client waits
-/// long, and no data is lost.
+/// Each node begins to shut down as soon as the previous node has restarted. No client may wait long, and no
+/// data may be lost.
 #[test]
 fn rolling_restart_loses_no_data() {
     let mut cluster = TestCluster::new(0);
@@ -422,7 +430,7 @@ fn nodes_come_and_leave_while_clients_write() {
 #[test]
 fn last_member_takes_over_by_force() {
     let mut cluster = TestCluster::of(4, 0);
-    // Shard 0 has the members 1, 2 and 3. Raft keeps its quorum.
+    // Shard 0 has the members 1, 2 and 3, so only n3 survives. The simulated Raft log keeps committing.
     cluster.processes.remove(&NodeId(2));
     cluster.run(300);
     cluster.processes.remove(&NodeId(1));

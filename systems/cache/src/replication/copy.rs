@@ -1,4 +1,4 @@
-//! Adds a member to a shard, by sending it a full copy (D4).
+//! Adds a member to a shard, by sending it a full copy (rule D4 in `replication`).
 //!
 //! The primary takes a [snapshot](crate::store::Snapshot) and sends it in pieces, as fast as the receiver's
 //! [window](super::window) allows. The shard keeps serving, and the receiver buffers the new records until
@@ -22,15 +22,16 @@ use crate::map::{Change, Incarnation};
 pub(super) const MAX_IN_FLIGHT: usize = 16 << 20;
 /// The limit for the cost of the pieces in one batch. Neither side serves clients while it processes a batch.
 const MAX_PER_BATCH: usize = 1 << 20;
-/// How much the cost of the writes during a copy may exceed the cost of the pieces so far. Further writes
-/// have to wait, because the receiver must buffer all of them.
+/// The limit on how far writes can outpace a shard copy. If the [cost](crate::mutation::Mutation::cost) of
+/// the writes exceeds the cost of the copied data by more than this, further writes wait. This bounds the
+/// writes that the receiver has to buffer.
 const MAX_WRITES_AHEAD: usize = 32 << 20;
 /// The memory that one write may duplicate while a snapshot exists, which is one chunk of the store.
 const COPY_ON_WRITE_BYTES: usize = 32 << 10;
 
 impl Node {
-    /// Starts copying a shard to a non-member (D4). The snapshot is taken at the end of the pass that sends
-    /// the first piece.
+    /// Starts copying a shard to a non-member (rule D4 in `replication`). The snapshot is taken at the end of
+    /// the pass that sends the first piece.
     pub fn copy_to(&mut self, shard: usize, node: NodeId) {
         let Some(incarnation) = self.map.incarnation(node) else { return };
         let is_member = self.map.shards[shard].members.contains(&node);
@@ -44,7 +45,8 @@ impl Node {
         }
     }
 
-    /// The node that is being added to a shard, and whether it was proposed as a member.
+    /// Returns the node that is being added to a shard, and a flag that is true once the node has been
+    /// proposed as a member.
     pub fn joining(&self, shard: usize) -> Option<(NodeId, bool)> {
         let joining = self.shards[shard].lead.as_ref()?.joining.as_ref()?;
         Some((joining.node, joining.is_proposed))
@@ -56,9 +58,11 @@ impl Node {
         joining.is_some_and(Joining::is_mid_copy)
     }
 
-    /// Estimates the memory that this pass has duplicated for the snapshot of an unsharded cluster. That
-    /// snapshot shares all data, so a long pass of random writes could duplicate everything, and take long
-    /// enough for a failover.
+    /// Estimates the memory that this event loop pass has duplicated by copy-on-write, while an unsharded
+    /// cluster's data is being copied to a new member.
+    ///
+    /// The estimate lets the server end the pass early. A long pass of random writes could otherwise
+    /// duplicate the whole store, and stall the node long enough to cause a failover.
     pub(super) fn copy_on_write_bytes(&self) -> usize {
         if !self.map.is_unsharded() || !self.is_mid_copy(0) {
             return 0;
@@ -66,7 +70,7 @@ impl Node {
         self.shards[0].lead.as_ref().map_or(0, |lead| lead.effects.len() * COPY_ON_WRITE_BYTES)
     }
 
-    /// Cancels the copy to a node that was not proposed as a member yet.
+    /// Cancels a shard's copy, unless its receiver has already been proposed as a member.
     pub fn give_up_copy(&mut self, shard: usize) {
         if let Some(lead) = &mut self.shards[shard].lead
             && lead.joining.as_ref().is_some_and(|joining| !joining.is_proposed)
@@ -77,8 +81,9 @@ impl Node {
         }
     }
 
-    /// Proposes the node that is being added as a member, if every node of the new set has acknowledged the
-    /// whole copy (D4). The same change removes the members in `without`. Returns whether it was proposed.
+    /// Proposes to add the copy's receiver as a member, and to remove the members in `without`. All resulting
+    /// members must first have acknowledged the copy's last batch (rule D4 in `replication`). Returns true if
+    /// this call made the proposal.
     pub fn propose_joining(&mut self, shard: usize, without: &[NodeId]) -> bool {
         let known = &self.map.shards[shard];
         let Some(joining) = self.shards[shard].lead.as_ref().and_then(|lead| lead.joining.as_ref()) else {
@@ -114,7 +119,7 @@ impl Node {
         self.copies().map(|(_, joining)| joining.bytes).sum()
     }
 
-    /// Returns the extra time that a peer may need for the pieces that are on their way to it.
+    /// Returns the extra time that a peer gets to acknowledge a copy, based on the largest piece in flight.
     pub(crate) fn copy_allowance(&self, peer: NodeId) -> Duration {
         transfer_allowance(self.peers.get(&peer).map_or(0, |peer| peer.window.largest_piece()))
     }
@@ -126,19 +131,22 @@ impl Node {
             .filter_map(|shard| Some((*shard, self.shards[*shard].lead.as_ref()?.joining.as_ref()?)))
     }
 
-    /// Adds the next pieces to the next batch, as far as the windows allow.
+    /// Adds the next pieces of the shard copies to the outgoing batch, as far as each peer's flow control
+    /// window allows.
     pub(super) fn pack_copies(&mut self, now: Duration, parcels: &mut BTreeMap<NodeId, Vec<Update>>) {
         let mut in_flight = 0;
         for peer in self.peers.values_mut() {
             peer.window.on_acked(peer.acked, now);
             in_flight += peer.window.in_flight();
-            // The link may be slower by the time that the next copy starts.
+            // Reset the window once all copies are done, because the link may be slower when the next copy
+            // starts.
             if self.joining.is_empty() && peer.window.in_flight() == 0 {
                 peer.window = Window::default();
             }
         }
 
-        // The copies take turns, so that a large shard doesn't hold up the others.
+        // Start with the copy that has waited longest, so that a large shard doesn't hold up the other
+        // copies.
         let unsent = self.copies().filter(|(_, joining)| !joining.is_sent());
         let mut turns: Vec<(u64, usize)> = unsent.map(|(shard, joining)| (joining.sent, shard)).collect();
         turns.sort_unstable();
@@ -150,8 +158,11 @@ impl Node {
         }
     }
 
-    /// Continues one copy, and returns the cost that this adds to the batch. `drained` collects the receivers
-    /// whose backlog this batch shortens, because all shards of a receiver share that allowance.
+    /// Advances the copy of one shard, and returns the cost that this adds to the batch.
+    ///
+    /// After the last piece, each batch makes the receiver apply a fixed amount of its buffered writes,
+    /// across all shards. `drained` lists the receivers for which this batch has already been counted, so
+    /// that it isn't counted twice.
     fn pack_copy(
         &mut self,
         shard: usize,
@@ -164,7 +175,8 @@ impl Node {
         let Some(joining) = &mut lead.joining else { return 0 };
         let Some(peer) = self.peers.get_mut(&joining.node) else { return 0 };
         let room = peer.window.room().min(budget);
-        // The receiver may have to discard an old copy or wait for a map, so let it accept the first piece.
+        // Send nothing more until the first piece is acknowledged. The receiver may first have to discard an
+        // old copy or wait for a newer map.
         let is_starting = joining.pieces == 1 && peer.acked < joining.sent;
         if room == 0 || is_starting || joining.is_whole && drained.contains(&joining.node) {
             return 0;
@@ -172,7 +184,8 @@ impl Node {
 
         let parcel = parcels.entry(joining.node).or_default();
         let cost = if joining.is_whole {
-            // Even an empty batch makes the receiver apply a part of its backlog.
+            // All pieces have been sent. Send a batch anyway, because even an empty batch makes the receiver
+            // apply some of its buffered writes.
             drained.push(joining.node);
             MAX_BACKLOG_PER_BATCH
         } else {
@@ -186,7 +199,8 @@ impl Node {
         joining.sent = batch;
         lead.last = batch;
 
-        // The members must acknowledge this batch too, before the receiver can be proposed (D4).
+        // Send this batch to the existing members too, because they must acknowledge it before the receiver
+        // can be proposed as a member (rule D4 in `replication`).
         for member in self.map.shards[shard].members.iter().filter(|member| **member != self.id) {
             parcels.entry(*member).or_default();
         }
@@ -227,7 +241,8 @@ impl Joining {
         self.is_mid_copy() && self.backlog > self.cost + MAX_WRITES_AHEAD
     }
 
-    /// True if the receiver has been sent all pieces, and enough batches to work off its backlog.
+    /// True if the receiver has been sent all pieces, and enough further batches to apply the writes that it
+    /// buffered during the copy.
     fn is_sent(&self) -> bool {
         self.is_whole && self.backlog == 0
     }

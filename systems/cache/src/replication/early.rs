@@ -35,7 +35,7 @@ pub(super) type Answered = BTreeMap<(usize, Index), BTreeMap<u64, Writes>>;
 /// The acknowledged writes in one record.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub(super) struct Writes {
-    /// The batch with the record.
+    /// The number of the batch that carries the record.
     batch: u64,
     count: u64,
 }
@@ -61,8 +61,8 @@ impl Asked {
 }
 
 impl Node {
-    /// Returns the number of replicas that have all batches in `asked`. Returns `None` if waiting is futile,
-    /// because another process has become the primary and may lack some of them.
+    /// Returns the number of replicas that have all batches in `asked`. Returns `None` if this process was
+    /// replaced as primary before those batches were fully replicated, so waiting longer can't help.
     pub fn replicas_with(&self, asked: &Asked) -> Option<usize> {
         let mut fewest = self.replicas();
         for (&shard, &batch) in &asked.0 {
@@ -117,8 +117,8 @@ impl Node {
         self.trusted = self.number + 1;
     }
 
-    /// Returns the last record number of each unreported shard whose takeover all members have acknowledged
-    /// (E2).
+    /// Returns the last record number of each shard that this process has taken over and must still report to
+    /// the map. A shard is only included once all of its members have acknowledged the takeover (E2).
     pub fn reports(&self) -> Vec<TermCount> {
         let unreported = self.map.async_mode.unreported.iter().copied();
         let report = |shard: usize| {

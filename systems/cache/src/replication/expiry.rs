@@ -60,7 +60,8 @@ impl Node {
     /// removals.
     fn expire_shard(&mut self, shard: usize, now: Millis, max_keys: usize) -> usize {
         let Holding { data: Some(data), lead: Some(lead), .. } = &mut self.shards[shard] else { return 0 };
-        // During a handover, the next primary wouldn't learn of the removals (D7).
+        // Don't expire keys while the shard is paused for a handover, because the next primary wouldn't
+        // receive the removals (rule D7 in `replication`).
         if lead.is_paused() && !self.bugs.has(Bug::ExpireDuringHandover) {
             return 0;
         }

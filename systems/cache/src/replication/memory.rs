@@ -21,7 +21,7 @@ use super::{Action, Holding, Node, Update};
 use crate::mutation::Log;
 use crate::store::{Limit, Millis, Policy};
 
-/// Shares are in millionths.
+/// The share that means 100%. Shares are measured in parts per million.
 const WHOLE: usize = 1_000_000;
 /// The number of heartbeats between eviction requests.
 const INTERVAL: u32 = 2;
@@ -33,7 +33,7 @@ const MAX_DISCOUNTED_KEYS: usize = 10_000;
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub(super) struct Memory {
     limit: Limit,
-    /// Whether this node or another one had a limit at the last eviction.
+    /// True if, at the last call to `evict`, this node had a memory limit or a peer had requested evictions.
     is_limited: bool,
     /// True if some shard rejects commands that need memory.
     is_full: bool,
@@ -41,14 +41,14 @@ pub(super) struct Memory {
     checked: Millis,
     /// The number of heartbeats since the last eviction request.
     beats: u32,
-    /// The share by which the last request asked all shards to shrink.
+    /// The fraction by which this node last asked the primaries to shrink its shards, in parts per million.
     share: u32,
-    /// The number of bytes that peers are expected to evict for that request.
+    /// The number of bytes that this node expects to free when its peers act on its last eviction request.
     expected: usize,
     /// While an eviction takes several ticks, the lowest memory usage that it has reached.
     low_mark: Option<usize>,
-    /// True if the last tick ended above `low_mark`. Only a tick changes this, so it can't interrupt a
-    /// transaction.
+    /// True if writes must wait because they outpace eviction, meaning that memory usage was above `low_mark`
+    /// after the last tick. The flag only changes on a tick, so it can't interrupt a transaction.
     pub(super) throttles_writes: bool,
 }
 
@@ -75,8 +75,8 @@ impl Node {
         held.map(|data| data.store.evicted()).sum()
     }
 
-    /// Evicts keys from the shards that this process leads, if it or a replica needs memory. Skips paused
-    /// shards (D7, E2).
+    /// Evicts keys from the shards that this process leads, if it or a replica needs memory. Skips shards
+    /// that are paused for a change of primary.
     pub fn evict(&mut self, now: Millis) {
         let Limit { bytes, policy } = self.memory.limit;
         let low_mark = self.memory.low_mark.take().unwrap_or(usize::MAX);
@@ -105,7 +105,8 @@ impl Node {
             if lead.is_paused() {
                 continue;
             }
-            // Between evictions, an unreachable limit keeps the store tracking when keys are used.
+            // The limit to restore after this eviction. It can never be reached, but it keeps the policy set,
+            // so that the store goes on recording key accesses for that policy.
             let calm = Limit { bytes: usize::MAX, policy };
             if share > 0 {
                 let used = data.store.used_memory();
@@ -136,8 +137,8 @@ impl Node {
         }
     }
 
-    /// If commands are being rejected for lack of memory, checks whether enough keys have expired or been
-    /// deleted since.
+    /// If commands are being rejected for lack of memory, checks whether expiry or deletion has freed enough
+    /// memory to accept them again.
     pub fn recheck_memory(&mut self, now: Millis) {
         if self.memory.is_full && now > self.memory.checked {
             self.memory.checked = now;
@@ -149,7 +150,8 @@ impl Node {
     /// otherwise.
     fn close_full_shards(&mut self) {
         let Limit { bytes, policy } = self.memory.limit;
-        // `CONFIG SET` may have changed the policy, and any other policy would evict a closed shard's keys.
+        // Check the policy again, because `CONFIG SET` may have changed it. A full shard gets a limit of one
+        // byte below, which would make any other policy evict the shard's keys.
         if policy != Policy::NoEviction {
             return;
         }
@@ -168,7 +170,8 @@ impl Node {
         }
     }
 
-    /// Returns the memory that counts toward the limits. It leaves out expired keys whenever that can matter.
+    /// Returns the memory usage to compare with the limits. Expired keys are subtracted only if this node or
+    /// a peer is over its limit, because they take time to add up.
     fn counted_memory(&self) -> usize {
         let used = self.used_memory();
         let bytes = self.memory.limit.bytes;
@@ -185,8 +188,8 @@ impl Node {
     pub(super) fn on_memory_request(&mut self, from: NodeId, share: u32) {
         let Some(peer) = self.peers.get_mut(&from) else { return };
         peer.share = share;
-        // Nodes hold similar data. Once ours has shrunk by that share, writes needn't wait for the peer's
-        // next report.
+        // Estimate the local memory usage at which the peer will have room again, assuming that both nodes
+        // hold similar data. Writes can resume at that level, without waiting for the peer's next report.
         let used = self.counted_memory();
         let excess = used.saturating_mul(share as usize).div_ceil(WHOLE);
         if let Some(peer) = self.peers.get_mut(&from) {
@@ -206,7 +209,8 @@ impl Node {
         let led = self.shards.iter().filter(|holding| holding.lead.is_some());
         let led: usize = led.filter_map(|holding| Some(holding.data.as_ref()?.store.used_memory())).sum();
         self.memory.expected = used.saturating_sub(led) * share as usize / WHOLE;
-        (self.memory.beats, self.memory.share) = (0, share);
+        self.memory.beats = 0;
+        self.memory.share = share;
         true
     }
 

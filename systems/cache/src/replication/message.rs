@@ -31,9 +31,9 @@ pub struct Hello {
 pub enum Frame {
     /// The updates from one pass of the sender's event loop.
     Batch(Parcel),
-    /// All batches up to this one have arrived.
+    /// An acknowledgment of all batches up to and including `number`.
     Ack {
-        /// The number of that batch.
+        /// The number of the last batch received.
         number: u64,
         /// The version of the map that the acknowledging process has.
         map: Index,
@@ -50,7 +50,8 @@ pub struct Parcel {
     pub previous: u64,
     /// The version of the sender's map.
     pub map: Index,
-    /// All nodes that the sender waits for have acknowledged all batches up to this one.
+    /// The highest batch that all of the sender's replicas have acknowledged. The receiver may apply its
+    /// buffered records up to that batch.
     pub confirmed: u64,
     /// The changes, shard by shard.
     pub parts: Vec<Update>,
@@ -62,7 +63,7 @@ pub struct Parcel {
 pub struct Update {
     /// The shard.
     pub shard: u16,
-    /// The primary term of the sender: the log entry with which it began.
+    /// The index of the Raft log entry that made the sender the shard's primary.
     pub since: Index,
     /// The update's payload.
     pub what: Action,
@@ -79,14 +80,14 @@ pub enum Action {
         /// The changes that the commands made.
         effects: Vec<Mutation>,
     },
-    /// The sender became the primary (D5).
+    /// The sender became the primary (rule D5 in `replication`).
     Takeover {
         /// The last record that the sender had applied before the takeover.
         base: u64,
-        /// The sender's tail, which holds all records after `base`.
+        /// The records after `base`, which the sender had received from the old primary but not yet applied.
         tail: Vec<Vec<Mutation>>,
     },
-    /// One piece of a shard copy, which is sent to add the receiver as a member (D4).
+    /// One piece of a shard copy, which is sent to add the receiver as a member (rule D4 in `replication`).
     Copy {
         /// The last record that the copy contains.
         seq: u64,
@@ -94,7 +95,7 @@ pub enum Action {
         piece: u32,
         /// Keys and values.
         content: Vec<Mutation>,
-        /// Whether it is the last piece.
+        /// True for the last piece of the copy.
         last: bool,
     },
     /// An eviction request. All shards that the sender holds must shrink by this many parts per million to
@@ -126,7 +127,7 @@ impl Hello {
 
 impl Frame {
     /// The version of the sender's map. The message takes effect only when the receiver's map is at least as
-    /// new (D1).
+    /// new (rule D1 in `replication`).
     pub fn map(&self) -> Index {
         match self {
             Frame::Batch(batch) => batch.map,
@@ -151,8 +152,8 @@ impl Frame {
 pub(crate) fn frame(value: &impl Serialize) -> Vec<u8> {
     // Reserve space for the length up front, because inserting it later would move a potentially large
     // message.
-    let mut bytes = postcard::to_stdvec(&([0_u8; 4], value)).expect("it has nothing that cannot be written");
-    let length = u32::try_from(bytes.len() - 4).expect("what one pass reads from clients is less");
+    let mut bytes = postcard::to_stdvec(&([0_u8; 4], value)).expect("all messages can be serialized");
+    let length = u32::try_from(bytes.len() - 4).expect("a message is smaller than 4 GiB");
     bytes[..4].copy_from_slice(&length.to_le_bytes());
     bytes
 }

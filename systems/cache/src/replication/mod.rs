@@ -113,7 +113,8 @@ pub struct Node {
     changes: Option<Changes>,
     /// The classes of keyspace events that are recorded.
     event_classes: Classes,
-    /// The events since the last call to `take_events`, each with the wait after which it may be announced.
+    /// The keyspace events since the last call to `take_events`, each with the condition that must hold
+    /// before it is published.
     events: Vec<(Event, Wait)>,
     /// The pub/sub messages to send at the end of the current pass, with their receivers.
     outgoing_messages: Vec<(NodeId, Update)>,
@@ -154,15 +155,16 @@ struct Data {
     seq: u64,
     /// The records that have been received but not yet confirmed, each with its batch number (D2).
     tail: VecDeque<(u64, Vec<Mutation>)>,
-    /// The primary term in which the records in `tail` were sent.
-    office: Index,
+    /// The primary term in which the records in `tail` were sent, identified by the log index at which their
+    /// sender became the primary.
+    tail_term: Index,
     /// The progress of an incoming copy. It is kept until this process becomes a member.
     copy: Option<Copying>,
 }
 
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 struct Copying {
-    /// The primary term of the sender.
+    /// The log index at which the copy's sender became the shard's primary.
     since: Index,
     /// The number of pieces received so far.
     pieces: u32,
@@ -175,8 +177,9 @@ struct Lead {
     since: Index,
     /// The changes made in the current pass.
     effects: Vec<Mutation>,
-    /// The tail that a new primary must send before anything else (D5), paired with the sequence number of
-    /// the record that precedes the tail.
+    /// The records that were still unconfirmed when this process became the primary, as
+    /// `(sequence number before the first record, records)`. They must be sent to the members before anything
+    /// else (D5).
     takeover: Option<(u64, Vec<Vec<Mutation>>)>,
     /// The last batch that involved this shard.
     last: u64,
@@ -404,9 +407,11 @@ impl Node {
         led.map(|shard| self.map.shards[shard].members.len().saturating_sub(1)).min().unwrap_or(0)
     }
 
-    /// Returns the size in bytes of the keys and values changed in the current pass. These changes are sent
-    /// as one message. While an unsharded cluster is being copied, this includes the memory that the changes
-    /// may have duplicated. A server should end the pass when the size gets large.
+    /// Returns the size in bytes of the keys and values changed in the current event loop pass. These changes
+    /// are sent as one message, so a server should end the pass when the size gets large.
+    ///
+    /// While an unsharded cluster's data is being copied to a new member, the size also includes an estimate
+    /// of the copy-on-write overhead.
     pub fn changed(&self) -> usize {
         self.changed + self.copy_on_write_bytes()
     }

@@ -1,4 +1,5 @@
-//! Adopts a new map, and decides which shards this process leads, keeps or drops (D5, D6, D8).
+//! Adopts a new map, and decides which shards this process leads, keeps or drops (rules D5, D6, D8 in
+//! `replication`).
 
 use std::mem;
 use std::sync::Arc;
@@ -11,8 +12,8 @@ use crate::map::{Map, Shard};
 use crate::store::Limit;
 
 impl Node {
-    /// Adopts a map, if it is newer. Versions may be skipped, so the primary terms are compared, and not only
-    /// the primaries.
+    /// Adopts a map, if it is newer. Versions may be skipped, so this also detects that the process lost a
+    /// shard's leadership and regained it in between.
     ///
     /// The current pass must be flushed first, because its changes were made under the old map.
     ///
@@ -26,14 +27,15 @@ impl Node {
         let was_registered = self.is_registered();
         let was = mem::replace(&mut self.map, Arc::clone(map));
         if map.is_unsharded() && !was.is_unsharded() {
-            // The mode is selected before any shard is assigned, so this process has no data yet.
+            // Dropping the other shards loses no data, because a cluster can only become unsharded before its
+            // shards are assigned.
             self.shards.truncate(1);
             self.empty.make_unsharded();
         }
         if !self.is_registered() {
             if map.forgotten.contains(&self.id) {
-                // The node holds no shards now, but it keeps running until Raft removes it. Its vote may be
-                // needed for that removal.
+                // This node was removed from the map, so drop its state. Don't return an error, because its
+                // vote may still be needed to remove it from the Raft cluster.
                 self.peers.clear();
                 self.joining.clear();
                 for holding in &mut self.shards {
@@ -66,8 +68,8 @@ impl Node {
     fn learn_shard(&mut self, shard: usize, known: &Shard, was: &Shard) -> Result<(), Fault> {
         let is_member = known.members.contains(&self.id);
         let is_primary = is_member && known.primary == Some(self.id);
-        let office = self.shards[shard].lead.as_ref().map(|lead| lead.since);
-        if let Some(since) = office {
+        let led_since = self.shards[shard].lead.as_ref().map(|lead| lead.since);
+        if let Some(since) = led_since {
             if is_primary && (since == known.since || self.has(Bug::SkipTakeover)) {
                 self.go_on(shard, known, was);
                 return Ok(());
@@ -107,15 +109,16 @@ impl Node {
         if has_failed && !is_void && self.bugs.has(Bug::ReuseCopy) {
             (joining.is_proposed, joining.is_required) = (false, false);
         } else if is_void || has_failed {
-            // A proposal to add a process that has exited is invalid, even if the shard's epoch is unchanged
-            // (D9).
+            // Stop adding the node: it has become a member, its process has exited, or the proposal failed.
+            // Drop the proposal even if the epoch is unchanged, because the map would never add an exited
+            // process (rule D9 in `replication`).
             (lead.joining, lead.proposed) = (None, None);
             self.joining.remove(&shard);
         }
     }
 
     /// Keeps the data of a shard while this node is a member, or while the current primary copies the shard
-    /// to it (D8).
+    /// to it (rule D8 in `replication`).
     fn keep_or_drop(&mut self, shard: usize, known: &Shard, is_member: bool) -> Result<(), Fault> {
         let drops = self.has(Bug::DropCopy);
         let data = &mut self.shards[shard].data;
@@ -146,9 +149,11 @@ impl Node {
         Ok(())
     }
 
-    /// Becomes the primary: applies its tail, and sends it to the other members (D5).
+    /// Makes this process a shard's primary. Applies the unconfirmed records from the old primary, and queues
+    /// them to be sent to the other members (rule D5 in `replication`).
     fn become_primary(&mut self, shard: usize, known: &Shard) {
-        let (sends, splits) = (!self.has(Bug::KeepTail), self.has(Bug::SplitTransaction));
+        let sends = !self.has(Bug::KeepTail);
+        let splits = self.has(Bug::SplitTransaction);
         let limit = Limit { bytes: usize::MAX, ..self.limit() };
         let holding = &mut self.shards[shard];
         if let Some(data) = &mut holding.data {
@@ -162,7 +167,7 @@ impl Node {
         let base = data.seq;
         let tail = data.tail.iter().map(|(_, record)| record.clone()).filter(|_| sends).collect();
         while data.apply_next() {}
-        data.office = known.since;
+        data.tail_term = known.since;
         holding.lead = Some(Lead {
             since: known.since,
             effects: Vec::new(),

@@ -1,4 +1,5 @@
-//! The primary of a shard: it sends batches, waits for acknowledgments and hands over (D3, D7).
+//! The primary of a shard: it sends batches, waits for acknowledgments and hands over (rules D3, D7 in
+//! `replication`).
 
 use std::collections::BTreeMap;
 use std::mem;
@@ -18,9 +19,11 @@ use crate::store;
 /// The outcome of a command.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Outcome {
-    /// The reply has been written. It may be sent when the wait is over, or immediately if there is no wait.
+    /// The reply has been written to the buffer. If there is a [`Wait`], the reply must be held back until
+    /// its condition holds.
     Replied(Option<Wait>),
-    /// The command was not executed, since its shard is being handed over. Retry it when the map has changed.
+    /// The command wasn't executed, because its shard is paused or writes are being throttled. Retry it
+    /// later.
     Later(Command),
 }
 
@@ -31,7 +34,8 @@ pub struct Wait {
     batch: u64,
     /// A bitset of the shards that the reply depends on.
     shards: [u64; 4],
-    /// True for a reply to a write, which also requires the shards to have enough members (D3).
+    /// True for a reply to a write, which also requires the shards to have enough members (rule D3 in
+    /// `replication`).
     writes: bool,
     /// In async mode, the writes that the reply acknowledges.
     pub(super) pending: Vec<Pending>,
@@ -45,7 +49,7 @@ pub enum Progress {
     /// The reply must wait.
     Waiting,
     /// The reply must be dropped. This process was replaced as primary, and can't know whether the command
-    /// took effect (D6).
+    /// took effect (rule D6 in `replication`).
     Void,
 }
 
@@ -67,7 +71,7 @@ impl Wait {
         Wait { pending: Vec::new(), ..self.clone() }
     }
 
-    /// [Joins](Wait::join) two waits, of which either may be missing.
+    /// Merges `more` into `all` like [`join`](Wait::join). `None` means that there is nothing to wait for.
     pub fn add(all: &mut Option<Wait>, more: Option<Wait>) {
         match (all, more) {
             (Some(all), Some(more)) => all.join(&more),
@@ -105,14 +109,16 @@ impl Node {
         let at_once = self.has(if writes { Bug::AnswerWritesAtOnce } else { Bug::AnswerReadsAtOnce });
         let mut wait = (!at_once).then(|| Wait::new(self.number + 1, shard, writes))?;
         if writes && has_changed && self.map.async_mode.window.is_some() {
-            // The record of this pass gets the next number.
+            // Remember which record will hold this write, so that the write can be counted if a failover
+            // loses that record.
             let record = self.shards[shard].data.as_ref().map_or(0, |data| data.seq) + 1;
             wait.pending.push(Pending { shard, record, count: 1 });
         }
         Some(wait)
     }
 
-    /// Whether a reply may be sent (D3).
+    /// Checks whether a reply may be sent, which requires acknowledgments from all members of its shards
+    /// (rule D3 in `replication`).
     pub fn progress(&self, wait: &Wait) -> Progress {
         let mut progress = Progress::Free;
         for shard in wait.shards() {
@@ -120,7 +126,8 @@ impl Node {
                 return Progress::Void;
             }
             let is_large = self.has_enough_members(shard, wait);
-            // `confirmed` holds for all shards, and is nearly always enough.
+            // Check `confirmed` first as a fast path. It is the minimum over all shards, so this shard's own
+            // replicas may be further ahead.
             let is_confirmed = wait.batch <= self.confirmed
                 || wait.batch <= self.acked_by(self.required(shard))
                 || self.has(Bug::AnswerAfterMajority) && self.majority_has(shard, wait.batch);
@@ -131,7 +138,8 @@ impl Node {
         progress
     }
 
-    /// Whether a shard has enough members for this reply (D3).
+    /// True unless the reply is for a write and the shard has fewer than `min_in_sync` members (rule D3 in
+    /// `replication`).
     pub(super) fn has_enough_members(&self, shard: usize, wait: &Wait) -> bool {
         !wait.writes || self.map.shards[shard].members.len() >= self.map.min_in_sync
     }
@@ -143,7 +151,8 @@ impl Node {
         acked.iter().filter(|acked| **acked).count() + 1 > acked.len().div_ceil(2)
     }
 
-    /// Pauses a shard, so that another member can become its primary (D7). Commands for it wait meanwhile.
+    /// Pauses a shard, so that another member can become its primary (rule D7 in `replication`). Commands for
+    /// it wait meanwhile.
     pub fn hand_over(&mut self, shard: usize, to: NodeId) {
         let is_member = to != self.id && self.map.shards[shard].members.contains(&to);
         if let Some(lead) = &mut self.shards[shard].lead
@@ -155,7 +164,8 @@ impl Node {
         }
     }
 
-    /// The next primary of a shard that is being handed over, and whether it was proposed.
+    /// During a handover, returns the shard's next primary, and a flag that is true once the change has been
+    /// proposed.
     pub fn handover(&self, shard: usize) -> Option<(NodeId, bool)> {
         let lead = self.shards[shard].lead.as_ref()?;
         lead.handover.map(|to| (to, lead.proposed.is_some()))
@@ -170,8 +180,8 @@ impl Node {
         }
     }
 
-    /// Proposes the next primary, if no reply of the shard waits for an acknowledgement any more. Returns
-    /// whether it was proposed.
+    /// Proposes a pending handover, once the members have acknowledged all of the shard's batches. Returns
+    /// true if this call made the proposal.
     pub fn propose_handover(&mut self, shard: usize) -> bool {
         let known = &self.map.shards[shard];
         let Some(lead) = &self.shards[shard].lead else { return false };
@@ -188,7 +198,8 @@ impl Node {
         true
     }
 
-    /// Returns the pending map changes, which must be retried until they are decided (D9).
+    /// Returns the pending map changes, which must be retried until they are decided (rule D9 in
+    /// `replication`).
     pub fn proposals(&self) -> impl Iterator<Item = &Change> {
         self.shards.iter().filter_map(|holding| holding.lead.as_ref()?.proposed.as_ref())
     }
@@ -233,7 +244,8 @@ impl Node {
         for shard in &touched {
             self.pack(*shard, &mut parcels);
         }
-        // Copies come after the records, because a new snapshot already contains the changes of this pass.
+        // Pack copies after the records. A new snapshot already contains this pass's changes, so its receiver
+        // must not also get them as a record.
         self.pack_copies(now, &mut parcels);
         self.pack_stop_notices(&mut parcels);
         if touched.is_empty() && parcels.is_empty() {
@@ -255,8 +267,8 @@ impl Node {
         }
     }
 
-    /// Adds this pass's changes to a shard to the next batch, for its members and for a node that is being
-    /// added.
+    /// Packs one shard's changes from this pass into the outgoing batch. They go to the shard's replicas, and
+    /// to any node that is receiving a copy.
     fn pack(&mut self, shard: usize, parcels: &mut BTreeMap<NodeId, Vec<Update>>) {
         let forgets = self.has(Bug::ForgetExpiry);
         let members = self.map.shards[shard].members.iter().copied().filter(|node| *node != self.id);

@@ -1,8 +1,8 @@
 //! Keyspace events, and pub/sub messages between nodes.
 //!
 //! An event reveals a write, just as a reply does. So it comes with a [`Wait`], and must not be announced
-//! before that wait is over (D3). Pub/sub messages travel in the batches of the replication streams, which
-//! deliver them in order and at most once. Replicas don't store them.
+//! before that wait is over (rule D3 in `replication`). Pub/sub messages travel in the batches of the
+//! replication streams, which deliver them in order and at most once. Replicas don't store them.
 
 use std::mem;
 
@@ -13,12 +13,14 @@ use super::{Action, Node, Update, Wait};
 use crate::events::{Classes, Event};
 
 impl Node {
-    /// Selects the classes of events that are recorded from now on. The caller must take them regularly.
+    /// Selects the classes of keyspace events to record. The events accumulate until the caller calls
+    /// [`take_events`](Node::take_events).
     pub fn record_events(&mut self, classes: Classes) {
         self.event_classes = classes;
     }
 
-    /// Returns the events since the previous call, each with the wait after which it may be announced.
+    /// Returns the keyspace events since the previous call, each with the condition that must hold before it
+    /// is published.
     pub fn take_events(&mut self) -> Vec<(Event, Wait)> {
         mem::take(&mut self.events)
     }

@@ -1,4 +1,5 @@
-//! Handles messages from peers. Records are buffered in a tail until they are confirmed (D1, D2, D5).
+//! Handles messages from peers. Records are buffered in a tail until they are confirmed (rules D1, D2, D5 in
+//! `replication`).
 
 use std::collections::VecDeque;
 
@@ -9,28 +10,29 @@ use crate::bug::Bug;
 use crate::map::Incarnation;
 use crate::mutation::total_cost;
 
-/// The number of records per shard that a batch always applies, if that many are confirmed. A batch adds at
-/// most one record to a tail, so a backlog shrinks even while writes continue.
+/// The number of confirmed records per shard that a replica applies on each incoming batch, regardless of
+/// their cost. A batch adds at most one record per shard, so a backlog shrinks even while writes continue.
 const MIN_RECORDS_PER_BATCH: usize = 2;
 
-/// The maximum [cost](crate::mutation::Mutation::cost) of the other records that a batch applies. All writes
-/// during a long copy wait in the tail, and applying them in one pass would make this node look unresponsive.
+/// The [cost](crate::mutation::Mutation::cost) budget for the records that a replica applies on each batch,
+/// beyond `MIN_RECORDS_PER_BATCH`. A long copy builds up a large backlog of writes, and applying it in one
+/// step would make this node look unresponsive.
 pub(super) const MAX_BACKLOG_PER_BATCH: usize = 256 << 10;
 
 /// The reason why a message was rejected.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum Refused {
-    /// The stream has to be restarted.
+    /// A batch is missing, so the stream has to be restarted.
     #[error(transparent)]
     Missing(#[from] Missing),
-    /// This process cannot continue.
+    /// This process's state is inconsistent, so the process has to restart.
     #[error(transparent)]
     Fault(#[from] Fault),
 }
 
 impl Node {
-    /// True if a message must wait until this process has a newer map (D1). Later messages on its stream must
-    /// wait too.
+    /// True if a message must wait until this process has a newer map (rule D1 in `replication`). Later
+    /// messages on its stream must wait too.
     pub fn must_hold(&self, message: &Frame) -> bool {
         message.map() > self.map.version && !self.has(Bug::IgnoreMapVersion)
     }
@@ -40,7 +42,8 @@ impl Node {
         self.peers.get(&node).filter(|peer| peer.incarnation == incarnation).map_or(0, |peer| peer.taken)
     }
 
-    /// Processes a message that does not have to wait.
+    /// Processes a message from a peer. Call this only if [`must_hold`](Node::must_hold) is false for the
+    /// message.
     ///
     /// # Errors
     /// The stream has a gap, or this process cannot continue.
@@ -80,7 +83,7 @@ impl Node {
         Ok(())
     }
 
-    /// Whether the sender is the current primary of the shard, in the current primary term.
+    /// True if the map shows that `from` has been the shard's primary since log index `since`.
     fn follows(&self, shard: usize, from: NodeId, since: Index) -> bool {
         let known = &self.map.shards[shard];
         known.primary == Some(from) && (known.since == since || self.has(Bug::IgnoreSince))
@@ -110,12 +113,12 @@ impl Node {
         if let Action::Copy { piece: 0, seq, .. } = what {
             let copy = Some(Copying { since, pieces: 0, is_whole: false });
             let store = self.empty.clone();
-            holding.data = Some(Data { store, seq, tail: VecDeque::new(), office: since, copy });
+            holding.data = Some(Data { store, seq, tail: VecDeque::new(), tail_term: since, copy });
         }
         let Some(data) = &mut holding.data else { return Ok(()) };
         let gap = |has, next| Fault::Gap { shard, from, has, next };
         match what {
-            // These concern no shard, and were handled above.
+            // These actions aren't tied to a shard, and were handled above.
             Action::Shrink(_) | Action::Publish { .. } => {}
             Action::Record { seq, effects } => {
                 let has = data.seq + data.tail.len() as u64;
@@ -123,33 +126,34 @@ impl Node {
                     return Err(gap(has, seq));
                 }
                 data.tail.push_back((batch, effects));
-                data.office = since;
+                data.tail_term = since;
             }
             Action::Takeover { base, tail } => {
                 while data.seq < base && data.apply_next() {}
                 let known = data.seq.checked_sub(base).and_then(|known| usize::try_from(known).ok());
                 let known = known.filter(|known| *known <= tail.len()).ok_or(gap(data.seq, base))?;
                 data.tail = tail.into_iter().skip(known).map(|record| (batch, record)).collect();
-                data.office = since;
+                data.tail_term = since;
             }
             Action::Copy { piece, content, last, .. } => {
                 let copy = data.copy.as_mut().filter(|copy| copy.pieces == piece && !copy.is_whole);
                 let Some(copy) = copy else { return Err(gap(data.seq, u64::from(piece))) };
-                (copy.pieces, copy.is_whole) = (piece + 1, last);
+                copy.pieces = piece + 1;
+                copy.is_whole = last;
                 data.store.apply_mutations(&content);
             }
         }
         Ok(())
     }
 
-    /// Applies the records that were confirmed by the primary that sent them (D2).
+    /// Applies the records that were confirmed by the primary that sent them (rule D2 in `replication`).
     fn apply_confirmed(&mut self, from: NodeId, confirmed: u64) {
         let mut budget = MAX_BACKLOG_PER_BATCH;
         for (shard, holding) in self.shards.iter_mut().enumerate() {
             let Some(data) = &mut holding.data else { continue };
             let known = &self.map.shards[shard];
             let is_sender = known.primary == Some(from)
-                && (known.since == data.office || self.bugs.has(Bug::ApplyByAnother));
+                && (known.since == data.tail_term || self.bugs.has(Bug::ApplyByAnother));
             // Records wait until the copy is complete: its remaining pieces must not overwrite newer changes.
             let is_incomplete = data.copy.as_ref().is_some_and(|copy| !copy.is_whole);
             if data.tail.is_empty() || !is_sender || is_incomplete && !self.bugs.has(Bug::ApplyDuringCopy) {

@@ -1,4 +1,5 @@
-//! Routes each command to its shard or to all shards that this process leads, or rejects it (D3).
+//! Routes each command to its shard or to all shards that this process leads, or rejects it (rule D3 in
+//! `replication`).
 //!
 //! All changes to a shard in one pass form one record. Commands with no flush between them, such as those in
 //! a transaction or script, are therefore replicated atomically.
@@ -15,9 +16,9 @@ use crate::slots::{SLOTS, slot};
 use crate::store::commands::databases::ONLY_DATABASE_0;
 use crate::store::{Context, Millis, Store};
 
-/// No write is executed once a pass has changed this many bytes: its message must have less than 4 GiB. Only
-/// a script or a series of commands such as `SUNIONSTORE` gets that far, because other effects are about as
-/// long as their commands.
+/// The number of changed bytes in one event loop pass above which writes are rejected. A pass's changes are
+/// sent as one message, which must stay below 4 GiB. Only scripts and commands such as `SUNIONSTORE` can
+/// reach the limit, because they can change far more data than they contain.
 const MAX_CHANGED: usize = 1 << 30;
 
 /// The error for a write to a collection while some replica may be unable to decode it.
@@ -28,8 +29,8 @@ const NOT_ENABLED: &str = "TRYAGAIN lists, sets and sorted sets are not enabled 
 pub enum Refusal {
     /// The client gets this error.
     Error(String),
-    /// Its shard is being handed over, or a copy or an eviction has to catch up. Retry it after the next
-    /// tick.
+    /// The command should be retried after the next tick. Its shard is being handed over, or writes are
+    /// throttled until a copy or an eviction catches up.
     Later,
 }
 
@@ -56,10 +57,12 @@ impl Node {
         if self.map.is_unsharded() { Ok(Some(0)) } else { common_slot(known, keys) }
     }
 
-    /// Returns the slot in which a command is executed, or `None` if it concerns no shard or all shards.
+    /// Returns the slot in which to execute a command. Returns `None` for a command that needs no shard, such
+    /// as `PING`, or that spans all shards.
     fn route(&self, spec: &Spec, words: &[&[u8]], database: usize) -> Result<Option<u16>, Refusal> {
         if self.map.is_unsharded() {
-            // `DBSIZE` needs the primary although it has no key, but `PING` doesn't.
+            // Route every command that uses data to the only shard. That includes keyless commands such as
+            // `DBSIZE`, but not `PING`.
             let uses_data = spec.writes() || spec.has(table::READS) || spec.keys(words).next().is_some();
             return Ok(uses_data.then_some(0));
         }
@@ -69,8 +72,8 @@ impl Node {
         common_slot(None, spec.keys(words))
     }
 
-    /// Executes a command that [`find`](crate::command::table::find) has accepted. Its reply may be sent when
-    /// the wait is over.
+    /// Executes a command that [`find`](crate::command::table::find) has accepted, and writes its reply to
+    /// `context`. Returns the condition, if any, that must hold before the reply is sent.
     pub fn call(
         &mut self,
         spec: &Spec,
@@ -153,14 +156,17 @@ impl Node {
         let before = lead.effects.len();
         let mut effects = Some(&mut lead.effects);
         if self.bugs.has_added(AddedBug::RepeatSpop) && spec.name == "spop" {
-            // Replicas get the result of a second execution, which makes its own random choice.
-            let (mut replica, end) = (data.store.clone(), context.out.out.len());
+            // Deliberate bug: replicate a second execution of `SPOP`, which may remove different members than
+            // the primary does.
+            let mut replica = data.store.clone();
+            let end = context.out.out.len();
             replica.skip_random_number();
             replica.call_within(LONGEST_IN_CLUSTER, spec, words, context, effects.take());
             context.out.out.truncate(end);
         }
         data.store.record_events(self.event_classes);
-        // The memory limit covers all shards together, so a single store must not try to make room.
+        // Set `has_room` to stop the store from evicting keys itself. The memory limit covers all shards
+        // together, so `Node::evict` enforces it.
         let has_room = context.has_room;
         context.has_room = has_room.or_else(|| Some(!data.store.is_over()));
         data.store.call_within(LONGEST_IN_CLUSTER, spec, words, context, effects);
@@ -193,10 +199,12 @@ impl Node {
         context: &mut Context<'_>,
     ) -> Result<Option<Wait>, Refusal> {
         let mut shards: Vec<usize> = (0..self.shards.len()).filter(|shard| self.leads(*shard)).collect();
-        let (mut words, mut cursor) = (words.to_vec(), 0);
+        let mut words = words.to_vec();
+        let mut cursor = 0;
         if combine == Combine::Scan {
             let first = options::cursor(words[1]).unwrap_or(0);
-            let (count, mut seen) = (options::of_scan(&words[2..], true).map_or(1, |scan| scan.count), 0);
+            let count = options::of_scan(&words[2..], true).map_or(1, |scan| scan.count);
+            let mut seen = 0;
             shards.retain(|shard| *shard >= first);
             let is_enough = |shard: &usize| {
                 seen += self.keys_in(*shard);
@@ -208,9 +216,12 @@ impl Node {
             words.extend([&b"COUNT"[..], b"9223372036854775807"]);
         }
         shards.iter().find_map(|shard| self.refusal(*shard, 0, spec.writes())).map_or(Ok(()), Err)?;
-        let (from, mut replies, mut all) = (context.out.out.len(), Vec::new(), None::<Wait>);
+        let from = context.out.out.len();
+        let mut replies = Vec::new();
+        let mut all = None::<Wait>;
         for shard in shards {
-            // If the command is lost, it should count as one write, not one per shard.
+            // Record the write for the first shard only. If async replication loses the command, it should
+            // count as one lost write, not one per shard.
             let has_changed = self.carry_out(shard, spec, &words, context) && all.is_none();
             replies.push(context.out.out.split_off(from));
             Wait::add(&mut all, self.wait(shard, spec.writes(), has_changed));
@@ -236,7 +247,8 @@ impl Node {
         Ok(all)
     }
 
-    /// Whether this process would execute a command for that shard now.
+    /// True if this process would execute a command for `shard` now. `writes` says whether the command is a
+    /// write.
     pub fn serves(&self, shard: usize, writes: bool) -> bool {
         self.refusal(shard, 0, writes).is_none()
     }

@@ -6,11 +6,10 @@ use raft::{Index, NodeId};
 
 use super::{Action, Node, Update};
 
-/// The shard number that marks an update as a stop notice.
+/// The shard number that marks an update as a stop notice, which announces the sender's shutdown.
 ///
-/// A new kind of [`Action`] would need a feature level, because earlier releases can't decode it. But the
-/// notice is needed during the rolling upgrade itself, and must not prevent a rollback. Every release ignores
-/// an update for a shard that doesn't exist.
+/// A new [`Action`] variant wouldn't work, because the notice is needed during rolling upgrades, and earlier
+/// releases couldn't decode the variant. Every release ignores an update for a shard that doesn't exist.
 const STOP_NOTICE: u16 = u16::MAX;
 
 impl Update {
@@ -48,7 +47,8 @@ impl Node {
         peer.stop_notice.is_some_and(|batch| batch <= peer.acked)
     }
 
-    /// Adds the stop notices that are due to the next batch.
+    /// During a shutdown, adds a stop notice to the next batch of each peer that hasn't been sent a notice
+    /// yet.
     pub(super) fn pack_stop_notices(&mut self, parcels: &mut BTreeMap<NodeId, Vec<Update>>) {
         if !self.is_stopping {
             return;

@@ -1,5 +1,5 @@
-//! One shard on three processes, message by message. The model checker tries every order of such steps. The
-//! scenarios here explain the rules, and one test pins the encoding of the messages.
+//! Tests the replication rules with one shard on three processes, by delivering messages in a chosen order.
+//! Exploring all orders is left to the model checker. One test also pins the encoding of the messages.
 
 use bytes::Bytes;
 
@@ -27,7 +27,7 @@ struct TestCluster {
 }
 
 impl TestCluster {
-    /// Three processes that hold the shard. The first one is the primary.
+    /// Creates three processes that hold one shard, with n1 as the primary.
     fn new() -> TestCluster {
         TestCluster::with_window(None)
     }
@@ -37,7 +37,8 @@ impl TestCluster {
         TestCluster::from_map(Map::new(1), 1, window)
     }
 
-    /// Registers three processes, which expect this many shards until they read the map.
+    /// Creates three processes and registers them in `map`. Each process assumes that there are `shards`
+    /// shards until it reads the map.
     fn from_map(mut map: Map, shards: usize, window: Option<Duration>) -> TestCluster {
         let mut nodes = BTreeMap::new();
         for node in (1..=3).map(NodeId) {
@@ -92,7 +93,7 @@ impl TestCluster {
         self.flush_with(node, false);
     }
 
-    /// Ends a pass, with heartbeats if they are due.
+    /// Ends a node's event loop pass and queues its messages, including heartbeats if `beats` is true.
     fn flush_with(&mut self, node: u16, beats: bool) {
         let mut messages = Vec::new();
         self.nodes.get_mut(&node).unwrap().flush_frames(self.now, beats, &mut messages);
@@ -114,7 +115,7 @@ impl TestCluster {
         delivered
     }
 
-    /// Delivers everything.
+    /// Delivers messages between all nodes until no more can be delivered.
     fn settle(&mut self) {
         let ways = [(1, 2), (1, 3), (2, 1), (2, 3), (3, 1), (3, 2)];
         (1..=3).for_each(|node| self.flush(node));
@@ -125,7 +126,8 @@ impl TestCluster {
         self.nodes[&node].progress(wait.expect("it waits for others"))
     }
 
-    /// The reply of a primary to a command, after all messages were delivered.
+    /// Executes a command on a primary and delivers all messages. Asserts that the reply may be sent, and
+    /// returns it.
     fn answer(&mut self, node: u16, command: &str) -> String {
         let (reply, wait) = self.ask(node, command);
         self.settle();
@@ -159,15 +161,15 @@ fn replaced_primary_cannot_reply() {
     cluster.learn(3);
     cluster.settle();
     assert_eq!(cluster.answer(2, "SET key new"), "+OK\r\n");
-    // The old primary has not read the new map. The others acknowledge its batches, but their map is newer
-    // (D1).
+    // The old primary hasn't read the new map, so it computes a stale reply. It can't send the reply, because
+    // it must read the new map before it processes its peers' acknowledgments (rule D1 in `replication`).
     let (reply, wait) = cluster.ask(1, "GET key");
     cluster.settle();
     assert_eq!((reply.as_str(), cluster.progress(1, wait.as_ref())), ("$3\r\nold\r\n", Progress::Waiting));
     cluster.learn(1);
     cluster.settle();
     assert_eq!(cluster.progress(1, wait.as_ref()), Progress::Void);
-    assert!(cluster.nodes[&1].digest(0).is_none(), "it is no member any more (D8)");
+    assert!(cluster.nodes[&1].digest(0).is_none(), "a removed member drops its data (D8)");
 }
 
 #[test]
@@ -178,11 +180,12 @@ fn new_primary_keeps_a_write_that_only_it_received() {
     cluster.change(2, 2, &[2, 3], None);
     cluster.learn(2);
     cluster.learn(3);
-    // What n1 has sent to n3 arrives too late, and is ignored (D2). n3 receives it from n2 (D5).
+    // n1's write reaches n3 after the failover, so n3 ignores it. n3 gets the write from the new primary n2
+    // instead (rule D5 in `replication`).
     cluster.settle();
     assert_eq!(cluster.answer(2, "INCR key"), ":2\r\n");
     assert_eq!(cluster.answer(2, "GET key"), "$1\r\n2\r\n");
-    // The batch of this command has told n3 that those before it are confirmed.
+    // The batch for the `GET` confirmed the earlier batches, so n3 has applied all writes.
     assert_eq!(cluster.nodes[&2].digest(0), cluster.nodes[&3].digest(0));
 }
 
@@ -200,7 +203,7 @@ fn returning_node_is_added_by_a_full_copy() {
     let propose = |cluster: &mut TestCluster| cluster.nodes.get_mut(&1).unwrap().propose_joining(0, &[]);
     cluster.deliver(1, 3);
     assert!(!propose(&mut cluster), "this was one of several pieces");
-    // Writes that are executed meanwhile are sent after the copy.
+    // Write during the copy. n3 buffers the write, and applies it after the last piece.
     assert_eq!(cluster.answer(1, "APPEND a 9"), ":9\r\n");
     assert!(propose(&mut cluster));
     let (_, wait) = cluster.ask(1, "SET b 0");
@@ -209,7 +212,7 @@ fn returning_node_is_added_by_a_full_copy() {
     assert_eq!(
         cluster.progress(1, wait.as_ref()),
         Progress::Waiting,
-        "it is waited for before it is a member (D4)"
+        "replies wait for n3 before it is a member (D4)"
     );
     cluster.settle();
     assert_eq!(cluster.progress(1, wait.as_ref()), Progress::Free);
@@ -241,7 +244,7 @@ fn new_primary_keeps_its_backlog() {
     assert_eq!(cluster.answer(2, "DBSIZE"), ":20\r\n");
 }
 
-/// Processes of two builds may run side by side during an upgrade.
+/// The encoding must not change, because different releases exchange messages during a rolling upgrade.
 #[test]
 fn message_encoding_is_stable() {
     let hello = Hello {

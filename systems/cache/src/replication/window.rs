@@ -20,9 +20,9 @@ const QUEUE_DELAY: Duration = Duration::from_millis(60);
 /// The longest round trip to aim for. It leaves a margin below the failure detector's timeouts.
 const MAX_ROUND_TRIP: Duration = Duration::from_millis(250);
 
-/// Returns the extra time that a message of this size gets before its link counts as broken. A copy can't
-/// split a hash field or a list element, so one piece can be as large as the largest value. This assumes a
-/// link of 4 Mbit/s.
+/// Returns the extra time to allow for transferring `bytes` before the link counts as broken, assuming 4
+/// Mbit/s. A fixed timeout isn't enough, because a shard copy has to send each hash field or list element in
+/// one message, however large it is.
 pub fn transfer_allowance(bytes: usize) -> Duration {
     Duration::from_secs((bytes / (512 << 10)) as u64)
 }
@@ -77,14 +77,15 @@ impl Window {
         while let Some(piece) = self.pieces.pop_front_if(|piece| piece.batch <= acked) {
             self.in_flight -= piece.cost;
             let round_trip = now.saturating_sub(piece.sent_at);
-            // With the smallest window, the delay isn't ours to remove. It comes from the link or from
-            // clients.
+            // Update the baseline if this round trip was faster, or if the window is at its minimum. At the
+            // minimum, any delay is attributed to the link or to client traffic, because the copy can't back
+            // off further.
             if self.size == MIN_SIZE || round_trip < self.base_round_trip {
                 self.base_round_trip = round_trip;
             }
 
-            // Estimate the load at which the round trip would have met the target, but at most double the
-            // load.
+            // Estimate how much data in flight would have met the target round-trip time. Cap the estimate at
+            // twice the actual amount, so that the window grows gradually.
             let target = (self.base_round_trip + QUEUE_DELAY).min(MAX_ROUND_TRIP);
             let load = (piece.ahead + piece.cost) as u128;
             let ideal = load * target.as_nanos() / round_trip.max(target / 2).as_nanos();

@@ -53,8 +53,10 @@ impl Table {
     /// Returns an entry's content. If `moves` is true, removes the entry, which avoids copying a large value.
     pub(super) fn content(&mut self, place: Place, moves: bool) -> Content {
         let entry = self.get(place);
-        let (key, kind, value, expires) =
-            (entry.key().to_vec(), entry.kind(), entry.value().to_vec(), entry.expires());
+        let key = entry.key().to_vec();
+        let kind = entry.kind();
+        let value = entry.value().to_vec();
+        let expires = entry.expires();
         let mut large = if moves { self.large.remove(&*key) } else { self.large.get(&*key).cloned() };
         let collection =
             if moves { self.take_collection(place) } else { self.collections.copy(self.get(place)) };

@@ -16,7 +16,8 @@ use super::copy_on_write::CowVec;
 
 /// The size of a chunk in bytes.
 const CHUNK: usize = 32 << 10;
-/// The class of individually allocated entries. Such entries use `LARGE + 1` if they have an expiry time.
+/// The class number of entries that are too large for a chunk, and are allocated individually. Those with an
+/// expiry time use `LARGE + 1`.
 const LARGE: u8 = 2 * (CLASSES + 1);
 /// The largest size class for entries in chunks.
 const CLASSES: u8 = 56;
@@ -25,7 +26,7 @@ const LARGEST: usize = 4096;
 /// The size of an entry's header, which holds the key length and kind, the padding length, and the access
 /// time.
 const HEADER: usize = 8;
-/// The length of the expiry time, which follows if there is one.
+/// The size of the optional expiry time after the header, in bytes.
 const EXPIRY: usize = 8;
 
 /// The number of bits in the key length. The remaining high bits hold the kind.
@@ -39,7 +40,8 @@ pub(super) enum Kind {
     PackedHash,
     /// A large hash, whose fields are in a separate table. The entry's value is empty.
     LargeHash,
-    /// A list, a set, a sorted set or a stream. The value [says which](super::collections).
+    /// A list, a set, a sorted set or a stream. The value's last byte identifies the [collection
+    /// type](super::collections).
     Collection,
 }
 
@@ -68,7 +70,8 @@ pub(super) struct New<'a> {
     pub(super) accessed: Seen,
 }
 
-/// An entry's last access time, as a 24-bit count of 256 ms units. It wraps around after 49 days.
+/// An entry's last access time, as a 24-bit count of 256 ms units that wraps around after 49 days. Under LFU
+/// eviction, the bytes hold a 16-bit minute and an access counter instead.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(super) struct Seen([u8; 3]);
 
@@ -82,7 +85,7 @@ pub(super) enum Use {
     Counted {
         /// The current minute.
         minute: u16,
-        /// Decides whether the counter grows.
+        /// A random number that decides whether this access increments the counter.
         random: u32,
     },
 }
@@ -96,9 +99,9 @@ pub(super) struct Entries {
     classes: Vec<Class>,
     /// The individually allocated entries, without and with an expiry time.
     large: [Vec<CowVec<u8>>; 2],
-    /// The bytes that all entries take.
+    /// The total memory usage of the entries, in bytes.
     bytes: usize,
-    /// How many entries never expire, and how many do.
+    /// The number of entries without an expiry time, and the number with an expiry time.
     counts: [usize; 2],
 }
 
@@ -110,8 +113,9 @@ struct Class {
     /// The number of low index bits that give the position within a chunk. The high bits give the chunk
     /// number.
     shift: u32,
-    /// How many entries there are, and how many a chunk holds.
+    /// The number of entries in this class.
     count: usize,
+    /// The number of entries that fit in one chunk.
     most: usize,
     chunks: Vec<CowVec<u8>>,
 }
@@ -276,7 +280,7 @@ impl New<'_> {
     fn write(&self, out: &mut Vec<u8>, size: usize) {
         let end = out.len() + size;
         let key = u32::try_from(self.key.len()).ok().filter(|length| length >> KEY_BITS == 0);
-        let key = key.expect("no request has so long a text") | (self.kind as u32) << KEY_BITS;
+        let key = key.expect("keys are smaller than 1 GiB") | (self.kind as u32) << KEY_BITS;
         let mut header = [0; HEADER];
         header[..4].copy_from_slice(&key.to_le_bytes());
         header[4] = u8::try_from(size - self.length()).expect("classes are less than 256 bytes apart");
@@ -297,8 +301,8 @@ fn own(bytes: &CowVec<u8>) -> usize {
     bytes.capacity() + bytes.capacity() / 8 + 40
 }
 
-/// The size class of an entry with this many bytes: multiples of 8 bytes up to 128, then eight sizes for each
-/// power of two.
+/// Returns the size class for an entry of `length` bytes. Up to 128 bytes, classes are 8 bytes apart. Above
+/// that, there are eight classes for each doubling of the size.
 pub(super) fn class(length: usize) -> u8 {
     if length > LARGEST {
         return LARGE / 2;
@@ -346,7 +350,8 @@ impl Class {
         let full = self.most * self.size;
         match self.chunks.last_mut() {
             Some(last) if last.len() < full => {
-                // The first chunk begins small: there may be many stores with few keys.
+                // Double the chunk's capacity, up to its full size. A class's first chunk starts small,
+                // because a process may have many stores with few keys each.
                 if last.len() == last.capacity() {
                     let more = last.len().min(full - last.len());
                     last.reserve_exact(more);
@@ -399,7 +404,7 @@ impl Entries {
         self.counts.iter().sum()
     }
 
-    /// The bytes that all entries take.
+    /// Returns the total memory usage of the entries, in bytes.
     pub(super) fn bytes(&self) -> usize {
         self.bytes
     }
@@ -471,8 +476,8 @@ impl Entries {
             }
             None => (&mut self.large[class % 2][place.index()], 0),
         };
-        // The access time is only a hint for eviction, so it isn't worth copying a chunk that a snapshot
-        // still needs.
+        // Skip the update if a snapshot shares the chunk. The access time is only a hint for eviction, so it
+        // isn't worth copying the chunk.
         if chunk.is_shared() {
             return;
         }
@@ -524,7 +529,7 @@ impl Entries {
         self.write(place, at, more, now)
     }
 
-    /// Sets the expiry time of an entry that has one.
+    /// Overwrites an entry's expiry time. The entry must already have an expiry time.
     pub(super) fn set_expiry(&mut self, place: Place, Millis(at): Millis) {
         let bytes = self.get_mut(place);
         bytes[HEADER..HEADER + EXPIRY].copy_from_slice(&at.to_le_bytes());

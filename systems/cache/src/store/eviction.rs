@@ -75,7 +75,7 @@ impl fmt::Display for Policy {
     }
 }
 
-/// There is no policy with this name.
+/// The error for an unknown eviction policy name.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 #[error(
     "unknown policy; use noeviction, allkeys-lru, allkeys-lfu, allkeys-random, volatile-lru, volatile-lfu, \
@@ -91,7 +91,7 @@ impl FromStr for Policy {
     }
 }
 
-/// Removes keys when the limit is reached.
+/// A store's memory limit, and the state for choosing which keys to evict.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Eviction {
     pub(super) limit: Limit,

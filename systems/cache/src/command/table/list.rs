@@ -1,4 +1,4 @@
-//! One line for each command.
+//! The entries of the command table.
 
 use super::{
     ADDS, ALL_BUT_FIRST, ALL_BUT_LAST, ALL_KEYS, AT_ONCE, BLOCKS, COLLECTION, COUNTED_KEYS, Combine, FAST,
@@ -79,7 +79,7 @@ pub const TABLE: &[Spec] = &[
     store("pexpiretime", 2, ONE_KEY, READS | FAST, expiry::pexpiretime),
     store("pttl", 2, ONE_KEY, READS | FAST, expiry::pttl),
     store("ttl", 2, ONE_KEY, READS | FAST, expiry::ttl),
-    // No key
+    // Commands without a key
     store("dbsize", 1, NO_KEY, READS, databases::dbsize).of_all_shards(Combine::Sum),
     store("flushall", -1, NO_KEY, WRITES, databases::flushall).of_all_shards(Combine::Status),
     store("flushdb", -1, NO_KEY, WRITES, databases::flushdb).of_all_shards(Combine::Status),
@@ -121,7 +121,8 @@ pub const TABLE: &[Spec] = &[
     spec("subscribe", -2, NO_KEY, SUBSCRIBES, Runner::Server),
     spec("unsubscribe", -1, NO_KEY, SUBSCRIBES, Runner::Server),
     spec("wait", 3, NO_KEY, NO_SCRIPT, Runner::Server),
-    // New commands go below, because `COMMANDS` is a fixed-size prefix of this table.
+    // Add new commands only below this line. The public constant `COMMANDS` consists of the first 100
+    // entries, which must not change.
     spec("role", 1, NO_KEY, FAST | NO_SCRIPT, Runner::Server),
     spec("acl", -2, NO_KEY, NO_SCRIPT, Runner::Server),
     // Bitmaps

@@ -66,7 +66,7 @@ fn node_can_change_its_mind_before_the_cluster_is_complete() {
 fn lost_writes_of_a_replaced_primary_count_once() {
     let mut map = founded_async();
     assert!(proposed(&mut map, 7, 20, change(6, 2, &[2, 3])));
-    assert_eq!(map.async_mode.unknown_losses(), 1, "the old primary has said nothing yet");
+    assert_eq!(map.async_mode.unknown_losses(), 1, "the old primary hasn't reported yet");
     assert!(!lost(&mut map, 8, 10, 6, 5), "it is not known what the new primary has");
     assert!(!report(&mut map, 8, 30, 7, 40), "not the new primary");
     assert!(!report(&mut map, 8, 20, 6, 40), "another primary term");
@@ -112,8 +112,8 @@ fn later_report_does_not_change_an_earlier_one() {
 #[test]
 fn process_that_ends_before_it_has_counted_is_one_unknown_loss() {
     let mut map = founded_async();
-    // Node 1 leads shards 0 and 3. Shard 0 fails over before the node restarts, and shard 3 because it
-    // restarts.
+    // Node 1 leads shards 0 and 3. Shard 0 fails over first, and the node's restart then makes shard 3 fail
+    // over. The two failovers count as one loss.
     assert!(proposed(&mut map, 7, 20, change(6, 2, &[2, 3])));
     map.apply(Index(8), &register(1, 11, Some(10)));
     assert_eq!((map.async_mode.unknown_losses(), map.async_mode.replaced.len()), (1, 0));

@@ -18,10 +18,11 @@ struct Server {
     node: Node,
     policy: Policy,
     timers: Timers,
-    /// Messages by sender: when they arrive, for which process, from which process, and the message.
+    /// The messages in flight from each node, as `(arrival time, receiver's incarnation, sender's
+    /// incarnation, message)`.
     arriving: BTreeMap<NodeId, VecDeque<(u64, Incarnation, Incarnation, Message)>>,
     waiting: Vec<(Append, Wait)>,
-    /// The times until which the process is paused, and until which it is partitioned.
+    /// The time until which the process is paused. `cut` is the time until which it is partitioned.
     paused: u64,
     cut: u64,
     /// The earliest time at which the process reads a new map.
@@ -33,7 +34,7 @@ struct Server {
 struct Append {
     number: u64,
     shard: usize,
-    /// The process and its primary term.
+    /// The process that executed the append, and the log index at which that process became the primary.
     term: (Incarnation, Index),
     /// The time at which the write was acknowledged.
     at: u64,
@@ -107,7 +108,8 @@ impl Cluster {
     fn fail(&mut self, node: u16, failure: Failure, millis: u64) {
         let until = self.now + millis;
         let server = self.servers.get_mut(&NodeId(node)).unwrap();
-        // The process resumes with a stale map.
+        // Delay map updates for up to 40 ms after the fault ends, so that the process resumes with a stale
+        // map.
         server.reads = until + millis % 40;
         match failure {
             Failure::Pause => server.paused = until,
@@ -216,7 +218,7 @@ impl Cluster {
         let is_lost = |append: &&Append| !read[append.shard].contains(&append.number);
         let lost: Vec<&Append> = self.answered.iter().filter(is_lost).collect();
         if self.map.losses > 0 {
-            // Shards that lose their last copy are counted separately.
+            // Skip the checks if a shard lost its last copy, because `lost_writes` doesn't cover that case.
             return Ok(lost.len());
         }
         for append in &lost {
@@ -235,7 +237,8 @@ impl Cluster {
         let state = &self.map.async_mode;
         let running = lost.iter().filter(|append| !self.ended.contains(&append.term.0)).count() as u64;
         let all = lost.len() as u64;
-        // A process may have reported its losses before it exited.
+        // The count must include the writes lost by running processes. Writes lost by an exited process are
+        // only included if it reported them in time.
         let is_exact = (running..=all).contains(&state.lost_writes) && state.replaced.is_empty();
         let is_known = self.ended.is_empty() && state.unknown_losses() == 0 || state.lost_writes == all;
         if is_exact && (is_known || state.unknown_losses() > 0) {
@@ -250,7 +253,8 @@ fn isolated_primary_loses_what_it_answered_within_the_window() {
     let mut cluster = Cluster::new(false, Bugs::none());
     cluster.fail(1, Failure::Cut, 2_000);
     let lost = cluster.check().unwrap();
-    // The node leads two shards, and each gets a write every 4 ms.
+    // Expect about 50 lost writes. The node leads two shards, and each gets a write every 4 ms during the 100
+    // ms window.
     assert!((40..=52).contains(&lost), "{lost}");
 }
 

@@ -28,8 +28,8 @@ fn stopping_node_splits_its_shards_between_the_others() {
     assert_eq!(cluster.primaries(), [0, 3, 3]);
 }
 
-/// A restart gives all shards of the old process to the next node, and so does a failover by an earlier
-/// release.
+/// When a restarted node registers, the map gives all shards that it led to a single successor. The policy
+/// must even out this imbalance, and then stop moving shards.
 #[test]
 fn uneven_failover_is_rebalanced_once() {
     let mut cluster = TestCluster::new(0);
@@ -49,7 +49,8 @@ fn uneven_failover_is_rebalanced_once() {
     assert_eq!(cluster.map.version, version, "the shards keep moving");
 }
 
-/// Only two of the four survivors have copies of the failed node's shards at first.
+/// At first, only two of the four survivors have copies of the shards that the failed node led. Leadership
+/// can only be spread evenly once the lost copies have been replaced.
 #[test]
 fn larger_cluster_is_even_once_the_copies_are_replaced() {
     let mut map = Map::new(256);
@@ -88,11 +89,11 @@ fn cached_values_are_invalidated_again_when_a_late_acknowledgment_arrives() {
         });
         doubts.count()
     };
-    // The first pass counts as one after a pause.
+    // Ignore the first pass, which new timers mistake for the end of a process pause.
     doubts_during(&mut cluster, 1);
     assert_eq!(doubts_during(&mut cluster, 200), 0);
 
-    // n1 receives nothing, and doesn't learn of any takeover.
+    // Drop all messages to n1, and stop Raft so that no failover happens.
     cluster.leaderless = u64::MAX;
     cluster.deaf = Some(NodeId(1));
     assert!(doubts_during(&mut cluster, 500) > 0);

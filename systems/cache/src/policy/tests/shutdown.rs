@@ -54,7 +54,7 @@ impl TestCluster {
 #[test]
 fn node_with_the_last_copy_still_serves_after_an_hour_of_handover() {
     let mut cluster = TestCluster::new(0);
-    // A shard with one copy rejects writes.
+    // Only send reads, because the shard will be down to one copy and reject writes.
     cluster.only_reads = true;
     cluster.fill_slow_shard(75_000);
     cluster.restart(NodeId(2));
@@ -135,7 +135,8 @@ fn nodes_can_be_stopped_one_after_another() {
     assert_eq!(outcomes, expected);
 }
 
-/// The last thing that n2 has heard from its only peer is a stop notice, but the cluster isn't stopping.
+/// n2's only peer announced a shutdown and exited before n2 got its signal. n2 must wait for that peer to
+/// restart, instead of concluding that the whole cluster is stopping.
 #[test]
 fn node_waits_for_a_peer_that_is_slow_to_restart() {
     let mut cluster = TestCluster::of(2, 0);

@@ -1,4 +1,4 @@
-//! Tests of an unsharded cluster, in which most nodes lead nothing.
+//! Tests of an unsharded cluster, which has a single shard and therefore a single primary.
 
 use super::*;
 use crate::map::Feature;

@@ -33,7 +33,8 @@ fn copy(mebibytes: usize, round_trip: usize, bandwidth: impl Fn(usize) -> usize)
         assert!(now < 100_000, "the copy is stuck");
         cluster.now = Duration::from_millis(now as u64);
 
-        // All of the delay is on the way to n3, and its acknowledgments return immediately.
+        // Simulate the link from n1 to n3. It carries the whole round-trip delay, so acknowledgments return
+        // immediately.
         for frame in cluster.on_the_way.entry((1, 3)).or_default().drain(..) {
             let size = frame.encode().len();
             link_free_at = link_free_at.max(now) + size / bandwidth(now);

@@ -33,7 +33,7 @@ fn reply_waits_when_the_oldest_batch_is_older_than_the_window() {
     cluster.wait(1);
     let (_, third) = cluster.ask(1, "SET key 3");
     assert_eq!(cluster.release(1, third.as_ref()), Progress::Waiting);
-    // One member is not enough.
+    // An acknowledgment from only one of the two replicas doesn't release the reply.
     cluster.deliver(1, 2);
     cluster.deliver(2, 1);
     assert_eq!(cluster.release(1, third.as_ref()), Progress::Waiting);
@@ -66,7 +66,7 @@ fn replaced_primary_counts_the_answers_that_the_next_one_lacks() {
     cluster.learn(3);
     cluster.flush(2);
     assert_eq!(cluster.nodes[&2].reports(), [], "n3 has yet to acknowledge the takeover");
-    assert!(!cluster.nodes[&2].serves(0, false), "it waits for that (E2)");
+    assert!(!cluster.nodes[&2].serves(0, false), "n2 doesn't serve before it has reported (E2)");
     cluster.settle();
     cluster.report(2);
     assert_eq!(cluster.answer(2, "DBSIZE"), ":2\r\n");

@@ -1,4 +1,4 @@
-//! Memory limits of processes that hold copies.
+//! Tests of memory limits, eviction and expiry in a replicated shard.
 
 use super::*;
 use crate::store::{Limit, Policy};
@@ -66,7 +66,8 @@ fn silent_node_is_followed_once() {
     cluster.fill(400);
     let held = |cluster: &TestCluster| cluster.nodes[&1].used_memory();
     assert!((45_000..=50_000).contains(&held(&cluster)), "{}", held(&cluster));
-    // Node 2 asks for 5% of the data to be evicted, and then goes silent.
+    // Lower n2's limit, so that it requests an eviction and then goes silent. The primary must act on that
+    // request only once.
     cluster.limit([1 << 30, 45_000, 1 << 30], Policy::AllKeysLru);
     for _ in 0..2 {
         cluster.flush_with(2, true);
@@ -91,7 +92,8 @@ fn write_is_accepted_as_soon_as_enough_keys_have_expired() {
         cluster.time = Millis(5);
         assert!(cluster.answer(1, "SET key 1").starts_with("-OOM"));
 
-        // No node has removed the key or reported its memory yet.
+        // Let the large key expire. A write must succeed immediately, before any node has removed the key or
+        // reported its memory usage.
         cluster.time = Millis(10);
         assert_eq!(cluster.answer(1, "SET key 1"), "+OK\r\n");
         (0..4).for_each(|_| cluster.tick());

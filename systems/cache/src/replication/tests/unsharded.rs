@@ -83,7 +83,7 @@ fn sharded_cluster_rejects_other_databases() {
 
 #[test]
 fn all_databases_are_replicated() {
-    // Each command comes with its database, and with the total number of keys after it.
+    // Each case is `(database, command, total number of keys afterwards)`.
     let commands = [
         (0, "MSET a 0 b 0", 2),
         (3, "SET a 3", 3),

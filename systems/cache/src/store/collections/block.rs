@@ -9,7 +9,8 @@ use std::ops::Range;
 /// The length byte of an item whose length doesn't fit in a byte.
 const LONG: u8 = u8::MAX;
 
-/// The maximum number of items in a block. A block has one more just before it is split.
+/// The maximum number of items in a block. An insertion can briefly exceed this by one, before the block is
+/// split.
 pub(super) const MAX_ITEMS: usize = 128;
 /// The size in bytes above which a block is split, unless it has only one item.
 pub(super) const MAX_BYTES: usize = 2048;
@@ -75,8 +76,8 @@ impl<'a> Block<'a> {
         last.pop_front()
     }
 
-    /// Counts the items that satisfy `is_before`, which must all come before the other items. Also returns
-    /// the last item that satisfies it.
+    /// Counts the items that satisfy `is_before` by binary search, so those items must come first in the
+    /// block. Returns the count and the last such item.
     pub(super) fn partition_point(mut self, is_before: &impl Fn(&[u8]) -> bool) -> (usize, Option<&'a [u8]>) {
         let (mut count, mut last) = (0, None);
         while self.len() > 0 {
@@ -99,7 +100,7 @@ fn total_length(lengths: &[u8]) -> Option<usize> {
     let mut total = 0_u16;
     let mut longest = 0;
     for length in lengths {
-        // A block has too few items to overflow this sum.
+        // The sum never wraps, because a block has at most `MAX_ITEMS + 1` length bytes.
         total = total.wrapping_add(u16::from(*length));
         longest = longest.max(*length);
     }
@@ -110,7 +111,7 @@ fn total_length(lengths: &[u8]) -> Option<usize> {
 pub(super) fn insert(bytes: &mut Vec<u8>, count: usize, index: usize, parts: Parts<'_>) -> usize {
     let length: usize = parts.iter().map(|part| part.len()).sum();
     let length_byte = u8::try_from(length).unwrap_or(LONG);
-    let long_length = u32::try_from(length).expect("a request has no longer string").to_le_bytes();
+    let long_length = u32::try_from(length).expect("strings are smaller than 4 GiB").to_le_bytes();
     let prefix = if length_byte == LONG { &long_length[..] } else { &[] };
     let added = 1 + prefix.len() + length;
     let mut at = count + Block::new(bytes, count).offset(index);

@@ -62,8 +62,8 @@ impl Type {
         if self == Type::Stream { Edit::SpliceStream(range, items) } else { Edit::Splice(range, items) }
     }
 
-    /// Returns an edit that adds members to a collection of this type. In a sequence, they are inserted at
-    /// `position`.
+    /// Returns an edit that adds members to a collection of this type. In a list or a stream, they are
+    /// inserted at `position`.
     fn insertion<'a>(self, position: usize, members: impl Iterator<Item = (&'a [u8], f64)>) -> Edit {
         match self {
             Type::List | Type::Stream => {
@@ -170,7 +170,8 @@ impl Collection {
         self.update_score(member, |_| Some(score));
     }
 
-    /// Calls `update` with a member's score, if it has one. If that returns a score, the member gets it.
+    /// Calls `update` with a member's current score, or with `None` if the member doesn't exist. If `update`
+    /// returns a score, adds or updates the member with that score.
     pub(super) fn update_score(&mut self, member: &[u8], update: impl FnOnce(Option<f64>) -> Option<f64>) {
         let found = self.view().search(member);
         let Some(score) = update(found.ok().map(|(_, score)| score)) else { return };
@@ -204,7 +205,7 @@ impl Collection {
         self.items.remove(ranks);
     }
 
-    /// Builds the index of a set or a sorted set that is no longer small.
+    /// Builds the member index of a set or a sorted set that has outgrown a single block.
     fn index_if_large(&mut self) {
         if self.index.is_some() || self.items.is_small() {
             return;

@@ -19,7 +19,7 @@ pub(in crate::store) struct CollectionSnapshot {
     /// True if the blocks belong to the index, which is where a large set keeps its members.
     is_index: bool,
     blocks: VecDeque<SharedBlock>,
-    /// The number of members that have been returned.
+    /// The number of members that `next_edit` has returned so far.
     position: usize,
 }
 

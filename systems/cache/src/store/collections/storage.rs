@@ -12,7 +12,7 @@ use crate::mutation::Edit;
 use crate::store::entries::{Entry, Kind, Place};
 use crate::store::table::Table;
 
-/// The collections of a table that are too large for their entries.
+/// The collections of a table that are too large to be stored inline with their keys.
 #[derive(Clone, Default)]
 pub(in crate::store) struct LargeCollections {
     slots: Vec<Option<Collection>>,
@@ -45,7 +45,7 @@ fn decode(entry: Entry<'_>) -> Option<Stored<'_>> {
 pub(in crate::store) struct CollectionSnapshots(Vec<Option<CollectionSnapshot>>);
 
 impl CollectionSnapshots {
-    /// Returns the members of an entry from the same snapshot.
+    /// Takes the snapshot of an entry's collection. `entry` must come from the same table snapshot as `self`.
     pub(in crate::store) fn take(&mut self, entry: Entry<'_>) -> CollectionSnapshot {
         match decode(entry).expect("the entry is a collection") {
             Stored::Small { kind, block, len } => CollectionSnapshot::from_small(kind, block, len),
@@ -64,7 +64,7 @@ impl LargeCollections {
         self.slots[slot].as_ref().expect("an entry refers to an occupied slot")
     }
 
-    /// Returns the memory that an entry uses here.
+    /// Returns the memory usage of an entry's large collection, or 0 if the entry has no large collection.
     pub(in crate::store) fn bytes_of(&self, entry: Entry<'_>) -> usize {
         if let Some(Stored::Large { slot }) = decode(entry) { self.get(slot).memory() } else { 0 }
     }
@@ -73,7 +73,7 @@ impl LargeCollections {
     /// entry.
     pub(in crate::store) fn release(&mut self, entry: Entry<'_>) -> Option<Collection> {
         let Stored::Large { slot } = decode(entry)? else { return None };
-        // `RENAME` has already taken the collection when it removes the entry.
+        // The slot may already be empty, because `RENAME` takes the collection before it removes the entry.
         let collection = self.slots.get_mut(slot)?.take()?;
         self.bytes -= collection.memory();
         self.free.push(slot);
@@ -88,11 +88,12 @@ impl LargeCollections {
         if let Stored::Large { slot } = decode(entry)? { Some(self.get(slot).clone()) } else { None }
     }
 
-    /// Returns the value for a collection's entry. A large collection moves into a slot.
+    /// Encodes a collection as the value of a table entry. A small collection is stored inline. A large
+    /// collection moves into a slot, and the value holds the slot number.
     pub(in crate::store) fn encode(&mut self, collection: Collection) -> Vec<u8> {
         let kind = collection.kind as u8;
         if collection.index.is_none() && collection.items.is_small() {
-            let len = u8::try_from(collection.view().len()).expect("a block has fewer items");
+            let len = u8::try_from(collection.view().len()).expect("a block has fewer than 256 items");
             let mut value = collection.items.into_block();
             value.extend([len, kind]);
             return value;

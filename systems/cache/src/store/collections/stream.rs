@@ -37,7 +37,8 @@ impl StreamId {
         self.0.to_be_bytes()
     }
 
-    /// Returns the items that replace the trailer when an entry with this ID is appended.
+    /// Encodes a new entry with this ID, and the new trailer, which is the final item that records a stream's
+    /// last ID. The two items replace the old trailer.
     pub(in crate::store) fn entry_and_trailer(self, fields: &[&[u8]]) -> [Vec<u8>; 2] {
         let mut entry = self.to_bytes().to_vec();
         reply::texts(&mut entry, fields);
@@ -51,8 +52,8 @@ impl fmt::Display for StreamId {
     }
 }
 
-/// Splits an item into its ID and its encoded fields. A short item from a corrupt message must not cause a
-/// panic.
+/// Splits an item into its ID and its encoded fields. An item that is too short gets the ID `0-0`, so that a
+/// corrupt message can't cause a panic.
 fn decode(item: &[u8]) -> (StreamId, &[u8]) {
     match item.split_first_chunk() {
         Some((id, fields)) => (StreamId(u128::from_be_bytes(*id)), fields),
@@ -61,7 +62,8 @@ fn decode(item: &[u8]) -> (StreamId, &[u8]) {
 }
 
 impl<'a> View<'a> {
-    /// Returns the number of entries in a stream, which is also the position of its trailer.
+    /// Returns the number of entries in a stream. The final item isn't counted, because it only holds the
+    /// last ID.
     pub(in crate::store) fn entry_count(self) -> usize {
         self.len().saturating_sub(1)
     }

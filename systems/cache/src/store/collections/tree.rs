@@ -58,7 +58,7 @@ impl Tree {
         Tree { bytes: block.len(), root: Node { len, content: Content::Leaf(block.into()) } }
     }
 
-    /// True if all items fit into one block of the normal size.
+    /// True if the tree is a single block of at most `MAX_BYTES`.
     pub(super) fn is_small(&self) -> bool {
         matches!(self.root.content, Content::Leaf(_)) && self.bytes <= MAX_BYTES
     }
@@ -159,7 +159,8 @@ impl Node {
                 if old_len == 0 || self.len <= MAX_ITEMS && bytes.len() <= MAX_BYTES {
                     return None;
                 }
-                // A list grows at its ends. Splitting off only the new item leaves full blocks behind.
+                // For an insertion at either end of the tree, split off only the new item. Lists grow at
+                // their ends, so splitting in the middle would leave every block half empty.
                 let at = if is_at_end { index.max(1) } else { self.len / 2 };
                 Node {
                     len: self.len - at,
@@ -182,7 +183,7 @@ impl Node {
         Some(right)
     }
 
-    /// Removes at least one item. Returns the number of bytes removed.
+    /// Removes the items in `range`, which must not be empty. Returns the number of bytes removed.
     fn remove(&mut self, range: Range<usize>) -> usize {
         let old_len = self.len;
         self.len -= range.len();
@@ -206,7 +207,7 @@ impl Node {
             start = 0;
         }
 
-        // Without merging, scattered removals could leave one item in each block.
+        // Merge small neighbors, so that scattered removals don't leave many nearly empty blocks.
         merge_with_next(children, first);
         if first > 0 {
             merge_with_next(children, first - 1);
@@ -275,8 +276,8 @@ impl<'a> Items<'a> {
         Iter { items: self, range, front: Block::default(), back: Block::default() }
     }
 
-    /// Counts the items that satisfy `is_before`, which must all come before the other items. Also returns
-    /// the last item that satisfies it.
+    /// Counts the items that satisfy `is_before` by binary search, so those items must come first in the
+    /// tree. Returns the count and the last such item.
     pub(super) fn partition_point(mut self, is_before: impl Fn(&[u8]) -> bool) -> (usize, Option<&'a [u8]>) {
         let mut skipped = 0;
         loop {

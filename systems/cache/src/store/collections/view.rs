@@ -37,7 +37,7 @@ fn hash_in(item: &[u8]) -> u32 {
 }
 
 impl<'a> View<'a> {
-    /// Returns the view of a key that doesn't exist.
+    /// Returns an empty view, which represents a key that doesn't exist.
     pub(in crate::store) fn empty(kind: Type) -> View<'a> {
         View { kind, items: Items::Leaf(Block::default()), index: None }
     }
@@ -94,11 +94,13 @@ impl<'a> View<'a> {
         self.search(member).ok().map(|(_, score)| score)
     }
 
-    /// Finds a member's position and score, or else the position at which it belongs. The position refers to
-    /// the index if there is one, and to the items otherwise. In a small sorted set, a missing member has no
-    /// position.
+    /// Returns `Ok((position, score))` if the member exists, and `Err(insertion position)` otherwise.
+    /// Positions refer to `index` if the collection has an index, and to `items` otherwise.
+    ///
+    /// A sorted set without an index is ordered by score, so it always returns `Err(0)` for a missing member.
     pub(super) fn search(self, member: &[u8]) -> Result<(usize, f64), usize> {
-        // Count up to and including the member. If the member exists, it is the last one counted.
+        // Count the items that sort at or before `member`. If the member exists, it is the last of those
+        // items.
         let (count, last) = if let Some(index) = self.index {
             let wanted = hash(member);
             let (count, last) = index.partition_point(|item| {
@@ -135,15 +137,16 @@ impl<'a> View<'a> {
         count
     }
 
-    /// Returns about `count` members from the cursor on, and the next cursor, which is 0 after the last
-    /// member.
+    /// Returns the next cursor and about `count` members with their scores, starting at `cursor`. The next
+    /// cursor is 0 when the scan is complete.
     pub(in crate::store) fn scan(self, cursor: usize, count: usize) -> (usize, Vec<(&'a [u8], f64)>) {
         let Some(index) = self.index else { return (0, self.scored(0..self.len()).collect()) };
         let (start, _) = index.partition_point(|item| (hash_in(item) as usize) < cursor);
         let mut found = Vec::new();
         let mut previous = 0;
         for item in index.range(start..index.len()) {
-            // A cursor can't point between two members with the same hash.
+            // Stop only where the hash changes. The cursor is a hash, so it can't point between two members
+            // with the same hash.
             if found.len() >= count && hash_in(item) != previous {
                 return (hash_in(item) as usize, found);
             }
@@ -174,7 +177,7 @@ impl PartialEq for View<'_> {
         let all = 0..self.len();
         match self.kind {
             _ if self.kind != other.kind || self.len() != other.len() => false,
-            // Small and large sets have different orders.
+            // Compare sets by lookup, because small and large sets store their members in different orders.
             Type::Set => self.members(all).all(|member| other.score(member).is_some()),
             Type::List | Type::SortedSet | Type::Stream => self.scored(all.clone()).eq(other.scored(all)),
         }

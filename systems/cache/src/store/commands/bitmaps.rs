@@ -58,7 +58,7 @@ pub(crate) fn bitcount(call: &mut Call<'_, '_>, arguments: &[&[u8]]) -> Done {
 }
 
 pub(crate) fn bitpos(call: &mut Call<'_, '_>, arguments: &[&[u8]]) -> Done {
-    // Searching for a 0 is searching for a 1 in the inverted string.
+    // Choose an XOR mask that turns the wanted bit into a 1, so that the search below only has to find a 1.
     let inverted = match number(arguments[1])? {
         0 => u8::MAX,
         1 => 0,
@@ -84,7 +84,8 @@ pub(crate) fn bitpos(call: &mut Call<'_, '_>, arguments: &[&[u8]]) -> Done {
         });
     match found {
         Some(position) => call.integer(position),
-        // Without an explicit end, the string continues with zeros.
+        // If the range has no explicit end, treat the string as padded with zeros. The first 0 is then just
+        // past its end.
         None if inverted != 0 && last.is_none() => call.integer(bits.end),
         None => call.integer(-1),
     }
@@ -102,7 +103,7 @@ pub(crate) fn bitop(call: &mut Call<'_, '_>, arguments: &[&[u8]]) -> Done {
     }
     let mut result = call.string(Call::read, sources[0])?.0.unwrap_or_default().to_vec();
     for source in &sources[1..] {
-        // A shorter string continues with zeros.
+        // Treat the shorter operand as padded with zeros.
         let source = call.string(Call::read, source)?.0.unwrap_or_default();
         result.resize(result.len().max(source.len()), 0);
         let (shared, rest) = result.split_at_mut(source.len());

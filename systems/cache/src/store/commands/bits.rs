@@ -12,7 +12,7 @@ const TYPE: Refused = Refused::Other(
     "ERR Invalid bitfield type. Use something like i16 u8. Note that u64 is not supported but i64 is.",
 );
 
-/// An integer within a string.
+/// A bit field within a string: an integer that is `bits` wide and starts at bit offset `first`.
 #[derive(Clone, Copy)]
 struct Field {
     first: usize,
@@ -66,8 +66,8 @@ impl Field {
         (self.first + self.bits).div_ceil(8)
     }
 
-    /// Returns the bytes that overlap the field as one integer, and the number of its bits that follow the
-    /// field.
+    /// Reads the bytes that overlap the field as one big-endian integer. Returns that integer, and the right
+    /// shift that moves the field to its lowest bits.
     fn around(self, string: &[u8]) -> (i128, usize) {
         let bytes = (self.first / 8..self.end()).map(|place| string.get(place).copied().unwrap_or(0));
         (bytes.fold(0, |all, byte| all << 8 | i128::from(byte)), 8 * self.end() - self.first - self.bits)
@@ -88,12 +88,14 @@ impl Field {
         self.fit(around >> behind, Overflow::Wrap).unwrap_or(0)
     }
 
-    /// Writes a number, unless the string already has it. Returns true if the string has changed.
+    /// Stores `number` in this field of the string at `key`, extending the string if necessary. Returns true
+    /// if the string changed.
     fn write(self, call: &mut Call<'_, '_>, key: &[u8], number: i128) -> Result<bool, Refused> {
         let string = call.string(Call::find, key)?.0.unwrap_or_default();
         let (old, behind) = self.around(string);
         let mask = ((1 << self.bits) - 1) << behind;
-        let (new, offset) = (old & !mask | number << behind & mask, self.first / 8);
+        let new = old & !mask | number << behind & mask;
+        let offset = self.first / 8;
         let changes = new != old || string.len() < self.end();
         if changes {
             let bytes = copy(&new.to_be_bytes()[16 - (self.end() - offset)..]);
@@ -161,7 +163,8 @@ pub(crate) fn bitfield(call: &mut Call<'_, '_>, arguments: &[&[u8]]) -> Done {
     let (key, actions) = (arguments[0], actions(call, &arguments[1..])?);
     call.string(Call::find, key)?;
     reply::list(call.out().out, actions.len());
-    // A write that fails with an overflow can still extend the string, but causes no event on its own.
+    // Emit a keyspace event only if the string changed and some write succeeded. These are tracked
+    // separately, because a write that fails with an overflow can still extend the string.
     let (mut has_changed, mut has_succeeded) = (false, false);
     for (field, action, overflow) in actions {
         let old = field.read(call.string(Call::find, key)?.0);

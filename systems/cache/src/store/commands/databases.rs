@@ -1,7 +1,7 @@
 //! Commands without a key.
 //!
 //! `SCAN` returns whole parts of the hash table, and its cursor is the number of the next part. A key never
-//! changes its part, so one that exists from the first call to the last is returned exactly once.
+//! changes its part, so a key that exists from the first call to the last is returned exactly once.
 //!
 //! Each process has its own hash seed, so a cursor is meaningless after a failover. In an unsharded cluster,
 //! the cursor therefore identifies the seed too, and a new primary restarts the scan. Keys may then repeat,
@@ -20,8 +20,9 @@ use crate::{pattern, reply, request};
 
 pub(crate) const ONLY_DATABASE_0: &str = "ERR a database other than 0 is not allowed in cluster mode";
 
-/// Returns how many expired keys `DBSIZE` or `RANDOMKEY` may remove. Any others still count as keys, because
-/// removing millions in one step would make the primary of an unsharded cluster look silent.
+/// Returns the maximum number of expired keys that one `DBSIZE` or `RANDOMKEY` removes. The commands treat
+/// any further expired keys as live. An unsharded cluster needs the limit, because removing millions of keys
+/// would stall the primary and cause a failover.
 fn max_removals(call: &Call<'_, '_>) -> usize {
     if call.store.is_unsharded { 10_000 } else { usize::MAX }
 }
@@ -54,7 +55,8 @@ pub(crate) fn time(call: &mut Call<'_, '_>, _: &[&[u8]]) -> Done {
 
 pub(crate) fn dbsize(call: &mut Call<'_, '_>, _: &[&[u8]]) -> Done {
     let max_keys = max_removals(call);
-    // The expired keys can be in any database.
+    // Switch the mutation log back to database 0 during the expiry. `expire_noting` removes keys from all
+    // databases, and expects the log to start there.
     call.effects.leave(call.context.database);
     call.store.expire_noting(call.context.now, max_keys, &mut call.effects);
     call.effects.enter(call.context.database);
@@ -132,7 +134,9 @@ pub(crate) fn scan(call: &mut Call<'_, '_>, arguments: &[&[u8]]) -> Done {
     let Scan { pattern, count, kind } = options::of_scan(&arguments[1..], true)?;
     let mut base = 0;
     if call.store.is_unsharded {
-        // The cursor stays below 2^31, because some clients store it in a small integer.
+        // Embed 21 bits that identify the hash seed in the cursor, and restart the scan if the cursor came
+        // from a different seed. The cursor stays below 2^31, because some clients store it in a small
+        // integer.
         let seed_id = usize::try_from(call.store.hasher().hash_one(1) >> 43).unwrap_or(0);
         base = seed_id * UNSHARDED_PARTS;
         part = if part / UNSHARDED_PARTS == seed_id { part - base } else { 0 };
@@ -161,8 +165,8 @@ pub(crate) fn scan(call: &mut Call<'_, '_>, arguments: &[&[u8]]) -> Done {
     Ok(())
 }
 
-/// The keys that `KEYS` or `SCAN` has found. There may be millions, so they are encoded without an allocation
-/// each.
+/// The keys that `KEYS` or `SCAN` has found. There may be millions, so they are encoded into one buffer
+/// instead of being allocated separately.
 #[derive(Default)]
 struct KeyList {
     count: usize,
@@ -181,7 +185,8 @@ impl KeyList {
     }
 
     fn reply(self, call: &mut Call<'_, '_>) {
-        // An expired key is removed, or it could return on a replica whose clock is behind.
+        // Remove the expired keys, which `peek` does as a side effect. Otherwise, they could reappear after a
+        // failover to a replica whose clock is behind.
         for key in &self.expired {
             call.peek(key);
         }

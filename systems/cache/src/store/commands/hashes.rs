@@ -21,7 +21,8 @@ impl<'b> Call<'_, 'b> {
         find: impl FnOnce(&mut Self, &[u8]) -> Option<Place>,
         key: &[u8],
     ) -> Result<(Fields<'_>, &mut Counted<'b>), Refused> {
-        let (found, (table, out)) = (find(self, key), self.both());
+        let found = find(self, key);
+        let (table, out) = self.both();
         Ok((found.map_or(Some(Fields::NONE), |place| table.fields(table.get(place))).ok_or(WRONG_TYPE)?, out))
     }
 
@@ -150,7 +151,8 @@ pub(crate) fn hvals(call: &mut Call<'_, '_>, arguments: &[&[u8]]) -> Done {
     Ok(())
 }
 
-/// A large hash is scanned from its end: a field only ever moves towards the beginning, so none is missed.
+/// Executes `HSCAN`. A large hash is scanned backwards. Removals only move fields to lower positions, so an
+/// unvisited field can't move behind the cursor and be missed.
 pub(crate) fn hscan(call: &mut Call<'_, '_>, arguments: &[&[u8]]) -> Done {
     let cursor = options::cursor(arguments[1])?;
     let (fields, out) = call.hash(Call::read, arguments[0])?;
@@ -165,7 +167,7 @@ pub(crate) fn hscan(call: &mut Call<'_, '_>, arguments: &[&[u8]]) -> Done {
     Ok(())
 }
 
-/// With a negative count, a field may be returned more than once.
+/// Executes `HRANDFIELD`. With a negative count, a field may be returned more than once.
 pub(crate) fn hrandfield(call: &mut Call<'_, '_>, arguments: &[&[u8]]) -> Done {
     let Some(count) = arguments.get(1) else {
         let sample = Sample::distinct(call, 1);

@@ -43,7 +43,8 @@ fn reply_with_type(call: &mut Call<'_, '_>, place: Option<Place>) -> Done {
     call.status(name)
 }
 
-/// Copies or moves a key to a key in this or another database. Returns whether it did.
+/// Copies the key `from` to the key `to` in `database`, and removes the source if `moves` is true. Returns
+/// false if the source is missing, or if the destination exists and `replaces` is false.
 fn copy_to(
     call: &mut Call<'_, '_>,
     from: &[u8],
@@ -61,7 +62,7 @@ fn copy_to(
         call.remove(to);
         call.notify(Classes::NEW, "new", to);
         call.select(own);
-        let place = call.peek(from).expect("it is not the key that was removed");
+        let place = call.peek(from).expect("the source differs from the removed key");
         let content = call.table().content(place, moves);
         let is_rename = database == own;
         if moves {
@@ -110,8 +111,9 @@ pub(crate) fn move_key(call: &mut Call<'_, '_>, arguments: &[&[u8]]) -> Done {
 }
 
 pub(crate) fn copy(call: &mut Call<'_, '_>, arguments: &[&[u8]]) -> Done {
-    let (mut to, mut replaces, mut options) =
-        ((call.context.database, arguments[1]), false, arguments[2..].iter());
+    let mut to = (call.context.database, arguments[1]);
+    let mut replaces = false;
+    let mut options = arguments[2..].iter();
     while let Some(option) = options.next() {
         match &*option.to_ascii_lowercase() {
             b"replace" => replaces = true,

@@ -49,7 +49,8 @@ pub struct Context<'a> {
     pub watches: &'a mut Watches,
     /// The size limits for packed hashes.
     pub packing: Packing,
-    /// Whether the command may use more memory, if that was decided for its transaction or script as a whole.
+    /// Overrides the check of whether the command may use more memory. A transaction or script sets this once
+    /// for all of its commands. With `None`, the store checks its own limit.
     pub has_room: Option<bool>,
 }
 
@@ -153,8 +154,9 @@ impl<'b> Call<'_, 'b> {
         self.table().get(place)
     }
 
-    /// Returns a key's location, or removes the key if it has expired. The location is therefore only valid
-    /// until the next change or lookup.
+    /// Returns a key's location without marking the key as used. If the key has expired, removes it and
+    /// returns `None`. Removals move other entries, so a location is only valid until the next change or
+    /// lookup.
     fn peek(&mut self, key: &[u8]) -> Option<Place> {
         let (now, table) = (self.context.now, self.table());
         let place = table.find(key)?;
@@ -188,20 +190,21 @@ impl<'b> Call<'_, 'b> {
         find: impl FnOnce(&mut Self, &[u8]) -> Option<Place>,
         key: &[u8],
     ) -> Result<(Option<&[u8]>, &mut Counted<'b>), Refused> {
-        let (found, (table, out)) = (find(self, key), self.both());
+        let found = find(self, key);
+        let (table, out) = self.both();
         match found.map(|place| table.get(place)) {
             Some(entry) if entry.kind() != Kind::String => Err(WRONG_TYPE),
             entry => Ok((entry.map(Entry::value), out)),
         }
     }
 
-    /// Reports a change to the watchers and the journal.
+    /// Reports a change to the clients that `WATCH` the key, and logs its effect for replication.
     fn changed(&mut self, key: &[u8], effect: impl FnOnce() -> Effect) {
         self.context.watches.touch(self.context.database, key);
         self.effects.note(effect);
     }
 
-    /// Records a keyspace event, if its class is wanted.
+    /// Records a keyspace event, if its class is enabled.
     fn notify(&mut self, class: Classes, event: &'static str, key: &[u8]) {
         self.store.recorder.record(class, event, self.context.database, key);
     }
@@ -213,7 +216,7 @@ impl<'b> Call<'_, 'b> {
         }
     }
 
-    /// Records the event `del` if a key has disappeared with its last member.
+    /// Records the event `del` if the key no longer exists, which happens when its last member is removed.
     fn notify_if_gone(&mut self, key: &[u8]) {
         if self.store.recorder.wanted.contains(Classes::GENERIC) && self.table().find(key).is_none() {
             self.notify(Classes::GENERIC, "del", key);

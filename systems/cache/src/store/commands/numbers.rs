@@ -7,7 +7,7 @@ use crate::events::Classes;
 pub(super) const OVERFLOW: Refused = Refused::Other("ERR increment or decrement would overflow");
 pub(super) const NO_FLOAT: Refused = Refused::Other("ERR value is not a valid float");
 
-/// How many decimal places a sum has, as in Redis.
+/// The maximum number of decimal places in the result of a float increment, as in Redis.
 const PLACES: usize = 17;
 
 pub(crate) fn incr(call: &mut Call<'_, '_>, arguments: &[&[u8]]) -> Done {

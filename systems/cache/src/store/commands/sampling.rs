@@ -6,7 +6,8 @@ use super::Call;
 use crate::command::{Refused, number};
 use crate::store::eviction::random;
 
-/// The maximum size of a sample with repetitions. No other client is served while a sample is taken.
+/// The maximum number of members in a sample with repetitions. The limit is needed because sampling blocks
+/// all other clients.
 const MAX_REPEATED: usize = 1 << 20;
 
 const TOO_MANY: Refused = Refused::Other("ERR value is out of range");
@@ -22,7 +23,7 @@ pub(super) struct Sample {
 }
 
 impl Sample {
-    /// Asks for up to `count` different members.
+    /// Creates a request for up to `count` distinct members.
     pub(super) fn distinct(call: &mut Call<'_, '_>, count: usize) -> Sample {
         Sample { count, may_repeat: false, seed: call.store.eviction.number(), max_bytes: call.longest }
     }

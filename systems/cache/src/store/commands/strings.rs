@@ -98,7 +98,9 @@ pub(crate) fn getdel(call: &mut Call<'_, '_>, arguments: &[&[u8]]) -> Done {
 }
 
 pub(crate) fn getex(call: &mut Call<'_, '_>, arguments: &[&[u8]]) -> Done {
-    let (key, now, options) = (arguments[0], call.context.now, options::of_getex(&arguments[1..])?);
+    let key = arguments[0];
+    let now = call.context.now;
+    let options = options::of_getex(&arguments[1..])?;
     let (Some(value), out) = call.string(Call::read, key)? else { return call.text(None) };
     let expires = options.expires("getex", now)?;
     out.text_or_nil(Some(value));

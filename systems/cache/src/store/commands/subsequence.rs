@@ -13,7 +13,10 @@ pub(crate) fn lcs(call: &mut Call<'_, '_>, arguments: &[&[u8]]) -> Done {
     let (Ok(one), Ok(other)) = (one, other) else {
         return Err(Refused::Other("ERR The specified keys must contain string values"));
     };
-    let (mut only_length, mut places, mut with_lengths, mut shortest) = (false, false, false, 0);
+    let mut only_length = false;
+    let mut places = false;
+    let mut with_lengths = false;
+    let mut shortest = 0;
     let mut options = arguments[2..].iter();
     while let Some(option) = options.next() {
         match &*option.to_ascii_lowercase() {
@@ -58,7 +61,7 @@ pub(crate) fn lcs(call: &mut Call<'_, '_>, arguments: &[&[u8]]) -> Done {
 
 /// Returns the subsequence's contiguous runs from last to first, each as a range in both strings.
 fn matches(one: &[u8], other: &[u8]) -> Vec<[Range<usize>; 2]> {
-    // The length of the subsequence for the first `a` and `b` bytes.
+    // `lengths[at(a, b)]` is the length of the longest common subsequence of `one[..a]` and `other[..b]`.
     let at = |a: usize, b: usize| a * (other.len() + 1) + b;
     let mut lengths = vec![0_u32; at(one.len() + 1, 0)];
     for (a, here) in one.iter().enumerate() {

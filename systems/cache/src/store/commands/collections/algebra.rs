@@ -44,7 +44,7 @@ type Input<'a> = (View<'a>, f64);
 /// Combines the scores that a member has in two inputs.
 type Aggregate = fn(f64, f64) -> f64;
 
-/// Redis defines both infinity times zero and the sum of opposite infinities as 0.
+/// Replaces NaN with 0. In Redis, both `inf * 0` and `inf + -inf` give the score 0.
 fn zero_if_nan(score: f64) -> f64 {
     if score.is_nan() { 0.0 } else { score }
 }
@@ -56,7 +56,8 @@ fn sum(left: f64, right: f64) -> f64 {
 impl<'b> Call<'_, 'b> {
     /// Looks up the inputs of an operation. Commands for sorted sets accept plain sets too.
     fn inputs(&mut self, keys: &[&[u8]], kind: Type) -> Result<(Vec<Input<'_>>, &mut Counted<'b>), Refused> {
-        // Removing an expired key moves other entries, so do that before any entry is borrowed.
+        // Read every key first, which removes those that have expired. A removal moves other entries, so it
+        // must happen before any entry is borrowed.
         for key in keys {
             self.read(key);
         }
@@ -86,8 +87,8 @@ fn combine(operation: Operation, mut inputs: Vec<Input<'_>>, aggregate: Aggregat
         Type::Set => _ = result.add(member),
         _ => result.set_score(member, score),
     };
-    // An intersection is fastest from its smallest input. Redis also adds scores in this order, which affects
-    // rounding.
+    // Sort the inputs by size, because an intersection is fastest if it starts with the smallest. Sort for a
+    // union too, because Redis adds scores in this order, which affects rounding.
     if operation != Operation::Difference {
         inputs.sort_by_key(|(view, _)| view.len());
     }

@@ -105,7 +105,8 @@ pub(crate) fn ltrim(call: &mut Call<'_, '_>, arguments: &[&[u8]]) -> Done {
             list.splice(kept.end..len, [].into_iter());
             list.splice(0..kept.start, [].into_iter());
         });
-        // Replicas need two edits, but subscribers get only one event.
+        // Log the removal of the list's tail directly, and use `commit` only for its head. Replicas need both
+        // edits, but subscribers must get only one event.
         if let Some(mutations) = &mut call.effects.0 {
             mutations.push(Mutation::collection(target.key, Edit::Splice(kept.end..len, Strings::default())));
         }
@@ -129,13 +130,14 @@ fn occurrences<'a>(
     })
 }
 
-/// Splits a count into its magnitude and the end at which it starts.
+/// Splits a signed count into its magnitude and the end of the list to search from. A negative count searches
+/// from the back.
 fn directed(count: i64) -> (usize, End) {
     let magnitude = usize::try_from(count.unsigned_abs()).unwrap_or(usize::MAX);
     (magnitude, if count < 0 { End::Back } else { End::Front })
 }
 
-/// Interprets a limit for which 0 means none.
+/// Converts a limit of 0, which means unlimited, to `usize::MAX`.
 fn or_unlimited(limit: usize) -> usize {
     if limit == 0 { usize::MAX } else { limit }
 }

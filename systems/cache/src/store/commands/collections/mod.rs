@@ -26,7 +26,8 @@ use crate::{float, pattern};
 
 const NOT_POSITIVE: &str = "ERR value is out of range, must be positive";
 
-/// A key that has the right type or doesn't exist. It is valid until the next lookup or change.
+/// The result of looking up a collection's key. `place` is `None` if the key doesn't exist, and is only valid
+/// until the next lookup or change.
 #[derive(Clone, Copy)]
 struct Target<'k> {
     key: &'k [u8],
@@ -104,8 +105,9 @@ impl<'b> Call<'_, 'b> {
         self.integer(len)
     }
 
-    /// Rejects a change that is too large for a replication message. Only a few commands can change much more
-    /// data than they contain.
+    /// In a cluster, rejects a change that is too large for a replication message. Only commands such as
+    /// `SUNIONSTORE` and `SPOP` need this check, because their changes can be much larger than their
+    /// requests.
     fn check_change_size(&self, bytes: usize) -> Done {
         if self.longest == crate::request::LONGEST_IN_CLUSTER && bytes > 256 << 20 {
             return Err(Refused::Other("ERR in a cluster, one command can change at most 256 MiB"));
@@ -175,7 +177,8 @@ impl<'b> Call<'_, 'b> {
     }
 }
 
-/// Returns the score that a sorted set stores. As in Redis, only a large one keeps the sign of -0.
+/// Returns the score to store in a sorted set. As in Redis, a small set turns -0 into 0, and a large set
+/// keeps the sign.
 fn stored_score(is_large: bool, score: f64) -> f64 {
     if is_large { score } else { score + 0.0 }
 }
@@ -199,7 +202,7 @@ fn positions(first: i64, last: i64, len: usize) -> Range<usize> {
     start..clamp(last, 1).max(start)
 }
 
-/// Parses an integer of at least `minimum`. Any other text causes this error.
+/// Parses an integer of at least `minimum`. Fails with the message `error` for any other input.
 fn at_least(minimum: usize, text: &[u8], error: &'static str) -> Result<usize, Refused> {
     let number = integer(text).and_then(|number| usize::try_from(number).ok());
     number.filter(|number| *number >= minimum).ok_or(Refused::Other(error))

@@ -40,13 +40,13 @@ fn popped_type(call: &Call<'_, '_>) -> Type {
 enum Shape {
     /// Only the elements, because the caller has written the header.
     Bare,
-    /// One array.
+    /// A single array, such as `[a, 1, b, 2]`.
     Flat,
-    /// An array of pairs.
+    /// An array of `[member, score]` pairs. For a list, this is the same as `Flat`.
     Nested,
 }
 
-/// Removes up to `count` elements, and writes them.
+/// Removes up to `count` elements from one end, and writes them to the reply.
 fn pop(call: &mut Call<'_, '_>, target: Target<'_>, end: End, count: usize, shape: Shape) -> Done {
     let (view, out) = call.view(target)?;
     let has_scores = target.kind == Type::SortedSet;
@@ -166,8 +166,8 @@ pub(crate) fn lmove(call: &mut Call<'_, '_>, arguments: &[&[u8]]) -> Done {
     let index = if from == End::Front { 0 } else { list.len().saturating_sub(1) };
     let Some(element) = list.get(index).map(|(element, _)| element.to_vec()) else { return call.text(None) };
 
-    // Push first. That rejects a destination of the wrong type before anything has changed, and a list that
-    // is rotated never becomes empty, so it keeps its expiry time.
+    // Push before popping, so that a destination of the wrong type is rejected before anything changes. Also,
+    // if the source is the destination, the list never becomes empty, so it keeps its expiry time.
     lists::push(call, arguments[1], &[&element], to)?;
     let source = call.target(arguments[0], Type::List)?;
     pop(call, source, from, 1, Shape::Bare)

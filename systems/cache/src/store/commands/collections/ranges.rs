@@ -11,7 +11,7 @@ use crate::float;
 use crate::store::collections::{Collection, Type, View};
 use crate::store::commands::{Call, Done};
 
-/// How a range is given.
+/// The kind of bounds that select a range of a sorted set.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum By {
     Rank,
@@ -111,8 +111,8 @@ struct Query<'a> {
 }
 
 impl<'a> Query<'a> {
-    /// Parses a query. `fixed` has the kind of range and whether it is reversed, if the command's name
-    /// implies them.
+    /// Parses a query. `fixed` is `(kind of bounds, is reversed)` for a command whose name implies both, such
+    /// as `ZREVRANGEBYSCORE`.
     fn parse(
         words: &[&'a [u8]],
         fixed: Option<(By, bool)>,

@@ -11,7 +11,8 @@ use crate::store::commands::{Call, Done};
 
 fn add(call: &mut Call<'_, '_>, key: &[u8], members: &[&[u8]]) -> Result<usize, Refused> {
     let target = call.target(key, Type::Set)?;
-    // Editing a small set copies it. Tags are added again and again, so first check whether anything is new.
+    // Return early if no member is new, because editing a small set copies it. Re-adding existing members is
+    // common, for example in sets of cache tags.
     let (set, _) = call.view(target)?;
     if !set.has_index() && members.iter().all(|member| set.score(member).is_some()) {
         return Ok(0);
@@ -87,7 +88,8 @@ pub(crate) fn spop(call: &mut Call<'_, '_>, arguments: &[&[u8]]) -> Done {
     let positions = sample.positions(set.len());
     let popped = positions.len();
 
-    // Popping everything needs no random choice, and replicas don't need the members.
+    // If all members are popped, just delete the key. That avoids sampling, and the replicas don't need the
+    // members.
     if popped == set.len() {
         match count {
             Some(_) => out.set(popped),
@@ -102,7 +104,7 @@ pub(crate) fn spop(call: &mut Call<'_, '_>, arguments: &[&[u8]]) -> Done {
         return Ok(());
     }
 
-    // Replicas get the chosen members, because they would make a different random choice.
+    // Replicate the chosen members, because a replica that ran `SPOP` itself would choose different members.
     let members: Strings = positions.filter_map(|position| Some(set.get(position)?.0)).collect();
     call.check_change_size(members.iter().map(<[u8]>::len).sum())?;
     if count.is_some() {

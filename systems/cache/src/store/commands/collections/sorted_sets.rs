@@ -26,7 +26,7 @@ struct Options {
 impl Options {
     /// Parses the options at the start of `words`. Returns the pairs of score and member that follow.
     fn parse<'a, 'b>(&mut self, mut words: &'a [&'b [u8]]) -> Result<&'a [[&'b [u8]; 2]], Refused> {
-        // Most scores start with a digit, which saves the comparisons.
+        // Options start with a letter, so check the first byte to skip the comparisons for a typical score.
         while let [word @ [b'A'..=b'z', ..], rest @ ..] = words {
             *match word {
                 _ if is(word, "nx") => &mut self.only_new,

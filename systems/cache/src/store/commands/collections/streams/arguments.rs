@@ -11,7 +11,8 @@ const INVALID_ID: Refused = Refused::Other("ERR Invalid stream ID specified as s
 
 /// Approximate trimming removes only whole batches of this many entries, as Redis does by default.
 const BATCH_ENTRIES: usize = 100;
-/// A batch also ends at this size, so that a stream of large entries stays close to its threshold.
+/// The size in bytes at which a trimming batch ends early, so that a stream of large entries stays close to
+/// its `MAXLEN` or `MINID` threshold.
 const BATCH_BYTES: usize = 8 << 10;
 /// The maximum number of entries that approximate trimming removes without a `LIMIT`.
 const DEFAULT_LIMIT: usize = 100 * BATCH_ENTRIES;
@@ -210,7 +211,7 @@ impl Trim {
             limit => excess.min(limit),
         };
 
-        // Round down to the end of a batch.
+        // Approximate trimming removes only whole batches, so round `allowed` down to a batch boundary.
         let mut batch_end = 0;
         let mut bytes = 0;
         for (count, (_, fields)) in (1..).zip(stream.entries(0..allowed)) {

@@ -31,12 +31,14 @@ pub(crate) fn xadd(call: &mut Call<'_, '_>, arguments: &[&[u8]]) -> Done {
     if target.place.is_none() && !may_create {
         return call.text(None);
     }
-    // A full copy can't split an entry, so an entry has the same size limit as a value.
+    // Apply the value size limit to the whole entry, because copying a shard to a replica can't split an
+    // entry across messages.
     if fields.iter().map(|field| field.len()).sum::<usize>() > call.longest {
         return Err(Refused::Other("ERR Elements are too large to be stored"));
     }
 
-    // The clock is only a lower bound, so IDs keep growing even if a new primary's clock is behind.
+    // Use the lowest allowed ID above the stream's last ID. IDs therefore keep growing even if a new
+    // primary's clock is behind.
     let (stream, _) = call.view(target)?;
     let id = stream.last_id().successor().ok_or(Refused::Other(EXHAUSTED))?.max(*ids.start());
     if id > *ids.end() {
