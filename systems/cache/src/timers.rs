@@ -19,34 +19,34 @@ use crate::store::Millis;
 
 /// The interval at which the policy runs, unless a copy or a handover is under way.
 const TICK: Duration = Duration::from_millis(25);
-/// The interval while a copy or a handover is under way.
+/// The interval at which the policy runs during a shard copy or a handover.
 const QUICK_TICK: Duration = Duration::from_millis(1);
-/// The interval of heartbeats to peers to which nothing else is sent.
+/// The interval between heartbeats to idle peers.
 const BEAT: Duration = Duration::from_millis(50);
-/// A longer gap between passes counts as a stall. Another node may have taken over meanwhile, so clients'
-/// cached values may be stale. The policy can't detect this, because it resets its peer timers after a
-/// slightly longer stall.
+/// The gap between event loop passes above which this process counts as stalled. Another node may have taken
+/// over during a stall, so clients' cached values may be stale. The failure detector wouldn't notice, because
+/// it restarts its timers after a stall.
 const STILL: Duration = Duration::from_millis(75);
-/// How long a process keeps responding to clients after handing over all its shards. Clients still see it in
-/// the node list for the first second, and then learn that it is gone.
+/// How long a stopping process keeps responding to clients after it has handed over its shards. This gives
+/// clients time to learn the new primaries before the process exits.
 const DRAIN_TIME: Duration = Duration::from_millis(1200);
-/// The shorter drain period for a process that has no responsive peers.
+/// The shorter wait that replaces `DRAIN_TIME` if no peer is responsive.
 const ALONE: Duration = Duration::from_millis(200);
 /// The number of expired keys that each tick removes from each shard. A server removes the rest with
 /// [`Node::expire_backlog`], under a time budget.
 const EXPIRED: usize = 20;
 
-/// When a process last began a pass, ran its policy, and sent heartbeats.
+/// The timers of a process's event loop, for stall detection, policy ticks and heartbeats.
 #[derive(Clone, Debug, Default)]
 pub struct Timers {
     began: Duration,
-    /// The nodes that may have replaced this process, or may do it soon, and the last batch that each has
-    /// acknowledged.
+    /// The peers whose acknowledgments are overdue, each with the last batch that it acknowledged. These
+    /// peers may be replacing this process as primary.
     doubtful: BTreeMap<NodeId, u64>,
     ticked: Duration,
     has_ticked: bool,
     beaten: Duration,
-    /// The time since which this process has held nothing that its peers need.
+    /// During a shutdown, the time since which the policy has allowed this process to exit.
     free_since: Option<Duration>,
 }
 
@@ -65,7 +65,7 @@ pub struct PassOutput {
 }
 
 impl Timers {
-    /// How long the event loop may wait for events.
+    /// Returns the time until the next policy tick, which is the longest that the event loop may sleep.
     pub fn rest(&self, node: &Node, now: Duration) -> Duration {
         (self.ticked + interval(node)).saturating_sub(now)
     }
@@ -75,10 +75,9 @@ impl Timers {
         mem::take(&mut self.has_ticked)
     }
 
-    /// Begins a pass. Returns true if there is a new reason to doubt that this process still serves its
-    /// shards, so that clients must discard the values that they have cached. That is the case if the process
-    /// stood still, if a peer's acknowledgment has become overdue, or if an overdue acknowledgment has
-    /// arrived.
+    /// Begins an event loop pass. Returns true if clients must discard their cached values, because this
+    /// process may have been replaced as primary. That is the case after a stall, when a peer's
+    /// acknowledgment becomes overdue, and when an overdue acknowledgment arrives.
     pub fn begin_pass(&mut self, node: &mut Node, policy: &Policy, now: Duration) -> bool {
         let stood_still = now.saturating_sub(mem::replace(&mut self.began, now)) > STILL;
         if stood_still {
@@ -88,9 +87,9 @@ impl Timers {
             policy.doubts(node, now).into_iter().map(|peer| (peer, node.acked_by_peer(peer))).collect();
         let before = mem::replace(&mut self.doubtful, doubtful);
         let has_new_peer = self.doubtful.keys().any(|peer| !before.contains_key(peer));
-        // A late acknowledgment releases the replies to reads that were executed after the last doubt. The
-        // peer may have replaced this process since it sent that acknowledgment, so those values can be
-        // outdated too.
+        // Invalidate client caches again when an overdue acknowledgment arrives, because it releases read
+        // replies that were held back. Those values may be stale, since the peer may have taken over after
+        // sending the acknowledgment.
         let has_late_ack = before.iter().any(|(peer, acked)| node.acked_by_peer(*peer) > *acked);
         (stood_still || has_new_peer || has_late_ack) && !node.has(Bug::IgnoreDoubt)
     }
@@ -105,12 +104,13 @@ impl Timers {
     ) -> PassOutput {
         let mut sent = PassOutput::default();
         if now.saturating_sub(self.ticked) >= interval(node) {
-            (self.ticked, self.has_ticked) = (now, true);
+            self.ticked = now;
+            self.has_ticked = true;
             node.expire(time, EXPIRED);
             node.evict(time);
             sent.proposals = policy.tick(node, now);
             let is_free = policy.may_end(node, now);
-            self.free_since = self.free_since.or(Some(now)).filter(|_| is_free);
+            self.free_since = if is_free { self.free_since.or(Some(now)) } else { None };
             let rest = if policy.hears_any(now) { DRAIN_TIME } else { ALONE };
             sent.may_end = self.free_since.is_some_and(|since| now.saturating_sub(since) >= rest);
         }

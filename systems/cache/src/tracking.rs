@@ -31,7 +31,8 @@ pub const MOST: usize = 1_000_000;
 /// cache.
 const MAX_NOTICES: usize = 1_000;
 
-/// The maximum number of invalidations to repeat. Beyond that, the client must discard its whole cache.
+/// The maximum number of invalidations that [`Repeats`] holds for resending. Beyond that, the client must
+/// discard its whole cache.
 const MOST_REPEATS: usize = 100;
 
 /// A connection ID.
@@ -85,9 +86,9 @@ impl Repeats {
 #[derive(Debug)]
 pub struct Tracking {
     clients: BTreeMap<ClientId, Client>,
-    /// The clients that have read each key, in parts of neighbouring slots.
+    /// The clients that have read each key. The table is partitioned by ranges of hash slots.
     parts: Vec<IndexMap<Box<[u8]>, Readers, SeedableRandomState>>,
-    /// The current and the maximum number of (key, client) pairs.
+    /// The current number of (key, client) pairs. `most` is the limit.
     pairs: usize,
     most: usize,
     /// A counter that selects the key to evict when the table is full.
@@ -130,14 +131,15 @@ pub struct Client {
     pub prefixes: Vec<Bytes>,
     /// The connection to redirect invalidations to, if any.
     pub redirect: Option<ClientId>,
-    /// Whether `CLIENT CACHING` makes an exception for the next command.
+    /// True if `CLIENT CACHING` has overridden the `OPTIN` or `OPTOUT` default for the next command.
     pub is_excepted: bool,
     /// True if the redirect target has disconnected.
     pub is_broken: bool,
 }
 
 impl Tracking {
-    /// Creates a table with `parts` parts, which can [move](Tracking::move_away) independently.
+    /// Creates a table that is partitioned into `parts` ranges of hash slots. Each part can be
+    /// [invalidated](Tracking::move_away) separately when its slots move to another node.
     pub fn new(parts: usize, hasher: SeedableRandomState) -> Tracking {
         Tracking {
             clients: BTreeMap::new(),
@@ -235,8 +237,8 @@ impl Tracking {
         }
     }
 
-    /// Makes an exception for the next command of a client: its keys are tracked with `OPTIN`, and not with
-    /// `OPTOUT`.
+    /// Handles `CLIENT CACHING YES` (if `is_cached` is true) or `CLIENT CACHING NO`. They turn tracking on or
+    /// off for the client's next command, and need the mode `OPTIN` or `OPTOUT` respectively.
     ///
     /// # Errors
     /// Fails with Redis's error message if the client isn't in the matching mode.
@@ -310,7 +312,8 @@ impl Tracking {
             let Some((_, readers)) = self.parts[part].get_index_mut(place) else { return };
             let before = readers.len();
             readers.retain(|client| {
-                // The client may have been in another mode when it read the key.
+                // Drop readers that have since turned tracking off or switched to broadcast mode. Broadcast
+                // clients are notified below.
                 let known = self.clients.get(client).filter(|known| !known.modes.contains(&Mode::Broadcast));
                 let Some(known) = known else { return false };
                 let stays = ignores(client, known);
@@ -347,8 +350,8 @@ impl Tracking {
         }
     }
 
-    /// Invalidates all keys in a part. Another process may serve the part now, so this process could miss
-    /// changes.
+    /// Invalidates all tracked keys in one range of slots. Call this when another process may be serving
+    /// those slots, because this process would miss their changes.
     pub fn move_away(&mut self, part: usize) {
         for (key, readers) in self.parts[part].split_off(0) {
             self.drop_key(key, readers);
@@ -389,7 +392,7 @@ impl Tracking {
             let part =
                 (0..parts).map(|step| (self.next + step) % parts).find(|part| !self.parts[*part].is_empty());
             let Some(part) = part else { return };
-            // Multiples of an odd constant are spread evenly.
+            // Pick a pseudo-random key by multiplicative hashing of the counter.
             let place = self.next.wrapping_mul(0x9e37_79b9) % self.parts[part].len();
             if let Some((key, readers)) = self.parts[part].swap_remove_index(place) {
                 self.drop_key(key, readers);

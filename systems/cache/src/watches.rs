@@ -1,7 +1,7 @@
 //! Tracks the keys that clients `WATCH`, and the clients whose watched keys a command has changed.
 //!
-//! Expiry, eviction and flushes aren't recorded here. Instead, `EXEC` checks that the watched keys that
-//! existed still exist.
+//! Expiry, eviction and flushes aren't recorded here. Instead, `EXEC` checks that each key that existed at
+//! the time of `WATCH` still exists.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,7 +10,7 @@ use crate::tracking::ClientId;
 /// All watched keys of a process.
 #[derive(Debug, Default)]
 pub struct Watches {
-    /// For each key, the databases in which it is watched, and by which clients.
+    /// The `(database, client)` pairs that watch each key.
     keys: BTreeMap<Box<[u8]>, BTreeSet<(usize, ClientId)>>,
     changed: BTreeSet<ClientId>,
 }
@@ -21,7 +21,8 @@ impl Watches {
         self.keys.entry(key.into()).or_default().insert((database, client))
     }
 
-    /// Removes a client with all its keys. Returns whether a command has changed one of them.
+    /// Removes a client's watches on the given `(database, key)` pairs. Returns true if a command has changed
+    /// any key that the client watched.
     pub fn remove<'a>(&mut self, client: ClientId, keys: impl Iterator<Item = (usize, &'a [u8])>) -> bool {
         for (database, key) in keys {
             if let Some(clients) = self.keys.get_mut(key)

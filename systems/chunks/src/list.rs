@@ -10,7 +10,8 @@ const ITEMS: usize = 1024;
 #[derive(Clone, Debug)]
 pub struct List<T> {
     chunks: Arc<VecDeque<Arc<Vec<T>>>>,
-    /// How many items at the beginning of the first chunk were removed; always fewer than the chunk has.
+    /// The number of items that were popped but are still stored in the first chunk. It is always less than
+    /// that chunk's length.
     gone: usize,
 }
 
@@ -56,15 +57,15 @@ impl<T> List<T> {
         self.chunks.iter().flat_map(|chunk| chunk.iter()).skip(self.gone)
     }
 
-    /// The number of items for which `is_before` is true. The list must be partitioned: after an item for
-    /// which it is false, it must be false for all others.
+    /// Counts the items that satisfy `is_before` by binary search, so those items must come first in the
+    /// list.
     pub fn partition_point(&self, is_before: impl Fn(&T) -> bool) -> usize {
         let full = self.chunks.partition_point(|chunk| chunk.last().is_some_and(&is_before));
         let Some(chunk) = self.chunks.get(full) else { return self.len() };
         (full * ITEMS + chunk.partition_point(is_before)).saturating_sub(self.gone)
     }
 
-    /// The items after those for which `is_before` is true. The list must be partitioned, as for
+    /// Iterates from the first item for which `is_before` is false. The list must be partitioned, as for
     /// [`partition_point`](List::partition_point).
     pub fn behind(&self, is_before: impl Fn(&T) -> bool) -> impl Iterator<Item = &T> {
         let old = self.chunks.partition_point(|chunk| chunk.last().is_some_and(&is_before));
@@ -73,8 +74,7 @@ impl<T> List<T> {
         rest.skip_while(move |item| is_before(item))
     }
 
-    /// The chunks, and how many items at the beginning of the first one were removed. The chunk still
-    /// contains them.
+    /// Returns the chunks, and the number of items to skip in the first chunk because they have been popped.
     pub fn chunks(&self) -> (VecDeque<Arc<Vec<T>>>, usize) {
         (VecDeque::clone(&self.chunks), self.gone)
     }

@@ -9,14 +9,13 @@ use bytes::Bytes;
 /// A chunk with more keys than this is split.
 const KEYS: usize = 256;
 
-/// Neighbouring keys with their values.
+/// A contiguous range of a map's entries, which is the unit of copy-on-write.
 pub type Chunk<V> = BTreeMap<Bytes, V>;
 
-/// A map whose clones share their chunks.
+/// An ordered map whose clones share their chunks.
 ///
-/// The table of chunks has a lower bound for each chunk: a key that is at most the chunk's lowest key, and
-/// greater than all keys of the chunk before. The bound of the first chunk is the empty key. Only the first
-/// chunk may be empty.
+/// Each chunk is indexed by a lower bound, and holds the keys from that bound up to the next chunk's bound.
+/// The first chunk's bound is the empty key. Only the first chunk may be empty.
 #[derive(Clone, Debug)]
 pub struct Map<V> {
     chunks: Arc<BTreeMap<Bytes, Arc<Chunk<V>>>>,
@@ -43,7 +42,7 @@ impl<V: Eq> Eq for Map<V> {}
 impl<V> Map<V> {
     fn chunk(&self, key: &[u8]) -> &Chunk<V> {
         let upto = (Bound::Unbounded, Bound::Included(key));
-        self.chunks.range::<[u8], _>(upto).next_back().expect("a chunk stands under the empty key").1
+        self.chunks.range::<[u8], _>(upto).next_back().expect("the first chunk's bound is the empty key").1
     }
 
     /// The number of keys.
@@ -61,7 +60,7 @@ impl<V> Map<V> {
         self.chunk(key).get(key)
     }
 
-    /// The map's own copy of this key, if it has the key.
+    /// Returns the stored key that equals `key`, if any, so that the caller can share its allocation.
     pub fn find(&self, key: &[u8]) -> Option<&Bytes> {
         self.chunk(key).get_key_value(key).map(|(key, _)| key)
     }
@@ -97,7 +96,7 @@ impl<V: Clone> Map<V> {
     fn chunk_mut(&mut self, key: &[u8]) -> &mut Arc<Chunk<V>> {
         let upto = (Bound::Unbounded, Bound::Included(key));
         let chunks = Arc::make_mut(&mut self.chunks);
-        chunks.range_mut::<[u8], _>(upto).next_back().expect("a chunk stands under the empty key").1
+        chunks.range_mut::<[u8], _>(upto).next_back().expect("the first chunk's bound is the empty key").1
     }
 
     /// Returns the stored key and a mutable reference to its value, or `None` if the key is missing.
@@ -127,7 +126,7 @@ impl<V: Clone> Map<V> {
         let chunk = Arc::make_mut(self.chunk_mut(&key));
         let is_new = chunk.insert(key, value).is_none();
         if chunk.len() > KEYS {
-            let middle = chunk.keys().nth(KEYS / 2).expect("it has more").clone();
+            let middle = chunk.keys().nth(KEYS / 2).expect("the chunk is full").clone();
             let behind = chunk.split_off(&middle);
             Arc::make_mut(&mut self.chunks).insert(middle, Arc::new(behind));
         }

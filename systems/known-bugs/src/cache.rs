@@ -1,5 +1,7 @@
-//! The bugs of the cache. Each breaks one rule of the protocol, named by a letter and a number, and most of
-//! them look like a reasonable reading of it.
+//! Deliberate bugs in the cache. Most are plausible misreadings of the protocol.
+//!
+//! Labels such as C2 and D3 name the rule that a bug breaks. The rules are documented in `cache::map` and
+//! `cache::replication`.
 
 crate::bugs! {
     /// A known bug of the cache.
@@ -11,67 +13,67 @@ crate::bugs! {
     AnswerWritesAtOnce "answer-writes-at-once":
         "writes are acknowledged before the replicas have them"
         => "a lost acknowledged write";
-    /// (D3)
+    /// (breaks rule D3 in `cache::replication`)
     AnswerAfterMajority "answer-after-majority":
         "writes wait only for a majority of the replicas, but any replica can become the primary"
         => "a lost acknowledged write";
-    /// (D1)
+    /// (breaks rule D1 in `cache::replication`)
     IgnoreMapVersion "ignore-map-version":
         "messages are accepted although their sender knows a newer map"
         => "a response from a replaced primary";
-    /// (D2)
+    /// (breaks rule D2 in `cache::replication`)
     IgnoreSince "ignore-since":
         "a replica accepts records from an earlier period in which the same node was primary"
         => "copies with different data";
-    /// (D2)
+    /// (breaks rule D2 in `cache::replication`)
     ApplyByAnother "apply-by-another":
         "a replica has records from primary A, and applies them when primary B confirms others with the same numbers"
         => "copies with different data";
-    /// (D6)
+    /// (breaks rule D6 in `cache::replication`)
     SkipTakeover "skip-takeover":
         "a replaced primary that becomes primary again continues with its old state"
         => "copies with different data";
-    /// (D5)
+    /// (breaks rule D5 in `cache::replication`)
     KeepTail "keep-tail":
         "a new primary does not send the records that it had not applied yet"
         => "a lost acknowledged write";
-    /// (D4)
+    /// (breaks rule D4 in `cache::replication`)
     RequireAfterProposal "require-after-proposal":
         "writes wait for a new node only once it is proposed as a member"
         => "a lost acknowledged write";
-    /// (D4)
+    /// (breaks rule D4 in `cache::replication`)
     ForgetProposed "forget-proposed":
         "writes do not wait for a new node while it is proposed as a member"
         => "a lost acknowledged write";
-    /// (D4)
+    /// (breaks rule D4 in `cache::replication`)
     ProposeEarly "propose-early":
         "a new node is proposed as a member before it has acknowledged its copy"
         => "a member without data";
-    /// (D4)
+    /// (breaks rule D4 in `cache::replication`)
     ReuseCopy "reuse-copy":
         "after a failed proposal, a node is proposed as a member again without a new copy"
         => "a lost acknowledged write";
-    /// (D4)
+    /// (breaks rule D4 in `cache::replication`)
     ApplyDuringCopy "apply-during-copy":
         "a new node applies records while its copy is incomplete, and the rest of the copy replaces them"
         => "a lost acknowledged write";
-    /// (C3)
+    /// (breaks rule C3 in `cache::map`)
     AddRestarted "add-restarted":
         "a late proposal adds a node whose process has restarted since, without the copy"
         => "a member without data";
-    /// (D8)
+    /// (breaks rule D8 in `cache::replication`)
     DropCopy "drop-copy":
         "a new member drops its copy when the primary changes"
         => "a member without data";
-    /// (D7)
+    /// (breaks rule D7 in `cache::replication`)
     ExpireDuringHandover "expire-during-handover":
         "keys expire while their shard is being handed over"
         => "copies with different data";
-    /// (C4)
+    /// (breaks rule C4 in `cache::map`)
     KeepReplaced "keep-replaced":
         "a primary that was replaced stays a member"
         => "a member with records that no other has";
-    /// (C2)
+    /// (breaks rule C2 in `cache::map`)
     ShrinkBelowMinimum "shrink-below-minimum":
         "members are removed until one is left"
         => "a shard that loses its last copy";

@@ -1,6 +1,7 @@
 //! The bugs of the cache's lists and sets.
 //!
-//! The list in [`cache`](crate::cache) is released and cannot grow, so new bugs go here.
+//! New bugs go here, because adding a variant to the enum in [`cache`](crate::cache) would break the public
+//! API.
 
 crate::bugs! {
     /// A known bug of the cache.
@@ -10,7 +11,7 @@ crate::bugs! {
     RepeatSpop "repeat-spop":
         "replicas pick their own member for SPOP instead of receiving the primary's choice"
         => "copies with different data";
-    /// (D3)
+    /// (breaks rule D3 in `cache::replication`)
     UnblockEarly "unblock-early":
         "a blocking pop responds before the replicas have acknowledged it"
         => "an element that is popped twice";

@@ -1,7 +1,7 @@
 //! The bugs of the event store. Most of them look like a plausible implementation.
 //!
-//! Three of the bugs affect event files on disk. The crates that implement them use the bugs of the same
-//! names in [`raft`](crate::raft).
+//! Three of the bugs affect event files on disk. They are implemented in lower-level crates, which check for
+//! the variants with the same names in [`raft`](crate::raft).
 
 crate::bugs! {
     /// A known bug of the event store.
@@ -87,7 +87,7 @@ impl Bug {
     /// All bugs.
     pub const ALL: [Bug; 24] = BUGS;
 
-    /// Whether this is a bug of projections.
+    /// True if the bug is in the projection code.
     pub fn is_of_projections(self) -> bool {
         self >= Bug::PositionBeforeState
     }

@@ -1,6 +1,7 @@
 //! The bugs of consumer groups, and of appends to several streams. The workload `queue` finds them.
 //!
-//! The list in [`event_store`](crate::event_store) is released and cannot grow, so new bugs go here.
+//! New bugs go here, because adding a variant to the enum in [`event_store`](crate::event_store) would break
+//! the public API.
 
 crate::bugs! {
     /// A known bug of the event store.

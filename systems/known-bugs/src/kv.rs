@@ -1,6 +1,6 @@
 //! The bugs of the watches and leases of `raft-node`. The workloads `watch`, `lock` and `lease` find them.
 //!
-//! This list is closed; [`kv_added`](crate::kv_added) continues it.
+//! Adding a variant here would break the public API, so new bugs go in [`kv_added`](crate::kv_added).
 
 crate::bugs! {
     /// A known bug of the key-value store.

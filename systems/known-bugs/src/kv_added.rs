@@ -1,7 +1,7 @@
-//! More bugs of the watches and leases of `raft-node`. Each shows only in one situation, which the simulator
-//! counts.
+//! More bugs in the watches and leases of `raft-node`. Each bug needs a specific situation to trigger it, and
+//! the simulator counts how often those situations occur.
 //!
-//! The list in [`kv`](crate::kv) is released and cannot grow, so new bugs go here.
+//! New bugs go here, because adding a variant to the enum in [`kv`](crate::kv) would break the public API.
 
 crate::bugs! {
     /// A known bug of the key-value store.

@@ -20,13 +20,13 @@ pub struct KnownBug {
     pub name: &'static str,
     /// A short alias, such as `R7`.
     pub number: Option<&'static str>,
-    /// What the system does wrong, in one sentence.
+    /// A one-sentence description of what the system does wrong.
     pub description: &'static str,
     /// The expected effect: what a client sees, or which property is violated first.
     pub expected: &'static str,
 }
 
-/// There is no bug of that name.
+/// The error for an unknown bug name.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("unknown bug `{0}`")]
 pub struct UnknownBug(String);
@@ -69,7 +69,7 @@ macro_rules! bugs {
                 self.known().name
             }
 
-            /// What the system does wrong, in one sentence.
+            /// Returns a one-sentence description of what the system does wrong.
             pub fn description(self) -> &'static str {
                 self.known().description
             }

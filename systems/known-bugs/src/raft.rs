@@ -4,95 +4,96 @@
 //! the extended Raft paper, and "dissertation" means Ongaro's dissertation.
 
 crate::bugs! {
-    /// A known bug of Raft. `R…` is a second name, which command lines accept too.
+    /// A deliberate Raft bug. Most bugs have a short alias, such as `R7`, which also works on the command
+    /// line.
     ///
-    /// [`Bug::ALL`] has the bugs that can show with every state machine, [`Bug::ATTACHMENTS`] those that need
-    /// one with attachments.
+    /// [`Bug::ALL`] lists the bugs that can affect any state machine. [`Bug::ATTACHMENTS`] lists those that
+    /// need a state machine whose snapshots refer to separate files.
     pub enum Bug;
 
-    /// (§5.2)
+    /// (violates Raft paper §5.2)
     VoteTwice "vote-twice" "R1":
         "a node grants every vote request, even if it has voted in that term"
         => "two leaders in a term";
-    /// (Figure 2)
+    /// (violates Raft paper Figure 2)
     ForgetVote "forget-vote" "R2":
         "a node forgets its vote when it restarts"
         => "two leaders in a term";
-    /// (Figure 2)
+    /// (violates Raft paper Figure 2)
     ForgetTerm "forget-term" "R3":
         "a node returns to the term of its last entry when it restarts"
         => "two leaders in a term";
     AckBeforeSync "ack-before-sync" "R4":
         "a follower acknowledges entries before they are on its disk"
         => "a lost write";
-    /// (§5.4.1)
+    /// (violates Raft paper §5.4.1)
     VoteForAnyLog "vote-for-any-log" "R5":
         "a node votes for candidates whose log is less up to date than its own"
         => "a lost write";
-    /// (§5.4.1)
+    /// (violates Raft paper §5.4.1)
     CompareIndexFirst "compare-index-first" "R6":
         "a node takes the longer of two logs for the more up-to-date one, whatever its last term"
         => "a lost write";
-    /// (§5.4.2, Figure 8)
+    /// (violates Raft paper §5.4.2, Figure 8)
     CommitOldTerm "commit-old-term" "R7":
         "a leader commits an entry of an earlier term by counting replicas"
         => "a lost write";
     CountHalf "count-half" "R8":
         "half of the voters count as a majority"
         => "two leaders in a term";
-    /// (§5.3)
+    /// (violates Raft paper §5.3)
     TrustLeaderCommit "trust-leader-commit" "R9":
         "a follower commits up to the leader's commit index, though its own entries may differ"
         => "a wrong entry applied";
-    /// (§5.3)
+    /// (violates Raft paper §5.3)
     SkipTermCheck "skip-term-check" "R10":
         "a follower accepts an append if its log is long enough, whatever the term of the entry before"
         => "a wrong entry applied";
-    /// (§5.3)
+    /// (violates Raft paper §5.3)
     KeepConflict "keep-conflict" "R11":
         "a follower keeps entries that conflict with those of its leader"
         => "a wrong entry applied";
-    /// (§5.3)
+    /// (violates Raft paper §5.3)
     CutOnStaleAppend "cut-on-stale-append" "R12":
         "an old or repeated append deletes the entries after it"
         => "a lost write";
-    /// (§8). It also skips check-quorum: otherwise the leader would step down before it could answer many
-    /// stale reads.
+    /// (Raft paper §8). This bug also disables check-quorum, which would make the leader step down before it
+    /// could serve many stale reads.
     SkipReadQuorum "skip-read-quorum" "R13":
         "a leader serves reads without confirming with a quorum that it is still the leader"
         => "a stale read";
-    /// (§8)
+    /// (violates Raft paper §8)
     ReadBeforeOwnCommit "read-before-own-commit" "R14":
         "a new leader serves reads before it knows the commit index"
         => "a stale read";
-    /// (dissertation §6.4)
+    /// (violates Raft dissertation §6.4)
     ReuseReadRound "reuse-read-round" "R15":
         "a read is confirmed by replies that were sent before it"
         => "a stale read";
-    /// (§5.1)
+    /// (violates Raft paper §5.1)
     IgnoreGreaterTerm "ignore-greater-term" "R18":
         "a leader does not step down when it sees a greater term"
         => "a node that stops serving";
-    /// (§8)
+    /// (violates Raft paper §8)
     IgnoreSessions "ignore-sessions" "R19":
         "a retried request is executed again"
         => "a write executed twice";
-    /// (§5.2)
+    /// (violates Raft paper §5.2)
     FixElectionTimer "fix-election-timer" "R29":
         "the election timeout is not random, so candidates keep splitting the vote"
         => "long elections";
-    /// (dissertation §9.6)
+    /// (violates Raft dissertation §9.6)
     SkipPreVote "skip-pre-vote" "R30":
         "a node starts elections without a pre-vote, and deposes a working leader when it returns"
         => "needless elections";
     CountOldAnswers "count-old-answers" "R31":
         "replies to requests of an earlier term are counted"
         => "a lost write";
-    /// (dissertation §10.2.1)
+    /// (violates Raft dissertation §10.2.1)
     CountUnsynced "count-unsynced" "R32":
         "a leader counts itself for entries that are not on its disk yet"
         => "a lost write";
-    /// (§5.3)
+    /// (violates Raft paper §5.3)
     ExecuteBeforeCommit "execute-before-commit" "R33":
         "a leader applies and acknowledges writes before they are committed"
         => "a lost write";
@@ -120,51 +121,51 @@ crate::bugs! {
     KeepMark "keep-mark":
         "a truncation does not move back the mark of what was synced, so the log seems damaged"
         => "a node that does not start";
-    /// (dissertation §6.4.1)
+    /// (violates Raft dissertation §6.4.1)
     TrustClocks "trust-clocks" "R16":
         "a lease is as long as the election timeout, as if all clocks ran equally fast"
         => "a stale read";
-    /// (dissertation §6.4.1)
+    /// (violates Raft dissertation §6.4.1)
     LeaseFromAnswer "lease-from-answer" "R17":
         "a lease starts with the reply to a heartbeat instead of the heartbeat"
         => "a stale read";
-    /// (§7)
+    /// (violates Raft paper §7)
     InstallOverNewer "install-over-newer" "R21":
         "a snapshot replaces a log that is newer"
         => "a lost write";
-    /// (§7)
+    /// (violates Raft paper §7)
     WrongSnapshotTerm "wrong-snapshot-term" "R22":
         "a snapshot gives its last entry the term of the leader that offers it"
         => "a node that stops serving";
-    /// (§7)
+    /// (violates Raft paper §7)
     CompactUnapplied "compact-unapplied" "R23":
         "compaction discards entries that are not applied yet"
         => "a wrong entry applied";
-    /// (dissertation §4.1)
+    /// (violates Raft dissertation §4.1)
     ChangeBeforeOwnCommit "change-before-own-commit" "R25":
         "a new leader changes the members before an entry of its term is committed"
         => "two leaders in a term";
-    /// (dissertation §4.1)
+    /// (violates Raft dissertation §4.1)
     ChangeTwice "change-twice" "R26":
         "a leader changes the members again before the last change is committed"
         => "two leaders in a term";
-    /// (§6)
+    /// (violates Raft paper §6)
     CountRemoved "count-removed" "R27":
         "a voter that was removed still counts in every majority"
         => "a cluster that commits nothing";
-    /// (dissertation §4.2.1)
+    /// (violates Raft dissertation §4.2.1)
     CountLearners "count-learners" "R28":
         "learners count as voters, however little of the log they have"
         => "a lost write";
-    /// (§6)
+    /// (violates Raft paper §6)
     CountNewOnly "count-new-only":
         "only the new voters of a joint membership count"
         => "two leaders in a term";
-    /// (dissertation §3.10)
+    /// (violates Raft dissertation §3.10)
     KeepTransfer "keep-transfer":
         "a failed leadership transfer never ends, so the leader accepts no writes"
         => "a cluster that commits nothing";
-    /// (dissertation §6.2)
+    /// (violates Raft dissertation §6.2)
     SkipQuorumCheck "skip-quorum-check":
         "a leader that hears from no quorum does not step down"
         => "a leader that serves no client";
@@ -189,7 +190,8 @@ impl Bug {
     /// The bugs that can affect any state machine.
     pub const ALL: [Bug; 44] = *BUGS.first_chunk().unwrap();
 
-    /// The bugs of attachments. A state machine that has attachments lists them with its own.
+    /// The bugs in the handling of attachments, which are immutable files that a snapshot refers to. They
+    /// only affect state machines that use such files, such as the event store.
     pub const ATTACHMENTS: [Bug; 3] = *BUGS.last_chunk().unwrap();
 
     /// Returns the bug's `R…` alias, if it has one.

@@ -14,7 +14,7 @@ pub enum Trouble {
     Corrupt,
 }
 
-/// An alarm. It concerns the whole cluster.
+/// An alarm. It blocks requests on all members, no matter which member raised it.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct Alarm {
     /// The client-visible ID of the member for which the alarm was raised.
@@ -29,13 +29,14 @@ impl Store {
         !self.alarms.is_empty()
     }
 
-    /// Raises or clears an alarm. Clearing an alarm that wasn't raised returns an empty list.
+    /// Raises or clears an alarm. The result lists that alarm, unless the call tried to clear an alarm that
+    /// wasn't raised.
     pub(crate) fn set_alarm(&mut self, alarm: Alarm, is_on: bool) -> Answer {
         let was_on = if is_on { !self.alarms.insert(alarm) } else { self.alarms.remove(&alarm) };
         Answer::Alarms((is_on || was_on).then_some(alarm).into_iter().collect())
     }
 
-    /// Checks that no alarm blocks the command. `None` stands for a read of keys.
+    /// Checks that no alarm blocks the command. Pass `None` to check a read of keys.
     pub(crate) fn check_alarms(&self, command: Option<&Command>) -> Result<(), Refusal> {
         self.alarms.iter().try_for_each(|alarm| match (alarm.trouble, command) {
             (_, Some(Command::Alarm { .. } | Command::Lease(LeaseCommand::Renew(_)))) => Ok(()),

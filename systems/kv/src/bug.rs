@@ -1,11 +1,11 @@
-//! The known bugs of watches and leases, as a part of a set of [`raft::Bugs`].
+//! Adds the deliberate watch and lease bugs to [`raft::Bugs`], which has a bitmask for state machine bugs.
 
 use known_bugs::UnknownBug;
 pub use known_bugs::kv::Bug;
 pub use known_bugs::kv_added::Bug as AddedBug;
 use raft::Bugs;
 
-/// A bug of either list.
+/// The common interface of [`Bug`] and [`AddedBug`].
 pub(crate) trait StoreBug: Copy {
     /// Returns the bug's bit in the state machine's bug mask.
     fn bit(self) -> u64;
@@ -39,7 +39,7 @@ pub fn has(bugs: Bugs, bug: Bug) -> bool {
     bug.is_in(bugs)
 }
 
-/// The bugs with these names, of the store and of Raft. In a build without the feature `bugs`, the set is
+/// Parses the names of store bugs and Raft bugs into a set. In a build without the feature `bugs`, the set is
 /// empty.
 ///
 /// # Errors

@@ -1,9 +1,9 @@
 //! Stateless request validation, which rejects invalid requests before they enter the log.
 //!
 //! The difficult rule is that a transaction must not write a key twice. Two steps collide if one puts a key
-//! that the other puts or deletes, and both can be executed: steps in the two branches of one transaction
-//! cannot. Two deletes never collide; the second finds nothing. As in etcd, a nested transaction may delete
-//! what an earlier one of the same branch has put.
+//! that the other puts or deletes. Two deletes never collide, and neither do steps in the success and failure
+//! branches of the same transaction. As in etcd, there is one exception: a nested transaction may delete a
+//! key that an earlier nested transaction in the same branch has put.
 //!
 //! With nested transactions, there may be tens of thousands of steps, so they are not compared pairwise:
 //! [`Writes`] keeps the writes so far in order, and each step costs a lookup.
@@ -13,8 +13,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::command::{Command, DeleteRange, Keys, Put, Query, Range, Step, Txn};
 use crate::reply::Refusal;
 
-/// The largest number of conditions, or of steps in one branch, of a transaction. Nested transactions share
-/// it, which also limits their depth.
+/// The maximum number of conditions in a transaction, and of steps in each branch. A nested transaction only
+/// gets the part of the limit that its parents haven't used, which also bounds the nesting depth.
 pub const MAX_OPS: usize = 128;
 
 /// Checks that a command is well formed.
@@ -73,7 +73,8 @@ fn keys_and_size(txn: &Txn, left: usize) -> Result<(), Refusal> {
     })
 }
 
-/// The writes that a branch may execute, including those of nested transactions.
+/// Collects the writes that a branch may execute, including those in nested transactions. Fails if two of
+/// them collide.
 fn writes_of(branch: &[Step]) -> Result<Writes<'_>, Refusal> {
     let (mut all, mut nested) = (Writes::default(), Writes::default());
     for step in branch {
@@ -120,7 +121,8 @@ impl<'a> Writes<'a> {
         writes_of
     }
 
-    /// Adds writes that may be executed together with these. Fails if they collide.
+    /// Merges writes that can run in the same execution as `self`. Fails if one side puts a key that the
+    /// other side also writes.
     fn join(&mut self, other: Writes<'a>) -> Result<(), Refusal> {
         // Iterate over the smaller side: each step of a long branch of single puts then costs one lookup.
         let (few, many) = if self.size() < other.size() { (&*self, &other) } else { (&other, &*self) };

@@ -20,7 +20,7 @@ pub const VERSION: u8 = 1;
 /// The largest depth of nested transactions. Commands that pass [`check`](crate::check) are within it.
 const MAX_DEPTH: usize = crate::check::MAX_OPS + 1;
 
-/// Why bytes are not a valid command.
+/// An error from decoding a command, a reply or a snapshot.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, thiserror::Error)]
 pub enum Malformed {
     /// The data ends too early.
@@ -29,12 +29,12 @@ pub enum Malformed {
     /// The version is unknown.
     #[error("has version {0}, this build reads {VERSION}")]
     Version(u8),
-    /// A type number is unknown.
+    /// A type tag is unknown.
     #[error("has a {what} of unknown kind {kind}")]
     Kind {
         /// The item that has the unknown type, such as `command` or `step`.
         what: &'static str,
-        /// The number.
+        /// The unknown tag.
         kind: u8,
     },
     /// Transactions are nested too deeply.
@@ -117,7 +117,8 @@ const REVOKE: u8 = 8;
 const EXPIRE: u8 = 9;
 const ALARM: u8 = 10;
 
-/// The size of a put's key and value, so that the most frequent command needs one allocation.
+/// Returns the size of a put's key and value, or 0 for other commands. Encoders preallocate this much, so
+/// that a put needs only one allocation.
 pub(crate) fn size_hint(command: &Command) -> usize {
     match command {
         Command::Put(put) => put.key.len() + put.value.as_ref().map_or(0, Bytes::len),

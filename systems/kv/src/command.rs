@@ -89,8 +89,8 @@ impl Keys {
         }
     }
 
-    /// Bounds for an ordered map. `None` for a range that ends before it begins, which the map would not
-    /// accept.
+    /// Returns the bounds for a range query on a map, or `None` if the range is empty. `BTreeMap::range`
+    /// would panic on a reversed range.
     pub(crate) fn bounds(&self) -> Option<Bounds<'_>> {
         match self {
             Keys::One(key) => Some((Bound::Included(key), Bound::Included(key))),
@@ -118,7 +118,7 @@ pub enum Command {
     Alarm {
         /// The alarm.
         alarm: Alarm,
-        /// Whether it is raised.
+        /// True to raise the alarm, or false to clear it.
         is_on: bool,
     },
 }
@@ -149,9 +149,9 @@ pub enum Query {
     Image,
     /// Return a lease.
     Lease {
-        /// Its id.
+        /// The lease's ID.
         id: LeaseId,
-        /// Whether to return its keys, too.
+        /// Whether to also return the keys that are attached to the lease.
         with_keys: bool,
     },
     /// Return the ids of all leases.
@@ -191,7 +191,7 @@ pub struct Range {
     pub revision: Revision,
     /// The largest number of keys to return; 0 or less for all.
     pub limit: i64,
-    /// The order, which is applied before the limit. `None` for the order of keys.
+    /// The sort order, which is applied before the limit. `None` sorts by key.
     pub sort: Option<Sort>,
     /// Whether to omit the values.
     pub keys_only: bool,
@@ -208,7 +208,7 @@ pub struct Range {
 }
 
 impl Range {
-    /// Reads all of `keys`, at the latest revision.
+    /// Creates a request to read all of `keys` at the latest revision.
     pub fn of(keys: Keys) -> Range {
         Range {
             keys,
@@ -241,20 +241,20 @@ pub enum SortBy {
     Key,
     /// The number of puts since the key was created.
     Version,
-    /// The revision at which it was created.
+    /// The revision at which the key was created.
     Create,
-    /// The revision at which it was last changed.
+    /// The revision at which the key was last changed.
     Mod,
     /// The value.
     Value,
 }
 
-/// A direction.
+/// A sort direction.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum Order {
-    /// The least first.
+    /// Smallest first.
     Ascending,
-    /// The greatest first.
+    /// Largest first.
     Descending,
 }
 
@@ -265,9 +265,9 @@ pub enum Order {
 pub struct Txn {
     /// The conditions.
     pub conditions: Vec<Condition>,
-    /// The steps if all conditions hold.
+    /// The steps to execute if all conditions hold.
     pub success: Vec<Step>,
-    /// The steps otherwise.
+    /// The steps to execute if any condition fails.
     pub failure: Vec<Step>,
 }
 
@@ -278,7 +278,7 @@ impl Txn {
         self.success.iter().chain(&self.failure).any(puts)
     }
 
-    /// Whether no step of any branch writes.
+    /// True if neither branch contains a write, even in a nested transaction.
     pub fn is_read_only(&self) -> bool {
         self.success.iter().chain(&self.failure).all(|step| match step {
             Step::Range(_) => true,
@@ -293,7 +293,7 @@ impl Txn {
 pub struct ReadOnly(Txn);
 
 impl ReadOnly {
-    /// Returns the transaction as the error if it could write.
+    /// Wraps a read-only transaction. If the transaction could write, returns it unchanged in `Err`.
     pub fn new(txn: Txn) -> Result<ReadOnly, Txn> {
         if txn.is_read_only() { Ok(ReadOnly(txn)) } else { Err(txn) }
     }
@@ -317,24 +317,26 @@ pub enum Step {
     Txn(Txn),
 }
 
-/// A condition that must hold for each of the keys. If none of them exists, it is evaluated for a key whose
-/// version, revisions and lease are 0; a condition on the value is then false.
+/// A condition that must hold for every existing key in a range.
+///
+/// If the range has no keys, the version, revisions and lease are all compared as 0, and any condition on the
+/// value is false.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Condition {
     /// The keys.
     pub keys: Keys,
     /// How the key's property must compare to the operand.
     pub comparison: Comparison,
-    /// The property, and the operand.
+    /// The property to compare, with the value to compare it against.
     pub operand: Operand,
 }
 
 /// A comparison.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum Comparison {
-    /// They are the same.
+    /// The key's property equals the operand.
     Equal,
-    /// They differ.
+    /// The key's property differs from the operand.
     NotEqual,
     /// The key's property is greater than the operand.
     Greater,
@@ -343,7 +345,7 @@ pub enum Comparison {
 }
 
 impl Comparison {
-    /// Whether the comparison holds for this ordering of property and operand.
+    /// True if the comparison holds, given that `found` is `property.cmp(operand)`.
     pub fn holds(self, found: Ordering) -> bool {
         match self {
             Comparison::Equal => found == Ordering::Equal,
@@ -359,9 +361,9 @@ impl Comparison {
 pub enum Operand {
     /// The number of puts since the key was created.
     Version(i64),
-    /// The revision at which it was created.
+    /// The revision at which the key was created.
     Create(Revision),
-    /// The revision at which it was last changed.
+    /// The revision at which the key was last changed.
     Mod(Revision),
     /// The value.
     Value(Bytes),

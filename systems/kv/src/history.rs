@@ -25,7 +25,7 @@ pub(crate) struct Live {
     pub(crate) lease: LeaseId,
 }
 
-/// The versions of one key, at least one. Their revisions do not decrease.
+/// The versions of one key, ordered by revision. A history in the store is never empty.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct KeyHistory(Vec<Version>);
 
@@ -47,7 +47,7 @@ impl KeyHistory {
         self.push(Version { at, live: Some(Live { create, version, value, lease }) })
     }
 
-    /// Adds a deletion. Returns how many bytes it takes.
+    /// Appends a tombstone, and returns its size in bytes.
     pub(crate) fn delete(&mut self, at: Revision) -> usize {
         self.push(Version { at, live: None })
     }
@@ -57,7 +57,7 @@ impl KeyHistory {
         &self.0
     }
 
-    /// Adds a version, the latest. Returns how many bytes it takes.
+    /// Appends a version as the latest, and returns its size in bytes.
     pub(crate) fn push(&mut self, version: Version) -> usize {
         let size = version.size();
         self.0.push(version);
@@ -85,7 +85,8 @@ impl KeyHistory {
         }
     }
 
-    /// Adds the key and its versions up to a revision to `digest`, if there are any.
+    /// Adds the key and its versions up to revision `last` to `digest`. Adds nothing if the key has no such
+    /// versions.
     pub(crate) fn digest_until(&self, key: &[u8], last: Revision, digest: &mut Digest) {
         let mut versions = self.0.iter().take_while(|version| version.at <= last).peekable();
         if versions.peek().is_some() {

@@ -12,8 +12,8 @@ impl Store {
         self.check_revision(range.revision, now)?;
         let mut count: i64 = 0;
         let mut kvs = Vec::new();
-        // In key order, reading can stop at the limit. One more key than requested shows that there are more.
-        // A sort needs all keys.
+        // Without a sort, collect only `limit + 1` keys. The extra key shows whether the result is truncated.
+        // With a sort, all keys must be collected first.
         let enough = limit(range).filter(|_| range.sort.is_none()).map_or(usize::MAX, |limit| limit + 1);
         for (key, history) in self.histories(&range.keys) {
             let past = range.revision > Revision(0);
@@ -29,7 +29,7 @@ impl Store {
         Ok(Kvs { kvs, more, count })
     }
 
-    /// Checks that `revision` can be read: it is not compacted, nor after `now`.
+    /// Checks that `revision` is neither compacted nor later than `now`.
     pub(crate) fn check_revision(&self, revision: Revision, now: Revision) -> Result<(), Refusal> {
         if revision <= Revision(0) {
             return Ok(());
@@ -59,8 +59,8 @@ fn is_within_bounds(range: &Range, create: Revision, modified: Revision) -> bool
         && below(range.max_create, create)
 }
 
-/// Sorts the keys, applies the limit, and removes values if only keys were requested. Returns whether the
-/// limit removed any.
+/// Sorts the keys, applies the limit, and removes values if only keys were requested. Returns true if the
+/// limit truncated the result.
 fn sort_and_limit(range: &Range, kvs: &mut Vec<KeyValue>) -> bool {
     if let Some(sort) = range.sort {
         kvs.sort_by(|one, other| compare(sort, one, other));

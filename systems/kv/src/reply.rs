@@ -19,13 +19,13 @@ pub struct KeyValue {
     pub key: Bytes,
     /// The value.
     pub value: Bytes,
-    /// The revision at which it was created.
+    /// The revision at which the key was created.
     pub create: Revision,
-    /// The revision at which it was last changed.
+    /// The revision at which the key was last changed.
     pub modified: Revision,
-    /// The number of puts since it was created.
+    /// The number of puts since the key was created.
     pub version: i64,
-    /// The lease that it belongs to.
+    /// The lease that the key is attached to, or [`LeaseId::NONE`].
     pub lease: LeaseId,
 }
 

@@ -15,9 +15,10 @@ const STEPS: u32 = 10;
 /// The minimum amount of history to keep.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Retention {
-    /// Keep changes for this long. A node counts only the time since it started.
+    /// Keep changes for this long. A node only measures time while it runs, so after a restart it waits this
+    /// long before it compacts.
     Time(Duration),
-    /// This many revisions.
+    /// Keep this many revisions.
     Revisions(i64),
 }
 

@@ -29,25 +29,27 @@ const VERSION: u8 = 1;
 const HEAD: u8 = 0;
 const KEYS: u8 = 1;
 const CHANGES: u8 = 2;
-/// The number of the last renewal, and the alarms.
+/// The tag of the piece that holds the last lease renewal number and the alarms.
 const MARKS: u8 = 3;
 const LEASES: u8 = 4;
-/// Users, roles and tokens, which only an [`AuthStore`](auth::AuthStore) reads.
+/// The tag of the pieces that hold users, roles and tokens. Only an [`AuthStore`](auth::AuthStore) can read
+/// them.
 pub(crate) const ACCESS: u8 = 5;
 
-/// An unchanging copy of a store that encodes itself piece by piece.
+/// A point-in-time copy of a store. Iterating over it yields the encoded pieces of a snapshot.
 #[derive(Debug)]
 pub struct Frozen {
-    /// The access rules that come before the store, until they are encoded.
+    /// The users, roles and tokens to include, if any. The first call to `next` encodes them ahead of the
+    /// store's data.
     pub(crate) access: Option<Access>,
     /// The pieces that are encoded already.
     first_pieces: VecDeque<Bytes>,
     leases: VecDeque<Arc<Chunk<Lease>>>,
     keys: VecDeque<Arc<Chunk<KeyHistory>>>,
-    /// How many versions of the first chunk have been encoded.
+    /// The number of versions in the first chunk of `keys` that have been encoded.
     encoded: usize,
     changes: VecDeque<Arc<Vec<Change>>>,
-    /// How many changes of the first chunk are compacted, or have been encoded.
+    /// The index of the next change to encode in the first chunk of `changes`.
     first: usize,
 }
 
@@ -212,7 +214,7 @@ fn get_version(from: &mut Bytes) -> Result<Version, Malformed> {
     let live = get_option(from, |from| {
         let (create, version) = (Revision(get_i64(from)?), get_i64(from)?);
         let (lease, value) = (LeaseId(get_i64(from)?), get_bytes(from)?);
-        // Copied, because a slice would keep the whole piece in memory.
+        // Copy the value, because a slice would keep the whole snapshot piece in memory.
         Ok(Live { create, version, value: Bytes::copy_from_slice(&value), lease })
     })?;
     Ok(Version { at, live })
@@ -350,7 +352,7 @@ fn get_kv(from: &mut Bytes) -> Result<KeyValue, Malformed> {
     let (key, value) = (get_bytes(from)?, get_bytes(from)?);
     let (create, modified) = (Revision(get_i64(from)?), Revision(get_i64(from)?));
     let (version, lease) = (get_i64(from)?, LeaseId(get_i64(from)?));
-    // Copied, because slices would keep the whole piece in memory.
+    // Copy the key and the value, because slices would keep the whole snapshot piece in memory.
     let (key, value) = (Bytes::copy_from_slice(&key), Bytes::copy_from_slice(&value));
     Ok(KeyValue { key, value, create, modified, version, lease })
 }
@@ -377,7 +379,7 @@ fn put_refusal(refusal: &Refusal, out: &mut Vec<u8>) {
         return codec::put_malformed(why, out);
     }
     let place = REFUSALS.iter().position(|known| known == refusal);
-    let place = place.expect("the table has all refusals except `Malformed`");
+    let place = place.expect("the table has all errors except `Malformed`");
     out.put_u8(u8::try_from(place).expect("the table is short"));
 }
 

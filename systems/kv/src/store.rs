@@ -50,7 +50,8 @@ pub struct Store {
 /// Node-local state, which is not replicated. No reply to a command depends on it.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Local {
-    /// The last events that were compacted, for watches.
+    /// The most recently compacted events, which are kept so that slightly lagging watches can still read
+    /// them.
     pub(crate) spared: Arc<[Event]>,
     /// The term of the last command.
     pub(crate) term: Term,
@@ -181,7 +182,7 @@ impl Store {
             history.digest_until(key, at, &mut digest);
         }
         let (high, low) = (digest.0 >> 32, digest.0 & u64::from(u32::MAX));
-        Ok(u32::try_from(high ^ low).expect("both are halves"))
+        Ok(u32::try_from(high ^ low).expect("both values fit in 32 bits"))
     }
 
     /// Executes a command. A rejected command changes nothing.
@@ -243,7 +244,7 @@ impl Store {
     /// the same revision.
     pub fn skip_revisions(&mut self, count: u64) {
         self.revision = Revision(self.revision.0.saturating_add_unsigned(count));
-        // This fails only if everything is compacted already.
+        // Ignore the error, which only occurs if this revision is already compacted.
         let _ = self.compact(self.revision);
     }
 
@@ -257,7 +258,7 @@ impl Store {
         self.spare_events(revision);
         self.compacted = revision;
         while self.changes.first().is_some_and(|change| change.revision <= revision) {
-            let change = self.changes.pop_first().expect("the loop has just seen it");
+            let change = self.changes.pop_first().expect("the list isn't empty");
             self.bytes -= change.size();
             self.compact_key(&change.key, revision);
         }
@@ -265,7 +266,7 @@ impl Store {
     }
 
     fn compact_key(&mut self, key: &[u8], revision: Revision) {
-        // Another change of the same key may have removed all its versions already.
+        // The key may be gone already, if compacting an earlier change removed all of its versions.
         let Some((_, history)) = self.keys.find_mut(key) else { return };
         self.bytes -= history.compact(revision);
         if history.is_empty() {
@@ -315,7 +316,7 @@ impl Write<'_> {
     /// would keep the whole received message in memory.
     pub(crate) fn put(&mut self, put: &Put) -> Replaced {
         let (mut kept, mut shown) = (LeaseId::NONE, None);
-        // The previous version is read within the change, so that the key is looked up only once.
+        // Read the previous version inside the closure, so that the key is looked up only once.
         self.change(&put.key, |history, at| {
             let before = history.now();
             let value = match (&put.value, before) {
@@ -340,7 +341,7 @@ impl Write<'_> {
             self.change(&kv.key, KeyHistory::delete);
             self.store.leases.attach(&kv.key, kv.lease, LeaseId::NONE);
         }
-        let count = i64::try_from(deleted.len()).expect("memory holds fewer keys than that");
+        let count = i64::try_from(deleted.len()).expect("the key count fits in an i64");
         Deleted { count, previous: if delete.previous { deleted } else { Vec::new() } }
     }
 
@@ -384,7 +385,8 @@ impl StateMachine for Store {
 
     fn check(&self, command: &Bytes) -> Result<(), Unreadable> {
         match codec::decode(command.clone()) {
-            // No version can execute a truncated command, so every node rejects it.
+            // Let a truncated command pass. No release can decode it, so every node rejects it in `apply` and
+            // the replicas stay equal.
             Ok(_) | Err(codec::Malformed::Short) => Ok(()),
             Err(why) => Err(Unreadable(format!("a command of the key-value store {why}"))),
         }
@@ -442,7 +444,8 @@ impl StateMachine for Store {
     }
 }
 
-/// FNV-1a, 64 bits: short, the same on all machines, and sufficient against accidental differences.
+/// A 64-bit FNV-1a hash. It gives the same result on all machines, and is strong enough to detect accidental
+/// differences.
 pub(crate) struct Digest(u64);
 
 impl Digest {
@@ -454,7 +457,7 @@ impl Digest {
         self.feed(&number.to_le_bytes());
     }
 
-    /// The length comes first, so that two strings are never mistaken for one.
+    /// Hashes a byte string with a length prefix, so that `ab`, `c` differs from `a`, `bc`.
     pub(crate) fn bytes(&mut self, bytes: &[u8]) {
         self.number(bytes.len() as u64);
         self.feed(bytes);

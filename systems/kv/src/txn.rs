@@ -47,8 +47,9 @@ impl Store {
     pub(crate) fn read_txn(&self, txn: &ReadOnly) -> Result<TxnAnswer, Refusal> {
         let plan = self.plan(txn.txn());
         self.check_plan(&plan)?;
-        // As in etcd, a negative revision can count as compacted. A transaction that writes treats it as the
-        // latest revision instead, because existing logs must replay with the same results.
+        // As in etcd, reject a negative revision that is below the compacted revision. Only read-only
+        // transactions do this. A transaction that writes reads the latest revision instead, because existing
+        // logs must replay with the same results.
         if plan.reads_before(self.compacted().min(Revision(0))) {
             return Err(Refusal::Compacted);
         }
@@ -124,7 +125,8 @@ impl Write<'_> {
     }
 }
 
-/// For keys that do not exist, every number is 0, and every condition on the value is false.
+/// Evaluates a condition for a key that doesn't exist. Its version, revisions and lease count as 0, and any
+/// condition on its value is false.
 fn absent_holds(condition: &Condition) -> bool {
     let found = match &condition.operand {
         Operand::Value(_) => return false,

@@ -15,15 +15,16 @@ use std::time::Duration;
 
 use crate::record::Record;
 
-/// The file that the testbed writes.
+/// The name of the file to which the testbed writes the clock faults.
 const WRONG: &str = "clock";
-/// The file that the node writes.
+/// The name of the file to which the node writes its clock usage.
 const USED: &str = "clock.used";
-/// The minimum drift in percent, which is a tenth of the true speed. Timers would never fire on a stopped
-/// clock.
+/// The minimum drift in percent, at which a clock runs at a tenth of its true speed. The limit is needed
+/// because timers would never fire on a stopped clock.
 const SLOWEST: i64 = -90;
 
-/// A moment, or the offsets of both clocks from the true time, in nanoseconds.
+/// A pair of values for the monotonic clock and the wall clock, in nanoseconds. The values are either
+/// readings or offsets from the true time.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Both<T> {
     /// The monotonic clock, which counts from the start of the machine.
@@ -35,7 +36,7 @@ pub struct Both<T> {
 /// A wall clock that jumps back and forth.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Strobe {
-    /// How far it jumps, in nanoseconds.
+    /// The size of each jump, in nanoseconds.
     pub by: i64,
     /// The time between two jumps, in nanoseconds.
     pub every: u64,
@@ -46,7 +47,7 @@ pub struct Strobe {
 pub struct WrongClocks {
     /// The true monotonic time at which these settings took effect.
     since: u64,
-    /// The offsets at that moment.
+    /// The offsets of both clocks from the true time, as of `since`.
     offsets: Both<i64>,
     /// The drift of both clocks, in percent. Positive values make them run fast.
     drift: i64,
@@ -86,13 +87,14 @@ impl WrongClocks {
         self.strobe.map_or(0, |strobe| 1 + now.saturating_sub(self.since) / strobe.every.max(1))
     }
 
-    /// The true duration of a wait that is measured with this monotonic clock.
+    /// Converts a duration on the drifting monotonic clock to real time. For example, 1 s at half speed takes
+    /// 2 s.
     pub fn true_wait(&self, wait: Duration) -> Duration {
         let speed = 100 + self.drift.max(SLOWEST);
         wait * 100 / u32::try_from(speed).unwrap_or(u32::MAX)
     }
 
-    /// From `now` on, the wall clock is `by` nanoseconds further ahead.
+    /// Returns these faults with a wall clock jump of `by` nanoseconds added at `now`.
     #[must_use]
     pub fn jump(&self, now: u64, by: i64) -> WrongClocks {
         let mut clocks = self.at(now);
@@ -101,13 +103,14 @@ impl WrongClocks {
         clocks
     }
 
-    /// From `now` on, both clocks run this many percent too fast.
+    /// Returns these faults with both clocks running `percent` too fast from `now` on. A negative value slows
+    /// them down.
     #[must_use]
     pub fn drift(&self, now: u64, percent: i8) -> WrongClocks {
         WrongClocks { drift: i64::from(percent).max(SLOWEST), ..self.at(now) }
     }
 
-    /// From `now` on, the wall clock jumps back and forth.
+    /// Returns these faults with the wall clock jumping back and forth from `now` on.
     #[must_use]
     pub fn strobe(&self, now: u64, strobe: Strobe) -> WrongClocks {
         WrongClocks { strobe: Some(strobe), ..self.at(now) }
@@ -132,9 +135,9 @@ impl WrongClocks {
 pub struct ClockUse {
     /// The number of wall clock timestamps that the node used.
     pub stamps: u64,
-    /// How many timers expired on its monotonic clock.
+    /// The number of timers that expired on the node's monotonic clock.
     pub timers: u64,
-    /// The offsets when it last read its clocks.
+    /// The clocks' offsets from the true time when the node last read them.
     pub offsets: Both<i64>,
     /// The true monotonic time of the last read.
     pub read_at: u64,
@@ -189,7 +192,7 @@ impl ClockFiles {
     }
 }
 
-/// The clocks of a node in a testbed, as the node sees them. There is one for each process.
+/// A node's view of its clocks, with the injected faults applied. Each process has one instance.
 #[derive(Debug)]
 pub struct NodeClocks {
     files: ClockFiles,
@@ -222,12 +225,13 @@ impl NodeClocks {
         // the monotonic clock so that this can't move it backwards.
         let read = wrong.read(truth);
         state.mono = state.mono.max(read.mono);
-        (state.used.offsets, state.used.read_at) = (wrong.offsets(truth.mono), truth.mono);
+        state.used.offsets = wrong.offsets(truth.mono);
+        state.used.read_at = truth.mono;
         self.files.set_used(&state.used)?;
         Ok(Both { mono: state.mono, ..read })
     }
 
-    /// The true duration of a wait that this node measures with its monotonic clock, at its present speed.
+    /// Converts a duration on the node's monotonic clock to real time, at the clock's current drift.
     ///
     /// # Errors
     /// The file cannot be read.
@@ -235,7 +239,7 @@ impl NodeClocks {
         Ok(self.files.wrong()?.true_wait(wait))
     }
 
-    /// Counts uses of the wall clock and expired timers.
+    /// Adds `stamps` wall clock timestamps and `timers` expired timers to the usage statistics.
     ///
     /// # Errors
     /// The file cannot be written.

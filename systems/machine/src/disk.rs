@@ -44,10 +44,10 @@ pub struct Counts {
     pub refused_writes: u64,
     /// Syncs that failed.
     pub failed_syncs: u64,
-    /// The number of these errors that are fatal to the node, which is all except those on temporary files
-    /// (drafts).
+    /// The number of failed writes and syncs that are fatal to the node. Only failures on temporary files
+    /// aren't fatal.
     pub fatal: u64,
-    /// Bytes that failed syncs should have made durable, and that are lost when the process ends.
+    /// The number of bytes that failed syncs left unsynced. They are lost when the process exits.
     pub lost: u64,
 }
 
@@ -72,7 +72,7 @@ pub enum Request {
     Write,
     /// Make changes durable.
     Sync {
-        /// How many bytes are lost if this fails.
+        /// The number of unsynced bytes, which are lost if the sync fails.
         at_risk: u64,
     },
     /// Any other change.

@@ -1,4 +1,5 @@
-//! A few numbers in a file that one process writes and others read at any time.
+//! A checksummed file with a fixed number of integers. One process writes it, and other processes can read it
+//! concurrently.
 
 use std::fs::File;
 use std::io;
@@ -11,8 +12,8 @@ use std::time::Duration;
 /// nearly always succeeds.
 const ATTEMPTS: u32 = 100;
 
-/// Each pause between attempts is longer by this much, in case the writer was preempted within its system
-/// call. All pauses together take half a second.
+/// The amount by which the pause grows after each torn read. Pausing lets a writer that was preempted
+/// mid-write finish. All pauses add up to about half a second.
 const BACKOFF: Duration = Duration::from_micros(100);
 
 /// A file with a record of `N` numbers.

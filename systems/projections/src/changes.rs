@@ -25,9 +25,10 @@ pub struct Changes<'a> {
     /// The key, field and change of each update. Removing a record uses an empty field name.
     pub(crate) list: Vec<(String, &'a str, Change)>,
     pub(crate) emitted: Vec<Emitted>,
-    /// Whether the projection emits events at this position.
+    /// True if the projection emits output for this input event. If false, `emit` does nothing.
     pub(crate) emits: bool,
-    /// See [`Version::needs_output_for`](crate::Version::needs_output_for).
+    /// True if the input event must have the fields that the emitted events need. See
+    /// [`Version::needs_output_for`](crate::Version::needs_output_for).
     pub(crate) needs_output: bool,
     /// The memory budget for the changes, in bytes. Changes beyond it are dropped, so that a single event
     /// can't exceed the budget.
@@ -109,7 +110,7 @@ impl<'a> Changes<'a> {
         }
     }
 
-    /// The record of a key before this event.
+    /// Returns a key's record as it was before this event.
     pub fn get(&self, key: &str) -> Option<&Record> {
         self.records.get(key.as_bytes()).map(|record| &**record)
     }

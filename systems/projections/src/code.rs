@@ -55,7 +55,7 @@ impl fmt::Debug for Codes {
     }
 }
 
-/// A projection in Rust. Its name identifies it.
+/// A shared handle to a projection that is written in Rust.
 #[derive(Clone)]
 pub(crate) struct Code(pub(crate) Arc<dyn Projection>);
 

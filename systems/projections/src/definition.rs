@@ -14,7 +14,7 @@ use crate::code::{Code, Codes};
 use crate::path::{Needed, Opened};
 use crate::rule::{Rule, RuleTable};
 
-/// The longest name of a projection.
+/// The maximum length of a projection's name, in bytes.
 const LONGEST_NAME: usize = 64;
 
 /// A projection, as described by a TOML document.
@@ -38,7 +38,7 @@ enum Logic {
     Code(String, Option<Code>),
 }
 
-/// The beginning of the output of a projection.
+/// The first input event for which a projection emits output.
 #[derive(Deserialize, Clone, Copy, PartialEq, Eq, Debug)]
 #[serde(try_from = "toml::Value")]
 pub(crate) enum EmitFrom {
@@ -61,7 +61,7 @@ impl TryFrom<toml::Value> for EmitFrom {
     }
 }
 
-/// A document that does not define a projection.
+/// An error in a projection's TOML definition.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("line {line}: {why}")]
 pub struct BadDefinition {
@@ -170,27 +170,27 @@ impl Definition {
         &self.name
     }
 
-    /// The document.
+    /// Returns the definition's TOML source.
     pub fn text(&self) -> &str {
         &self.text
     }
 
-    /// The SHA-256 of the document.
+    /// Returns the SHA-256 of the TOML source.
     pub(crate) fn hash(&self) -> [u8; 32] {
         Sha256::digest(&self.text).into()
     }
 
-    /// Whether it can emit events.
+    /// True if the projection can emit events. This is always true for a Rust projection.
     pub fn emits(&self) -> bool {
         matches!(self.logic, Logic::Code(..)) || self.emits_by_rules()
     }
 
-    /// Whether it has a rule that emits events.
+    /// True if the definition has a rule that emits events.
     pub(crate) fn emits_by_rules(&self) -> bool {
         matches!(&self.logic, Logic::Rules { rules, .. } if rules.iter().any(|rule| rule.emit.is_some()))
     }
 
-    /// Whether the change of a record can depend on other records.
+    /// True if updating one record can depend on other records, which is only possible in a Rust projection.
     pub(crate) fn needs_all_records(&self) -> bool {
         matches!(self.logic, Logic::Code(..))
     }
@@ -223,7 +223,8 @@ impl Definition {
         matches!(self.logic, Logic::Code(_, None))
     }
 
-    /// Upcasts an event, so that [`mutants`](crate::mutants) can apply the conversion twice.
+    /// Converts an event to its current schema version. Only the deliberate bug `UpcastTwice` in
+    /// [`mutants`](crate::mutants) uses this.
     pub(crate) fn upcast(&self, event: &Event) -> Option<Event> {
         let Logic::Code(_, Some(Code(code))) = &self.logic else { return None };
         code.upcast(event).ok().flatten()

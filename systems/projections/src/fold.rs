@@ -17,7 +17,7 @@ use crate::scope::Scope;
 use crate::value::Value;
 use crate::version::{Author, Version, Window};
 
-/// The fields of a key.
+/// A projection's state for one key, as a map from field names to values.
 pub type Record = BTreeMap<String, Value>;
 
 /// The minimum number of events between two state files.
@@ -26,33 +26,35 @@ const LEAST_EVENTS: u64 = 1 << 17;
 /// files except the newest therefore take at most a quarter as much space as the events.
 const LEAST_BYTES: u64 = 4;
 
-/// A projection and its state. Clones are cheap, and share what has not changed.
+/// A projection and the state that it has computed so far. Clones are cheap, because the records are
+/// copy-on-write.
 #[derive(Clone, PartialEq, Debug)]
 pub struct Fold {
     version: Version,
     position: u64,
-    /// The id and the time of the event at that position.
+    /// The ID and timestamp of the last applied event.
     last: (EventId, Wall),
     records: Map<Arc<Record>>,
     /// About how much memory the records take, in bytes.
     memory: u64,
     /// How many events were emitted.
     emitted: u64,
-    /// Which records are computed.
+    /// The keys whose records are computed. Changes to other records are skipped.
     scope: Scope,
     since_file: Scanned,
     failure: Option<Failure>,
-    /// Whether it has failed because the state takes too much memory on this node.
+    /// True if the projection has stopped because its state exceeded this node's memory limit.
     is_too_large: bool,
 }
 
-/// The events since the last state file, and the size of that file.
+/// The counters that decide when the next state file is due: the number and size of the events since the last
+/// file, and that file's size.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 struct Scanned {
     events: u64,
     bytes: u64,
     last_file: u64,
-    /// See [`LEAST_EVENTS`].
+    /// The minimum number of events between state files. The default is [`LEAST_EVENTS`].
     least: u64,
 }
 
@@ -68,7 +70,7 @@ pub(crate) struct State {
     pub(crate) size: u64,
 }
 
-/// Why a fold cannot continue.
+/// The error that stopped a projection, with the event that caused it.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error(
     "stopped at position {position}, event `{}` in stream `{}`: {}",
@@ -79,11 +81,11 @@ pub(crate) struct State {
 pub struct Failure {
     /// The position of the event that cannot be applied.
     pub position: u64,
-    /// Its type.
+    /// The event's type.
     pub kind: String,
-    /// Its stream.
+    /// The event's stream.
     pub stream: String,
-    /// The reason.
+    /// The reason why the event can't be applied.
     pub why: String,
 }
 
@@ -93,7 +95,7 @@ pub(crate) fn output_metadata(source: &Event) -> String {
 }
 
 impl Fold {
-    /// The state before the first event.
+    /// Creates an empty state, positioned before the first event.
     pub fn new(version: Version) -> Fold {
         let (last, records) = (Default::default(), Map::default());
         let emitted = version.emits.first_revision;
@@ -129,7 +131,7 @@ impl Fold {
         Fold { records: Map::default(), ..self.clone() }
     }
 
-    /// The projection.
+    /// Returns the projection's definition.
     pub fn definition(&self) -> &Arc<Definition> {
         &self.version.definition
     }
@@ -144,12 +146,13 @@ impl Fold {
         &self.scope
     }
 
-    /// The position up to which all events are included.
+    /// Returns the position of the last applied event.
     pub fn position(&self) -> u64 {
         self.position
     }
 
-    /// The id and the time of the last event. They show whether a stored state belongs to these events.
+    /// Returns the ID and timestamp of the last applied event. Comparing them with the event store detects a
+    /// saved state that was computed from different events.
     pub fn last(&self) -> (EventId, Wall) {
         self.last
     }
@@ -164,7 +167,7 @@ impl Fold {
         self.emitted
     }
 
-    /// Why the fold does not continue, if it has failed.
+    /// Returns the error that stopped the projection, if any.
     pub fn failure(&self) -> Option<&Failure> {
         self.failure.as_ref()
     }
@@ -175,7 +178,8 @@ impl Fold {
         self.is_too_large
     }
 
-    /// Whether the reason for the failure is on this node, so that the projection may continue on others.
+    /// True if the failure is specific to this node, because it lacks the memory or the Rust code. Other
+    /// nodes may still be running the projection.
     pub(crate) fn fails_only_here(&self) -> bool {
         self.is_too_large || self.definition().lacks_code()
     }
@@ -204,8 +208,8 @@ impl Fold {
         rows.take_while(|(key, _)| scope.has(key))
     }
 
-    /// Whether a state file is due. That depends on the events alone, so it is due at the same positions on
-    /// every node.
+    /// True if it is time to save the state to a file. The decision depends only on the events, so every node
+    /// saves at the same positions.
     pub fn is_file_due(&self) -> bool {
         let Scanned { events, bytes, last_file, least } = self.since_file;
         events >= least && bytes >= LEAST_BYTES * last_file
@@ -229,8 +233,8 @@ impl Fold {
     /// The replacement is unsafe. The message explains what to change.
     pub fn check_successor(&self, new: &Definition, paused_at: Option<u64>) -> Result<(), String> {
         let old = self.definition();
-        // The new version would wait until the old one has emitted all its events, which no node may be able
-        // to do.
+        // Don't replace an emitting version that has hit the memory limit. The new version would wait for the
+        // old version to finish its output, which may be impossible on every node.
         if self.is_too_large && old.emits() {
             return Err("the current version has stopped at the memory limit of this node, and other nodes may have emitted more events. Restart this node with a higher --max-projection-state, or delete the projection and create it again with `emit_from`".to_owned());
         }
@@ -250,7 +254,8 @@ impl Fold {
                     .to_owned(),
             );
         }
-        // A Rust projection may never emit, so it counts only once it has emitted an event.
+        // Require `emit_from` if the old version produces output, because the output would otherwise have a
+        // gap. A Rust projection may have no output at all, so it only counts once it has emitted an event.
         if old.emits_by_rules() || self.emitted > 0 {
             let Window { after, scavenged_upto, .. } = self.version.emits;
             let first = position.max(after.map_or(0, |after| after.max(scavenged_upto) + 1));
@@ -271,7 +276,7 @@ impl Fold {
         self.advance(event, false)
     }
 
-    /// Applies the next event of a view, or skips it if it was erased.
+    /// Applies the next event like `apply`, but skips the event if a scavenge has erased its contents.
     pub(crate) fn apply_stored(&mut self, view: &View, event: &Event) -> Vec<NewEvent> {
         self.advance(event, view.is_erased(event))
     }
@@ -288,14 +293,15 @@ impl Fold {
         let mut changes = Changes::new(self.records.clone(), output, room);
         let result = match self.version.author_of(&event.stream) {
             Author::Other if !is_erased => definition.apply(event, &mut changes),
-            // This only needs the event's ID and revision, which a stub still has.
+            // Check the projection's own output even if it was erased, because an erased event keeps its ID
+            // and revision.
             Author::Own => self.check_output(event),
             Author::Other | Author::OtherVersion => Ok(()),
         };
         (changes, result)
     }
 
-    /// Moves past the next event. An erased event changes no records, and emits nothing.
+    /// Applies the next event, and returns the events to emit. An erased event only advances the position.
     pub(crate) fn advance(&mut self, event: &Event, is_erased: bool) -> Vec<NewEvent> {
         if self.failure.is_some() {
             return Vec::new();
@@ -322,8 +328,8 @@ impl Fold {
                 self.change(key, field, change);
             }
         }
-        // This output still had to be computed, because an error in it decides whether a rule skips the
-        // event.
+        // Discard output that was already stored before a scavenge. It still had to be computed above,
+        // because an error in the output can make a rule skip the event.
         if event.position <= self.version.emits.scavenged_upto {
             return Vec::new();
         }
@@ -332,7 +338,8 @@ impl Fold {
 
     /// Frees the memory of a state that is too large, and returns the reason for the failure.
     fn give_up_records(&mut self) -> String {
-        (self.records, self.memory) = (Map::default(), 0);
+        self.records = Map::default();
+        self.memory = 0;
         let most = self.version.most_memory >> 20;
         format!(
             "with it, the state would take more than {most} MiB of memory, the limit of this node. To continue, restart the node with a higher --max-projection-state"
@@ -361,7 +368,8 @@ impl Fold {
         NewEvent { id, kind, is_json: true, metadata: metadata.into(), data }
     }
 
-    /// Only the projection itself may write to its output stream.
+    /// Checks that an event in the output stream was emitted by this projection, which must be the stream's
+    /// only writer.
     fn check_output(&self, event: &Event) -> Result<(), String> {
         let is_own =
             event.revision < self.emitted && event.sent.id == self.version.emitted_id(event.revision);
@@ -374,7 +382,8 @@ impl Fold {
         self
     }
 
-    /// Forgets that the last event was applied: for [`mutants`](crate::mutants).
+    /// Moves the position back by one without changing the records. Only a deliberate bug in
+    /// [`mutants`](crate::mutants) uses this.
     pub(crate) fn step_back(&mut self) {
         self.position = self.position.saturating_sub(1);
     }

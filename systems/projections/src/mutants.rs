@@ -38,7 +38,8 @@ pub(crate) fn resumed(mut fold: Fold, bugs: Bugs) -> Fold {
     fold
 }
 
-/// Copies the state before an event is applied, if the bug in [`stored`] needs it.
+/// Copies the state before an event is applied, if `Bug::PositionBeforeState` is enabled. [`stored`] then
+/// saves this stale copy.
 pub(crate) fn before(fold: &Fold, bugs: Bugs) -> Option<Fold> {
     bugs.has(Bug::PositionBeforeState).then(|| fold.clone())
 }

@@ -1,7 +1,7 @@
 //! Queues a projection's emitted events until they are stored in its output stream.
 //!
 //! Every node computes the same events. Event n is appended at revision n, so no node can append it a second
-//! time. To avoid redundant log entries, the nodes take [`Turns`].
+//! time. To avoid redundant log entries, normally only the leader appends (see [`Turns`]).
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -16,10 +16,10 @@ use crate::version::Version;
 const AGAIN: Duration = Duration::from_secs(1);
 /// How long a follower waits without progress before it appends the events itself.
 const SILENCE: Duration = Duration::from_secs(5);
-/// How long a follower keeps appending in the leader's place. The leader's disk for projections may have
-/// failed.
+/// How long a follower keeps appending after it has taken over from a leader that made no progress. The
+/// leader's problem may persist, for example if the disk for its projections has failed.
 const DEPUTY: Duration = Duration::from_mins(1);
-/// The projection pauses while its outbox holds this many events, or `MOST_BYTES` bytes.
+/// The number of queued events at which the projection pauses. It also pauses at `MOST_BYTES` bytes.
 const MOST: usize = 10_000;
 const MOST_BYTES: usize = 64 << 20;
 /// The maximum number of events per append. A batch also ends once it reaches `ENOUGH` bytes.
@@ -61,7 +61,7 @@ impl Turns {
     }
 }
 
-/// The emitted events of a version that are not known to be stored.
+/// The events that a projection version has emitted, but that this node hasn't seen in the output stream yet.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Outbox {
     /// The output stream revision of the first queued event.
@@ -70,8 +70,8 @@ pub(crate) struct Outbox {
     /// The total size of the queued events, in bytes.
     size: usize,
     turns: Turns,
-    /// True if the output stream contains a foreign event, which blocks further appends. The projection stops
-    /// at that event.
+    /// True if the output stream contains an event that the projection didn't emit. Nothing more is appended,
+    /// and the projection stops at that event.
     is_blocked: bool,
 }
 
@@ -152,7 +152,7 @@ impl Outbox {
         self.waiting.clear();
     }
 
-    /// Returns the next batch to append, if it is this node's turn.
+    /// Returns the next batch of events to append, or `None` if the outbox is empty or this node should wait.
     pub(crate) fn next(
         &mut self,
         version: &Version,
@@ -188,7 +188,7 @@ mod tests {
             leader.is_due(at(0), true) && !leader.is_due(at(999), true) && leader.is_due(at(1_000), true)
         );
         leader.moved();
-        assert!(leader.is_due(at(1_001), true), "the next events follow at once");
+        assert!(leader.is_due(at(1_001), true), "the next append follows immediately");
 
         let mut other = Turns::default();
         assert!(

@@ -9,7 +9,7 @@ use crate::scope::Scope;
 use crate::storage::{self, Storage};
 use crate::version::Version;
 
-/// A moment in the past.
+/// A point in the event history at which to query a projection.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Moment {
     /// After the event at this position.
@@ -18,13 +18,13 @@ pub enum Moment {
     Time(Wall),
 }
 
-/// Why there is no state at a moment.
+/// The error for a [`Moment`] that lies outside the event history.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum NoMoment {
     /// The position does not exist yet.
     #[error("position {wanted} does not exist yet; the last one is {last}")]
     NotYet {
-        /// The position.
+        /// The requested position.
         wanted: u64,
         /// The latest existing position.
         last: u64,
@@ -38,10 +38,11 @@ pub enum NoMoment {
 }
 
 impl Moment {
-    /// The position of the last event at this moment.
+    /// Returns the position of the last event at or before this moment.
     ///
     /// # Errors
-    /// An event cannot be read; or there is no state at this moment.
+    /// The outer error means that an event can't be read. The inner error means that the moment lies outside
+    /// the event history.
     pub fn position(
         self,
         view: &View,
@@ -75,7 +76,7 @@ pub fn state_at(
     (view, archive): (&View, &Archive<impl Files>),
     mut goes_on: impl FnMut() -> bool,
 ) -> Result<(Fold, u64), Damaged> {
-    // The fold can only reach the position of an event.
+    // Round down to the position of an existing event, because the replay can only stop at such a position.
     let position = view.position_at_or_before(position);
     let mut fold = storage::latest(files, version, (view, archive), position, scope);
     let begin = fold.position();

@@ -17,7 +17,7 @@ pub(crate) struct Path {
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Source {
-    /// A value in the event's data, identified by its slot in the selection.
+    /// A value in the event's data. The number is the value's index among those that `Needed::data` extracts.
     Data(usize),
     Metadata(usize),
     Stream,

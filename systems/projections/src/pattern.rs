@@ -25,8 +25,8 @@ impl Pattern {
     }
 }
 
-/// Whether one of the patterns matches. Names that begin with `$` belong to the event store itself: they only
-/// match patterns that begin with `$`, too.
+/// True if any pattern matches `name`, or if there are no patterns. Internal names, which start with `$`, are
+/// only selected by a pattern that also starts with `$`.
 pub(crate) fn is_selected(patterns: &[Pattern], name: &[u8]) -> bool {
     let is_internal = name.starts_with(b"$");
     if patterns.is_empty() {

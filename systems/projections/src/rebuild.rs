@@ -1,13 +1,13 @@
 //! Rebuilds a projection by replaying all events from the start, without using its state files.
 //!
-//! A rebuild is requested by an event in `$projections`, so every node does it, even one that was down at the
-//! time. The node replays the events into a second state while the first keeps answering queries and emitting
-//! events. When both have the same position, the second replaces the first. The events that the replay emits
-//! are only counted: the first state has emitted them already, so none is emitted twice.
+//! A rebuild is requested by an event in `$projections`, so every node performs it, even a node that was down
+//! at the time. The node replays the events into a new state, while the live state keeps serving queries and
+//! emitting events. Once the replay has caught up, the new state replaces the live state. The replay's output
+//! is counted but not appended, because the live state has already emitted it.
 //!
-//! The replay only stages its state files, so a failed rebuild changes nothing. At the end, they replace the
-//! old ones, and the node records the request as done. A node that crashes before that finds the request
-//! again, and starts over.
+//! The replay only stages its state files, so a failed rebuild changes nothing. At the end, the staged files
+//! replace the old files, and the node records the request as done. A node that crashes before then finds the
+//! request again, and starts over.
 
 use std::collections::BTreeSet;
 
@@ -20,11 +20,11 @@ use crate::storage::{self, Storage};
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub enum RebuildState {
-    /// The replay includes the events up to this position.
+    /// The rebuild is in progress, and has replayed the events up to this position.
     Replaying(u64),
-    /// The rebuilt state answers queries.
+    /// The rebuild has finished, and queries use the rebuilt state.
     Done,
-    /// The previous state stays in use. The node tries again after a restart.
+    /// The rebuild has failed, so the previous state stays in use. The node tries again after a restart.
     Failed(RebuildError),
 }
 
@@ -57,7 +57,7 @@ pub enum RebuildError {
 /// The latest rebuild of a version on this node.
 #[derive(Debug)]
 pub(crate) struct Rebuild {
-    /// The position of the event that requested it.
+    /// The position of the event that requested the rebuild.
     pub(crate) request: u64,
     stage: Stage,
 }
@@ -135,7 +135,7 @@ impl Rebuild {
 }
 
 impl Replay {
-    /// Applies a page of the events up to a position.
+    /// Applies the next page of events, but none after position `last`.
     fn apply_page(
         &mut self,
         last: u64,
@@ -161,7 +161,8 @@ impl Replay {
         Ok(())
     }
 
-    /// Replaces `live`, which has the same position.
+    /// Installs the staged state files, and replaces `live` with the rebuilt state. Both states must be at
+    /// the same position.
     fn finish(&mut self, request: u64, live: &mut Fold, files: &impl Storage) -> Result<(), RebuildError> {
         if self.fold.emitted() != live.emitted() {
             return Err(RebuildError::OutputDiffers {
@@ -172,7 +173,8 @@ impl Replay {
         let finished = files.finish_rebuild(&live.version().id(), request, &self.written);
         finished.map_err(|why| RebuildError::Storage(why.to_string()))?;
 
-        // If the version was replaced during the replay, its output now has an end.
+        // Copy the live state's output range, which has gained an end if a new version took over during the
+        // replay.
         self.fold.emit_for(live.version().emits);
         std::mem::swap(live, &mut self.fold);
         Ok(())

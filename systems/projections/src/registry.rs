@@ -10,7 +10,7 @@ use crate::code::Codes;
 use crate::definition::Definition;
 use crate::version::{Id, Version};
 
-/// The stream with the changes of all projections.
+/// The name of the stream that records when projections are created, paused, replaced or deleted.
 pub const STREAM: &str = "$projections";
 
 /// The type of the event that requests a rebuild. Older releases skip it, like every unknown type.
@@ -19,18 +19,19 @@ const REBUILD_REQUESTED: &[u8] = b"$projection-rebuild-requested";
 /// The type of the event whose data is an [`OutputCheckpoint`]. Only a scavenge writes it.
 pub(crate) const SCAVENGED: &str = "$projection-scavenged";
 
-/// The point at which a version continues its output after a scavenge.
+/// A record of how much output a projection version had emitted when a scavenge erased some of its input. A
+/// replay can no longer recompute that count, so it resumes from this checkpoint.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct OutputCheckpoint {
     pub(crate) name: String,
     pub(crate) version: u64,
-    /// The version has emitted everything for the events up to this position.
+    /// The position of the last input event whose output had been emitted.
     pub(crate) position: u64,
-    /// The number of events that it has emitted.
+    /// The number of events that had been emitted up to `position`.
     pub(crate) emitted: u64,
 }
 
-/// A change of the projections, stored as an event.
+/// A change to the set of projections, which is stored as an event in [`STREAM`].
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Change {
     /// Creates a projection from a TOML definition. If the name is taken, creates a new version that is built
@@ -44,7 +45,7 @@ pub enum Change {
     Resumed(Named),
     /// Deletes the projection. If this names the version that is being built, deletes only that version.
     Deleted(Named),
-    /// This version was replaced, and has emitted all its events.
+    /// Records that a replaced version has emitted all of its output, so that it can be dropped.
     Finished(Named),
 }
 
@@ -68,7 +69,7 @@ impl Named {
 }
 
 impl Change {
-    /// The type of its event.
+    /// Returns the type of the event that stores this change.
     pub fn kind(&self) -> &'static str {
         match self {
             Change::Created(_) => "$projection-created",
@@ -80,7 +81,8 @@ impl Change {
         }
     }
 
-    /// The data of its event: the TOML document, or `{"name":"balances","version":2}`.
+    /// Returns the data of the event that stores this change. It is the TOML definition for `Created`, and
+    /// otherwise JSON such as `{"name":"balances","version":2}`.
     pub fn data(&self) -> String {
         match self {
             Change::Created(document) => document.clone(),
@@ -92,8 +94,8 @@ impl Change {
         }
     }
 
-    /// Decodes a change, or returns `None` for any other event. Earlier releases let clients append arbitrary
-    /// events to the stream.
+    /// Decodes a change, or returns `None` for any other event. The stream can contain arbitrary events,
+    /// because earlier releases let clients append to it.
     pub fn read(event: &Event) -> Option<Change> {
         let data = std::str::from_utf8(&event.sent.data).ok()?;
         let named = || serde_json::from_str(data).ok();
@@ -108,7 +110,7 @@ impl Change {
         }
     }
 
-    /// The append that makes this change, if the stream is in the expected state.
+    /// Builds the append that writes this change to [`STREAM`], with `expected` as its expected revision.
     pub fn append(&self, id: EventId, expected: Expected) -> Append {
         let event = NewEvent {
             id,
@@ -125,11 +127,11 @@ impl Change {
 /// A registered projection.
 #[derive(Clone, PartialEq, Debug)]
 pub struct Entry {
-    /// The version that answers queries.
+    /// The version that serves queries.
     pub current: Version,
-    /// The version that is being built.
+    /// The version that is being built to replace `current`, if any.
     pub next: Option<Version>,
-    /// Whether it is paused.
+    /// True if the current version is paused.
     pub is_paused: bool,
     /// The position of the event that has paused the current version.
     pub paused_at: Option<u64>,
@@ -143,7 +145,7 @@ pub struct Registry {
     retired: BTreeMap<Id, Version>,
     /// For each version that is to be rebuilt, the position of the latest request.
     rebuilds: BTreeMap<Id, u64>,
-    /// The revision of the next event.
+    /// The revision of the next event to read from [`STREAM`].
     next: u64,
     codes: Codes,
     /// The memory limit for each state on this node, in bytes.
@@ -192,8 +194,8 @@ impl Registry {
         }
     }
 
-    /// All versions: those that answer queries, those that are being built, and replaced ones that may have
-    /// events left to emit.
+    /// Iterates over all active versions: current versions, versions that are being built, and replaced
+    /// versions that may have events left to emit.
     pub fn versions(&self) -> impl Iterator<Item = &Version> {
         let known = self.entries.values().flat_map(|entry| [Some(&entry.current), entry.next.as_ref()]);
         known.flatten().chain(self.retired.values())
@@ -214,7 +216,8 @@ impl Registry {
         self.next
     }
 
-    /// Whether this version existed, and is replaced or deleted.
+    /// True if the registry has read past this version's creation and no longer lists it, because it was
+    /// replaced or deleted.
     pub fn is_gone(&self, name: &str, version: u64) -> bool {
         let is_it = |known: &Version| known.number == version && known.definition.name() == name;
         version <= self.next && !self.versions().any(is_it)
@@ -235,7 +238,7 @@ impl Registry {
         {
             self.continue_output(checkpoint);
         }
-        // Only current versions are rebuilt.
+        // Drop rebuild requests for versions that aren't current.
         let entries = &self.entries;
         self.rebuilds.retain(|(name, version), _| {
             entries.get(name).is_some_and(|entry| entry.current.number == *version)
@@ -277,7 +280,7 @@ impl Registry {
                         old.emits.upto = Some(entry.paused_at.unwrap_or(position));
                         self.retired.insert(old.id(), old);
                     }
-                    // The new version is not paused.
+                    // Clear any pause, because it only applied to the old version.
                     (entry.is_paused, entry.paused_at) = (false, None);
                 }
             }
@@ -305,7 +308,8 @@ impl Registry {
         let id = (checkpoint.name, checkpoint.version);
         let current = self.entries.values_mut().map(|entry| &mut entry.current);
         if let Some(version) = current.chain(self.retired.values_mut()).find(|version| version.id() == id) {
-            // An earlier scavenge can have made the version stop before its previous checkpoint.
+            // Never move the checkpoint backwards. A later scavenge can record a lower position, if the
+            // events erased by an earlier scavenge make the projection stop sooner.
             version.emits.scavenged_upto = version.emits.scavenged_upto.max(checkpoint.position);
             version.emits.first_revision = checkpoint.emitted;
         }
@@ -325,7 +329,8 @@ impl Registry {
 mod tests {
     use super::*;
 
-    /// The first and the last position for which each version emits events.
+    /// Returns each version's number, with the exclusive start and inclusive end of the input positions for
+    /// which it emits output.
     fn windows(registry: &Registry) -> Vec<(u64, Option<u64>, Option<u64>)> {
         let window = |version: &Version| (version.number, version.emits.after, version.emits.upto);
         registry.versions().map(window).collect()

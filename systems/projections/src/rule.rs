@@ -15,7 +15,7 @@ use crate::value::Value;
 /// The record key for rules that don't specify a key.
 const ONLY_KEY: &str = "all";
 
-/// Which records an event changes, and how.
+/// A parsed `[[rule]]`, which selects events and describes how they update a record.
 #[derive(Clone, Debug)]
 pub(crate) struct Rule {
     types: Vec<Pattern>,
@@ -134,7 +134,7 @@ fn patterns(given: Option<OneOrMany>) -> Result<Vec<Pattern>, String> {
     texts.iter().map(|text| Pattern::parse(text)).collect()
 }
 
-/// An error, and where it is in the document.
+/// A byte range in the TOML document, and the error message for it.
 type At = (Range<usize>, String);
 
 impl RuleTable {
@@ -229,8 +229,9 @@ impl Rule {
         let data = emit.data.iter().map(|(field, path)| Ok((&field[..], path.find(opened)?)));
         match data.collect::<Result<BTreeMap<&str, Value>, String>>() {
             Ok(data) => changes.emit(&emit.kind, &data),
-            // This event never produces output, so the error doesn't matter. A rule that skips on errors must
-            // still skip the event, because its state must not depend on when the projection was created.
+            // Don't stop the projection over missing output fields if no output is needed for this event.
+            // With `on_error = "skip"`, still return the error, so that the skipped events don't depend on
+            // when the projection was created.
             Err(_) if !changes.needs_output && self.on_error == OnError::Stop => Ok(()),
             Err(why) => Err(why),
         }

@@ -20,11 +20,12 @@ use crate::version::{Id, Version};
 /// The configuration of a runner.
 #[derive(Clone, Debug, Default)]
 pub struct Options {
-    /// The projections in Rust.
+    /// The Rust projections that definitions can refer to.
     pub codes: Codes,
     /// Overrides the minimum number of events between state files. All nodes must use the same value.
     pub files_every: Option<u64>,
-    /// Differs between processes. Only a [bug](Bug::StateDependsOnMapOrder) depends on it.
+    /// A number that differs between processes. It is only used by a [deliberate
+    /// bug](Bug::StateDependsOnMapOrder).
     pub process: u64,
 }
 
@@ -49,7 +50,7 @@ pub struct Runner<S> {
     position: u64,
     /// Decides when this node marks replaced versions as finished.
     ends: Turns,
-    /// The version that was served last by [`appends`](Runner::appends).
+    /// The version whose output [`appends`](Runner::appends) returned last, for round-robin scheduling.
     served: Option<Id>,
     bugs: Bugs,
 }
@@ -58,7 +59,7 @@ pub struct Runner<S> {
 struct Running {
     fold: Fold,
     outbox: Outbox,
-    /// See [`mutants::before`].
+    /// The state before the last event, which is only kept for a deliberate bug. See [`mutants::before`].
     before: Option<Fold>,
     rebuild: Option<Rebuild>,
 }
@@ -86,7 +87,7 @@ impl<S: Storage> Runner<S> {
         self
     }
 
-    /// Which projections exist, up to [`position`](Runner::position).
+    /// Returns the set of projections as of [`position`](Runner::position).
     pub fn registry(&self) -> &Registry {
         &self.registry
     }
@@ -106,7 +107,8 @@ impl<S: Storage> Runner<S> {
         self.running.get(id).map(|running| &running.fold)
     }
 
-    /// How many emitted events of this version are not known to be stored.
+    /// Returns the number of events that a version has emitted, but that this node hasn't seen in the output
+    /// stream yet.
     pub fn waiting(&self, id: &Id) -> usize {
         self.running.get(id).map_or(0, |running| running.outbox.len())
     }
@@ -118,8 +120,8 @@ impl<S: Storage> Runner<S> {
         Some((rebuild.request, rebuild.state()))
     }
 
-    /// Writes a state file of this version now, and returns its position. This does not change when the next
-    /// one is due.
+    /// Saves a version's state to a file now, and returns the state's position. This doesn't affect the
+    /// schedule of automatic state files.
     ///
     /// # Errors
     /// The version is gone or has stopped, or the file cannot be written.
@@ -131,7 +133,8 @@ impl<S: Storage> Runner<S> {
         if outbox.is_blocked() {
             return Err(SnapshotError::OutputBlocked);
         }
-        // Emitted events may still be on their way. Until they are stored, `storage::latest` skips this file.
+        // Saving is safe even if emitted events are still queued, because `storage::latest` ignores the file
+        // until those events are stored.
         storage::write(&self.files, fold)?;
         Ok(fold.position())
     }
@@ -147,8 +150,8 @@ impl<S: Storage> Runner<S> {
             || self.running.values().any(|running| !running.outbox.is_empty())
     }
 
-    /// Whether all projections include the events up to this position, or up to where they were paused, and
-    /// all emitted events are stored.
+    /// True if there is no work left up to `position`. Every projection has caught up, reached its pause or
+    /// failed, all output is stored, and no rebuild is running.
     pub fn is_settled(&self, position: u64) -> bool {
         let is_done = |id: &Id| {
             let Some(Running { fold, outbox, .. }) = self.running.get(id) else { return true };
@@ -197,10 +200,10 @@ impl<S: Storage> Runner<S> {
         for running in self.running.values_mut() {
             trouble = running.settle(&self.files, view, archive).and(trouble);
         }
-        // The positions at which the next events cannot be read.
+        // Track the positions at which a read has failed, so that this call doesn't retry them.
         let mut stuck = BTreeSet::new();
         while goes_on() {
-            // Rebuilds also read one page in each round, so they don't hold up new events.
+            // Advance each rebuild by only one page per round, so that rebuilds don't delay new events.
             for Running { fold, rebuild, .. } in self.running.values_mut() {
                 if let Some(rebuild) = rebuild
                     && let Some(position) = rebuild.position()
@@ -249,8 +252,8 @@ impl<S: Storage> Runner<S> {
         for (id, version) in all {
             match self.running.get_mut(&id) {
                 Some(running) if running.fold.can_emit_as(&version) => running.fold.emit_for(version.emits),
-                // Start a new version, or restart a version whose output begins at events that it has already
-                // applied.
+                // Start a new version. Also restart an existing version if it must now emit output for events
+                // that it has already applied.
                 _ => drop(self.running.insert(id, self.begin(&version, view, archive))),
             }
         }
@@ -287,7 +290,7 @@ impl<S: Storage> Runner<S> {
         running.can_continue() && self.paused_at(id).is_none_or(|last| running.fold.position() < last)
     }
 
-    /// The versions that need events up to `last`, by position.
+    /// Returns the versions that can run and haven't reached `last`, grouped by their current position.
     fn next_positions(&self, last: u64) -> BTreeMap<u64, Vec<Id>> {
         let mut behind: BTreeMap<u64, Vec<Id>> = BTreeMap::new();
         for (id, running) in &self.running {
@@ -307,7 +310,8 @@ impl<S: Storage> Runner<S> {
         if let Some(version) = over.filter(|_| most > 0 && self.ends.is_due(now, is_leader)) {
             let named = Named { name: version.definition.name().to_owned(), version: version.number };
             let expected = Expected::Exactly(self.registry.next().saturating_sub(1));
-            // No emitted event has this revision, so the ID is unique. It is the same on every node.
+            // Derive the event's ID from the revision `u64::MAX`, which no emitted event uses. The ID is
+            // therefore unique, and the same on every node.
             appends.push(Change::Finished(named).append(version.emitted_id(u64::MAX), expected));
         }
         // Serve the versions round-robin, starting after the version that was served last.
@@ -332,8 +336,8 @@ impl<S: Storage> Runner<S> {
 }
 
 impl Running {
-    /// Whether nothing holds the projection up: it has not failed, and has no state file or emitted events to
-    /// store first.
+    /// True if the projection can apply more events. It can't if it has failed or reached its end, if a state
+    /// file is due, or if its outbox is full.
     fn can_continue(&self) -> bool {
         let is_held = self.fold.is_file_due() || self.outbox.is_full();
         self.fold.failure().is_none() && !is_held && !self.has_reached_end()
@@ -351,7 +355,8 @@ impl Running {
         self.outbox.is_empty() && (self.has_reached_end() || has_failed)
     }
 
-    /// Applies events.
+    /// Applies events and queues their output. Stops early on a failure, when a state file is due, or when
+    /// the outbox is full.
     fn apply(&mut self, view: &View, events: &[Event], (now, process, bugs): (Wall, u64, Bugs)) {
         let upto = self.fold.version().emits.upto.unwrap_or(u64::MAX);
         for event in events.iter().take_while(|event| event.position <= upto) {
@@ -382,7 +387,8 @@ impl Running {
         let is_stored = self.outbox.is_empty() || view.bugs().has(Bug::StateFileBeforeEmitted);
         if self.fold.is_file_due() && is_stored {
             let state = mutants::stored(&self.fold, self.before.take());
-            // Don't save a state whose output is incomplete, since it couldn't be resumed.
+            // Skip the file if the outbox is blocked. The state's output will never be stored, so the state
+            // couldn't be resumed.
             let size = if self.outbox.is_blocked() { 0 } else { storage::store(files, &state) };
             self.fold.count_file(size);
         }

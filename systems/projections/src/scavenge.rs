@@ -27,9 +27,10 @@ pub struct ScavengeImpact {
     paused_at: Option<u64>,
     checkpoint: OutputCheckpoint,
     output_stream: String,
-    /// The revision after the last event that was emitted for an erased event.
+    /// The output stream revision just after the last event that was derived from an erased input event.
     derived_end: u64,
-    /// The metadata of that emitted event, if it is from before an earlier scavenge.
+    /// The metadata by which to recognize the last derived event, if it was emitted before an earlier
+    /// scavenge. See `track_earlier_output`.
     derived_metadata: Option<String>,
     /// The revision after the last erased event of the output stream.
     erased_end: u64,
@@ -82,8 +83,8 @@ impl ScavengeImpact {
         }
         self.track_earlier_output(event, is_altered);
         let emitted = self.old.apply_stored(old_view, event);
-        // The new state has counted fewer emitted events, so it would mistake valid output for foreign
-        // events.
+        // Don't pass the projection's own output to the new state, unless that event stopped the old state.
+        // The new state may have emitted fewer events, so it would reject valid output as not its own.
         let is_output = event.stream == self.output_stream;
         let stops_old = self.old.failure().is_some_and(|failure| failure.position == event.position);
         if let Some(new) = &mut self.new
@@ -92,7 +93,8 @@ impl ScavengeImpact {
             new.advance(copy.unwrap_or(event), copy.is_none());
         }
 
-        // A paused version still has to emit for the later events when it is resumed.
+        // Don't advance the checkpoint past a pause, because the version must still emit output for the later
+        // events once it is resumed.
         if self.paused_at.is_none_or(|last| event.position <= last) {
             self.checkpoint.position = self.old.position();
             self.checkpoint.emitted = self.old.emitted();
@@ -106,8 +108,8 @@ impl ScavengeImpact {
         }
     }
 
-    /// Finds output for erased events that was emitted before an earlier scavenge. A replay can't number that
-    /// output, so it is recognized by its metadata.
+    /// Tracks output that was derived from a newly erased event, but emitted before an earlier scavenge. A
+    /// replay can't compute the revision of such output, so it is found by the causation ID in its metadata.
     fn track_earlier_output(&mut self, event: &Event, is_altered: bool) {
         let window = self.old.version().emits;
         if event.stream == self.output_stream {
@@ -117,7 +119,8 @@ impl ScavengeImpact {
         } else if is_altered && event.position <= window.scavenged_upto {
             let (changes, _) = self.old.evaluate(self.old.definition(), event, false);
             if !changes.emitted.is_empty() {
-                // Until the output is found, assume that it was the last before the checkpoint.
+                // Until the derived event is found in the output stream, conservatively assume that it was
+                // the last event emitted before the earlier scavenge.
                 self.derived_end = window.first_revision;
                 self.derived_metadata = Some(output_metadata(event));
             }
@@ -126,7 +129,8 @@ impl ScavengeImpact {
 
     fn has_different_effect(&self, event: &Event, copy: Option<&Event>) -> bool {
         if self.old.failure().is_some() {
-            // The version may have run further on the nodes, so assume the worst.
+            // A stopped projection ignores later events. But if it only stopped because this process lacks
+            // memory or code, it may have run further in the cluster, so assume that it is affected.
             return self.old.fails_only_here();
         }
         let effect = |event, is_erased| {
@@ -141,8 +145,8 @@ impl ScavengeImpact {
         self.new.is_some()
     }
 
-    /// Returns the event that this version needs in [`Scavenge::finish`](events::Scavenge::finish), if any.
-    /// Call this after comparing all events.
+    /// Returns the checkpoint event to pass to [`Scavenge::finish`](events::Scavenge::finish) as
+    /// `(stream, type, data)`, if this version needs a checkpoint. Call this after comparing all events.
     ///
     /// # Errors
     /// The effect can't be computed here, or emitted events would be lost.
@@ -158,7 +162,8 @@ impl ScavengeImpact {
         if self.old.is_too_large() || new.is_too_large() {
             return Err(ScavengeError(Obstacle::TooLarge(name)));
         }
-        // A version that is still being built has no output yet.
+        // No checkpoint is needed if the version never emits, or if it is still being built and has no output
+        // yet.
         if !self.old.definition().emits() || self.old.version().emits.after.is_none() {
             return Ok(None);
         }
@@ -169,8 +174,8 @@ impl ScavengeImpact {
         Ok(Some((STREAM, SCAVENGED, serde_json::json!(self.checkpoint).to_string())))
     }
 
-    /// Returns the output stream if it keeps events that were emitted for erased events, and the revision
-    /// after the last such event.
+    /// Checks whether output that was derived from erased events survives the scavenge. If so, returns the
+    /// output stream's name and the revision just after the last such event.
     pub fn surviving_output(&self) -> Option<(&str, u64)> {
         (self.derived_end > self.erased_end).then_some((&self.output_stream, self.derived_end))
     }

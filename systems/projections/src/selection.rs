@@ -22,11 +22,11 @@ struct Node {
     inner: Vec<(String, Node)>,
 }
 
-/// The values that were found, each in its slot.
+/// The extracted values, indexed by the slots that `Selection::add` returned. A missing value is `None`.
 pub(crate) type Found = Vec<Option<Value>>;
 
 impl Selection {
-    /// Adds the value at the end of this path. Returns its slot.
+    /// Selects the value at the path `fields`. Returns its slot, which is its index in the results of `read`.
     pub(crate) fn add(&mut self, fields: &[String]) -> usize {
         let mut node = &mut self.root;
         for field in fields {
@@ -75,7 +75,7 @@ impl Node {
     }
 }
 
-/// Reads the wanted parts of the next value.
+/// A deserializer that extracts the selected parts of the next JSON value into `found`, and skips the rest.
 struct Reader<'a> {
     node: &'a Node,
     found: &'a mut Found,
@@ -156,7 +156,7 @@ impl<'de> Visitor<'de> for Reader<'_> {
     }
 }
 
-/// Reads the name of a field, and returns the part of the tree below it.
+/// A deserializer for a field name, which returns the matching child of this node if the field is selected.
 struct Name<'a>(&'a Node);
 
 impl<'de, 'a> DeserializeSeed<'de> for Name<'a> {

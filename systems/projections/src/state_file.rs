@@ -1,23 +1,23 @@
-//! State files: the state of a projection at one position, so that events before it need not be applied
-//! again.
+//! State files, which save a projection's state at one position so that earlier events needn't be replayed.
 //!
-//! The content depends on the events and the definition alone, so it is the same on every node. All numbers
+//! The contents depend only on the events and the definition, so they are the same on every node. All numbers
 //! are little-endian:
 //!
 //! ```text
-//! header   magic "evt-proj", version u16, SHA-256 of the definition (32), position u64, id (16) and time u64 (ns) of the
-//!          event there; version 2 has the number of emitted events u64 as well, and
-//!          the position u64 after which the output begins; 2^64-1 if there is none yet
-//! blocks   of about 16 KiB: records in the order of their keys, see `codec`
-//! marks    for each block: offset u64, length u32, CRC-32C u32, first key (u32 + bytes)
-//! footer   offset of the marks u64, number of blocks u32, number of records u64, digest (32), CRC-32C of header, marks
-//!          and footer so far u32, magic "evt-last"
+//! header   magic "evt-proj", version u16, SHA-256 of the definition (32), position u64,
+//!          ID (16) and time u64 (ns) of the event at that position
+//!          version 2 adds: number of emitted events u64, position u64 after which the output
+//!          begins (2^64-1 if it hasn't begun)
+//! blocks   about 16 KiB each: records in key order, see `codec`
+//! marks    the block index; per block: offset u64, length u32, CRC-32C u32, first key (u32 + bytes)
+//! footer   offset of the marks u64, number of blocks u32, number of records u64, digest (32),
+//!          CRC-32C u32 of the header, the marks and the footer so far, magic "evt-last"
 //! ```
 //!
-//! The *digest* is the SHA-256 of the position, the number of emitted events in version 2, and all records.
+//! The *digest* is the SHA-256 of the position, the number of emitted events (in version 2), and all records.
 //! Nodes with equal states have equal digests.
 //!
-//! A file has version 2 if the projection can emit events.
+//! A file has version 2 if the projection can emit events, and version 1 otherwise.
 
 use std::io;
 use std::sync::Arc;
@@ -37,7 +37,7 @@ use crate::version::Version;
 
 const MAGIC: [u8; 8] = *b"evt-proj";
 const END: [u8; 8] = *b"evt-last";
-/// The versions of files without and with the number of emitted events.
+/// The format versions: 1 for projections that can't emit events, and 2 for those that can.
 const VERSIONS: [u16; 2] = [1, 2];
 const HEADER: usize = 8 + 2 + 32 + 8 + 16 + 8;
 const FOOTER: usize = 8 + 4 + 4 + 8 + 32 + 8;
@@ -82,7 +82,9 @@ pub fn write(fold: &Fold, out: &mut impl io::Write) -> io::Result<u64> {
     }
     out.write_all(&header)?;
     let mut hash = begin_digest(fold);
-    let (mut offset, mut marks, mut count) = (header.len() as u64, Vec::new(), 0_u32);
+    let mut offset = header.len() as u64;
+    let mut marks = Vec::new();
+    let mut count = 0_u32;
     let (mut block, mut first): (Vec<u8>, Option<&Bytes>) = (Vec::new(), None);
     let mut rows = fold.records().iter().peekable();
     while let Some((key, record)) = rows.next() {
@@ -99,7 +101,8 @@ pub fn write(fold: &Fold, out: &mut impl io::Write) -> io::Result<u64> {
         marks.put_slice(lowest);
         hash.update(&block);
         out.write_all(&block)?;
-        (offset, count) = (offset + u64::from(length), count + 1);
+        offset += u64::from(length);
+        count += 1;
         block.clear();
         first = None;
     }
@@ -136,7 +139,7 @@ pub struct StateFile<F> {
     position: u64,
     last: (EventId, Wall),
     emitted: u64,
-    /// The position after which the output begins.
+    /// The input position after which the projection emits output, or `None` if it wasn't emitting.
     after: Option<u64>,
     records: u64,
     digest: Digest,
@@ -173,7 +176,7 @@ fn blocks(marks: &mut Bytes, count: u32) -> Result<Vec<Block>, Malformed> {
 }
 
 impl<F: ReadAt> StateFile<F> {
-    /// Opens a file of this size, which must belong to this definition.
+    /// Opens a state file of `size` bytes, and checks that it was written for `definition`.
     ///
     /// # Errors
     /// The file is damaged, has a later format, or belongs to another definition.
@@ -183,8 +186,8 @@ impl<F: ReadAt> StateFile<F> {
             .checked_sub(FOOTER)
             .filter(|end| *end >= HEADER)
             .ok_or_else(|| damaged("it is truncated"))?;
-        // Version 1 has a shorter header, so this reads past it. The footer ensures that the file is long
-        // enough.
+        // Read enough for a version 2 header, which has 16 extra bytes. This also works for a version 1 file,
+        // because at least the footer follows its header.
         let mut head = file.read_at(0, HEADER + 16)?;
         let mut header = Bytes::from(head.clone());
         let tail = file.read_at(end as u64, FOOTER)?;
@@ -207,7 +210,9 @@ impl<F: ReadAt> StateFile<F> {
             if has_output { (header.get_u64_le(), header.get_u64_le()) } else { (0, u64::MAX) };
         let after = Some(after).filter(|after| *after < u64::MAX);
         head.truncate(head.len() - header.len());
-        let (marks_at, count, records) = (footer.get_u64_le(), footer.get_u32_le(), footer.get_u64_le());
+        let marks_at = footer.get_u64_le();
+        let count = footer.get_u32_le();
+        let records = footer.get_u64_le();
         let mut digest = Digest::default();
         footer.copy_to_slice(&mut digest);
         let begin = usize::try_from(marks_at).ok().filter(|begin| *begin <= end);

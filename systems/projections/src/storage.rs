@@ -36,17 +36,18 @@ pub trait Storage {
     /// The file cannot be written.
     fn write(&self, id: &Id, position: u64, content: Content<'_>) -> io::Result<()>;
 
-    /// Removes the files of all versions that are gone.
+    /// Removes the files of every version for which `is_gone(name, version)` is true.
     fn retain(&self, is_gone: &dyn Fn(&str, u64) -> bool);
 
-    /// The request that was last passed to [`finish_rebuild`](Storage::finish_rebuild) for a version. By
-    /// default it is not remembered, so a rebuild is repeated after every restart.
+    /// Returns the `request` of a version's last [finished rebuild](Storage::finish_rebuild). The default
+    /// implementation returns `None`, so the rebuild is repeated after every restart.
     fn last_rebuild(&self, _id: &Id) -> Option<u64> {
         None
     }
 
-    /// Writes a file of a rebuild. It stays invisible until [`finish_rebuild`](Storage::finish_rebuild),
-    /// because the rebuild may still fail. By default, it is discarded.
+    /// Writes a state file during a rebuild. It stays invisible until
+    /// [`finish_rebuild`](Storage::finish_rebuild), because the rebuild may still fail. The default
+    /// implementation discards the file.
     ///
     /// # Errors
     /// The file cannot be written.
@@ -65,7 +66,7 @@ pub trait Storage {
     }
 }
 
-/// The reason why a state file was not written on request.
+/// The reason why an explicitly requested state file wasn't written.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum SnapshotError {
@@ -91,7 +92,7 @@ pub(crate) fn positions(files: &impl Storage, id: &Id) -> Vec<u64> {
     positions
 }
 
-/// The stored state at this position.
+/// Loads a version's state file at `position`, with only the records in `scope`.
 pub(crate) fn read(
     files: &impl Storage,
     version: &Version,
@@ -118,8 +119,9 @@ pub(crate) fn latest(
             if output < fold.emitted() && !view.bugs().has(Bug::StateFileBeforeEmitted) {
                 return Err(io::Error::new(io::ErrorKind::InvalidData, "its emitted events are not stored"));
             }
-            // After a restore from backup, the state may come from events that no longer exist. If the event
-            // is unreadable, assume that the state is valid.
+            // Check that the state's last event matches the store. After a restore from backup, the state may
+            // come from events that no longer exist. If the event is unreadable, assume that the state is
+            // valid.
             match view.stored_event(archive, position).ok().flatten() {
                 Some(event) if (event.sent.id, event.stamp) != fold.last() => {
                     Err(io::Error::new(io::ErrorKind::InvalidData, "it was computed from different events"))

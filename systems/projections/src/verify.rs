@@ -42,7 +42,8 @@ impl Known {
         let why = match is_same {
             Ok(true) => return Ok(()),
             Ok(false) => "does not match the events".to_owned(),
-            // The version was replaced or deleted meanwhile.
+            // A missing state file isn't an error, because its version may have been replaced or deleted
+            // during the check.
             Err(why) if why.kind() == io::ErrorKind::NotFound => return Ok(()),
             Err(why) => {
                 let ((name, version), position) = (fold.version().id(), self.position());
@@ -62,7 +63,7 @@ impl Known {
 /// A version of a projection, computed again from the first event.
 struct Replay {
     fold: Fold,
-    /// The states that are left to compare, by position.
+    /// The states that remain to be compared with the replay, sorted by position.
     left: VecDeque<Known>,
     compared: usize,
     /// The buffered events from the output stream, and the next revision to read.
@@ -73,7 +74,7 @@ struct Replay {
 
 impl Replay {
     fn new(version: &Version, files: &impl Storage, live: Option<&Fold>) -> Replay {
-        // Before the first event, there is nothing to compare.
+        // Skip the live state if it has failed or hasn't applied any events yet.
         let live = live.filter(|live| live.failure().is_none() && live.position() > 0);
         let live = live.map(|live| Known::Live(live.position(), state_file::digest(live)));
         let stored = files.positions(&version.id()).into_iter().map(Known::Stored);
@@ -93,8 +94,8 @@ impl Replay {
         for emitted in self.fold.apply_stored(view, event) {
             self.check_output(&emitted, view, archive)?;
         }
-        // The replay has stopped, so later states can't be checked. They can only come from a build that has
-        // the projection's code.
+        // Once the replay has stopped, later states can't be checked. Such states exist, for example, if they
+        // were written by a build that has the projection's Rust code, and this build lacks it.
         if self.fold.failure().is_some() {
             return Ok(());
         }
@@ -105,7 +106,8 @@ impl Replay {
         Ok(())
     }
 
-    /// Compares the next event of the output stream, if it is stored, with the one that the projection emits.
+    /// Compares `emitted` with the next event in the output stream. Succeeds if that event hasn't been stored
+    /// yet.
     fn check_output(
         &mut self,
         emitted: &NewEvent,
@@ -158,8 +160,9 @@ impl Replay {
     }
 }
 
-/// Checks everything, and returns a report. `live` has the current states of projections. `progress` receives
-/// the position up to which events were checked, and returns whether to continue.
+/// Verifies the event files, streams, projection states and emitted events, and returns a report. `live` has
+/// the current states of projections. `progress` receives the position up to which events were checked, and
+/// returns whether to continue.
 ///
 /// # Errors
 /// Returns the first inconsistency or read error.
@@ -187,7 +190,8 @@ pub fn check_with(
     let mut audit = Audit::new(view);
     let (mut number, mut bytes) = (0, 0);
     while let Some(size) = audit.check_file(archive.files(), number + 1)? {
-        (number, bytes) = (number + 1, bytes + size);
+        number += 1;
+        bytes += size;
     }
     let mut report = vec![match number {
         0 => "event files   none yet".to_owned(),

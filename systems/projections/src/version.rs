@@ -18,7 +18,7 @@ const OUTPUT: &str = "emitted-";
 pub struct Version {
     /// The version number, which is the revision of the event that created the version, plus one.
     pub number: u64,
-    /// Its definition.
+    /// The version's definition.
     pub definition: Arc<Definition>,
     /// The range of input events for which this version emits output.
     pub(crate) emits: Window,
@@ -33,7 +33,8 @@ pub(crate) struct Window {
     pub(crate) after: Option<u64>,
     /// The inclusive end, which is set when another version takes over.
     pub(crate) upto: Option<u64>,
-    /// The output for the events up to this position was stored before a scavenge, so a replay discards it.
+    /// The last input position whose output was already stored at the latest scavenge. A replay discards the
+    /// output up to this position.
     pub(crate) scavenged_upto: u64,
     /// The revision of the first event that is emitted after `scavenged_upto`.
     pub(crate) first_revision: u64,
@@ -57,7 +58,7 @@ pub(crate) enum Author {
 }
 
 impl Version {
-    /// A version that emits nothing.
+    /// Creates a version that doesn't emit events yet, and has no memory limit.
     pub fn new(number: u64, definition: Definition) -> Version {
         Version { number, definition: Arc::new(definition), emits: Window::default(), most_memory: u64::MAX }
     }
@@ -69,7 +70,8 @@ impl Version {
         self.emits.after = self.emits_after().or(Some(now));
     }
 
-    /// Returns the position after which this version emits output, or will once it is current, if known.
+    /// Returns the input position after which this version emits output. Before the version is current, this
+    /// is only known if its definition has `emit_from`.
     fn emits_after(&self) -> Option<u64> {
         self.emits.after.or_else(|| match self.definition.emit_from? {
             EmitFrom::Start => Some(0),
@@ -84,12 +86,12 @@ impl Version {
             || after.is_none() && self.emits.after.is_some_and(|after| position <= after)
     }
 
-    /// The number and the name together.
+    /// Returns the projection's name and this version's number.
     pub fn id(&self) -> Id {
         (self.definition.name().to_owned(), self.number)
     }
 
-    /// The name of its output stream.
+    /// Returns the name of this version's output stream, such as `emitted-orders-1`.
     pub fn output(&self) -> String {
         format!("{OUTPUT}{}-{}", self.definition.name(), self.number)
     }
@@ -114,7 +116,8 @@ impl Version {
             .and_then(|rest| rest.strip_prefix(self.definition.name().as_bytes()))
             .and_then(|rest| rest.strip_prefix(b"-"))
             .and_then(|digits| str::from_utf8(digits).ok()?.parse::<u64>().ok())
-            // Other spellings, such as 07, are names of other streams.
+            // Require the canonical spelling of the number, because `emitted-a-07` isn't the output of
+            // version 7.
             .filter(|number| stream.ends_with(format!("-{number}").as_bytes()));
         match number {
             None => Author::Other,

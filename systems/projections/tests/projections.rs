@@ -170,8 +170,8 @@ fn rule_can_set_a_constant() {
     assert_eq!(record(&fold, "all"), r#"{"state":"open"}"#);
 }
 
-/// Counts the points of each player, and emits an event for each full hundred. Older events have `points` in
-/// tens.
+/// A projection that adds up each player's points, and emits an event when they pass a multiple of 100. It
+/// upcasts the old event type `scored-tens`, which counts in tens.
 struct Points;
 
 impl Projection for Points {
@@ -280,7 +280,8 @@ fn foreign_event_in_output_stops_projection() {
     let mut own = event(3, "emitted-mails-1", "mail-due", "");
     own.sent = emitted[0].clone();
     fold.apply(&own);
-    // Apply output events from another version and from another projection.
+    // The projection ignores the output of its own other versions, but consumes the output of the projection
+    // `mails-x`.
     fold.apply(&event(4, "emitted-mails-7", "paid", "1"));
     assert_eq!(fold.apply(&event(5, "emitted-mails-x-7", "paid", "1")).len(), 1);
     assert_eq!(fold.failure(), None);
@@ -301,7 +302,7 @@ impl ReadAt for Memory {
     }
 }
 
-/// A transfer to each of many accounts, so that a state file has several blocks.
+/// Returns transfers to up to 2,000 accounts, which is enough for a state file with several blocks.
 fn transfers(positions: std::ops::RangeInclusive<u64>) -> Vec<Event> {
     let transfer = |position| {
         let data = format!(r#"{{"from":"bank","to":"account-{:05}","amount":{position}}}"#, position % 2_000);
@@ -355,7 +356,7 @@ fn limited(text: &str, most_memory: u64) -> Version {
     registry.versions().next().unwrap().clone()
 }
 
-/// Events of different sizes, with 50 keys.
+/// Returns events of varying size that are spread over 50 keys.
 fn notes(positions: std::ops::RangeInclusive<u64>) -> Vec<Event> {
     let note = |position| {
         let text = "x".repeat(1_000 + usize::try_from(position).unwrap() % 7 * 100);
@@ -395,7 +396,7 @@ fn state_that_takes_too_much_memory_stops_the_projection() {
     }
     assert_eq!(resumed.failure(), Some(failure));
 
-    // A state from before the limit was lowered is not read into memory.
+    // Loading must fail for a state file that was saved under a higher memory limit and no longer fits.
     let file = opened(saved(&unlimited), &unlimited).unwrap();
     let error = file.resume(fold.version().clone(), Scope::All).unwrap_err();
     assert_eq!(error.kind(), io::ErrorKind::OutOfMemory, "{error}");
@@ -431,7 +432,8 @@ fn single_event_cannot_take_more_memory_than_the_limit() {
 fn state_without_records_can_be_stored() {
     for (version, text) in [(1, BALANCES), (2, "name = 'n'\n[[rule]]\ntype = 'x'\nemit.type = 'y'")] {
         let fold = fold(text, &[event(1, "bank", "opened", "")]);
-        // Earlier releases can read the state files of projections that emit nothing.
+        // A projection that emits nothing must keep format version 1, so that earlier releases can read its
+        // state files.
         assert_eq!(saved(&fold).0[8..10], [version, 0]);
         let read = opened(saved(&fold), &fold).unwrap().resume(fold.version().clone(), Scope::All).unwrap();
         assert_eq!((read.position(), state_file::digest(&read)), (1, state_file::digest(&fold)));

@@ -87,7 +87,7 @@ impl<M: Backend> Api<M> {
         &self.auth
     }
 
-    /// The state of the store after the last applied entry.
+    /// Returns the store's statistics, such as its size and revision, as of the last applied entry.
     pub(crate) fn latest(&self) -> &Latest {
         &self.latest
     }
@@ -135,7 +135,7 @@ impl<M: Backend> Api<M> {
     }
 
     /// Runs a check on this node's copy of the users and roles. The copy may lack a recent login or grant, so
-    /// the node catches up before it rejects a caller.
+    /// if the check fails, the node catches up with the leader and checks again.
     pub(crate) async fn authorize(
         &self,
         caller: &Caller,
@@ -143,7 +143,8 @@ impl<M: Backend> Api<M> {
     ) -> Result<(), Status> {
         if check(&self.auth.access()).is_err() {
             let caught_up = self.catch_up().await;
-            // Without a quorum, an unknown token may still be valid, so the client should try another node.
+            // If the node couldn't catch up, return that error instead of rejecting the token. The token may
+            // be valid, so the client should try another node.
             if matches!(caller, Caller::Token(_)) {
                 caught_up?;
             }
@@ -172,8 +173,8 @@ impl<M: Backend> Api<M> {
             let id = self.scoped_request_id(recorded, given_id)?;
             let reply = self.propose(entry, id).await?;
 
-            // This node didn't know yet that authentication is on. The entry had no effect, so it is safe to
-            // try again.
+            // The anonymous entry was rejected, so authentication was turned on before this node noticed.
+            // Retry with the real caller, which is safe because the entry had no effect.
             if recorded != caller && matches!(reply, AuthReply::Rejected(_)) {
                 is_auth_enabled = true;
                 continue;
@@ -182,14 +183,14 @@ impl<M: Backend> Api<M> {
         }
     }
 
-    /// Writes a command that the server itself has decided on. The result is ignored.
+    /// Proposes a command on the server's own behalf, with full permissions. The result is ignored.
     pub(crate) async fn write_as_system(&self, command: &Command) {
         let caller = if self.auth.is_enabled() { Caller::System } else { Caller::Anonymous };
         self.handle.write(encode_command(&caller, command), None).await;
     }
 
-    /// Gives each user separate request IDs. Otherwise, repeating another user's ID would return their
-    /// response.
+    /// Scopes a request ID to the calling user. Otherwise, a user could get another user's cached response by
+    /// repeating their request ID.
     fn scoped_request_id(&self, caller: &Caller, id: Given) -> Result<Given, Status> {
         if id == Given::Nothing || *caller == Caller::Anonymous {
             return Ok(id);
@@ -215,7 +216,8 @@ impl<M: Backend> Api<M> {
     /// Raises the `NOSPACE` alarm, so that all nodes reject writes that grow the store. Returns the client's
     /// error.
     async fn out_of_space(&self, caller: Caller, command: Command) -> Status {
-        // The alarm stops all writers, so a command that isn't even allowed must not raise it.
+        // Authorize the command first. The alarm blocks all writers, so an unauthorized command must not be
+        // able to raise it.
         if let Some(Err(error)) = self.handle.inspect(move |state| state.authorize(&caller, &command)).await {
             return auth_error(error);
         }

@@ -1,5 +1,5 @@
-//! The command line: some of etcd's flags and a few more. All checks run before the node touches disk or
-//! network.
+//! The command-line flags, which are a subset of etcd's plus some of our own. They are validated before the
+//! node uses the disk or the network.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -17,7 +17,7 @@ use crate::members::{BadMembers, Members};
 use crate::recover::Recover;
 
 const SNAPSHOT_COUNT: u64 = 10_000;
-/// The election timeout must allow for this many heartbeats, as in etcd.
+/// The minimum ratio of the election timeout to the heartbeat interval, as in etcd.
 pub(crate) const MIN_HEARTBEATS: u64 = 5;
 
 /// One node of a replicated key-value store with the etcd v3 API.
@@ -226,54 +226,55 @@ pub enum LogFormat {
     Json,
 }
 
-/// The settings of a node, after all checks that need no network and no disk.
+/// A node's settings, validated as far as possible without I/O.
 #[derive(Clone, Debug)]
 pub struct Plan {
-    /// This node's number, if the cluster is new.
+    /// This node's ID. It is only meaningful when bootstrapping a new cluster.
     pub node: NodeId,
-    /// Its name.
+    /// This node's name.
     pub name: String,
     /// Whether the cluster is new.
     pub state: ClusterState,
-    /// All members, if the cluster is new; otherwise nodes that know them.
+    /// The initial members of a new cluster, or the nodes to contact in order to join an existing cluster.
     pub members: Members,
     /// Listen addresses for clients.
     pub client_listen: Vec<Listen>,
-    /// Addresses that clients are told to use.
+    /// The addresses that are advertised to clients.
     pub client_urls: Vec<String>,
     /// Listen address for the other nodes.
     pub peer_listen: Listen,
-    /// Addresses that the other nodes use for this one.
+    /// The addresses that are advertised to peers.
     pub peer_urls: Vec<String>,
-    /// Maps a node's address to the one to dial instead.
+    /// The overrides from `--peer-dial`, which map a peer's advertised address to the address to dial.
     pub detours: BTreeMap<String, Uri>,
-    /// The extra duration of every sync.
+    /// An artificial delay that is added to every disk sync.
     pub sync_delay: Duration,
-    /// What a kill does to unsynced writes.
+    /// Whether unsynced writes survive when the process is killed.
     pub disk: Disk,
-    /// The folder through which a testbed makes this node's clocks and disk fail.
+    /// The directory through which a testbed injects clock and disk faults.
     pub fault_dir: Option<PathBuf>,
     /// Listen address for metrics and health.
     pub metrics_listen: Option<Listen>,
-    /// The data folder.
+    /// The data directory.
     pub data_dir: PathBuf,
     /// The interval between a leader's heartbeats.
     pub heartbeat: Duration,
     /// The shortest and the longest election timeout.
     pub election: (Duration, Duration),
-    /// The lease for reads, if they use one.
+    /// The leader lease for reads, or `None` if each read is confirmed with a quorum.
     pub lease: Option<Lease>,
     /// The number of entries after which a snapshot is taken.
     pub snapshot_every: u64,
-    /// The number of entries kept before a snapshot.
+    /// The number of log entries to keep behind the latest snapshot, so that a lagging follower can catch up
+    /// from the log.
     pub tail: u64,
     /// The size of a snapshot's pieces in bytes.
     pub snapshot_piece: usize,
-    /// The size of the store at which writes are refused, in bytes; 0 for none.
+    /// The store size at which writes are rejected, in bytes, or 0 for no limit.
     pub quota: u64,
-    /// How much history is kept, if not all.
+    /// The amount of history that automatic compaction keeps, or `None` to keep all history.
     pub retention: Option<Retention>,
-    /// The time between two progress notes of a watch.
+    /// The interval between a watch's progress notifications.
     pub progress_every: Duration,
     /// The bugs to enable.
     pub bugs: Bugs,
@@ -294,7 +295,7 @@ pub enum BadArgs {
     /// The list of nodes is invalid.
     #[error("--initial-cluster: {0}")]
     Members(#[from] BadMembers),
-    /// This node is not in the list.
+    /// This node's name isn't in `--initial-cluster`.
     #[error("--name {name}: not in --initial-cluster, which lists {known}")]
     NotAMember {
         /// The name.
@@ -320,12 +321,12 @@ pub enum BadArgs {
     Url {
         /// The flag.
         flag: &'static str,
-        /// Its value.
+        /// The flag's value.
         url: String,
-        /// What is wrong with it.
+        /// The reason why the address is invalid.
         why: String,
     },
-    /// The rule does not name another node and its address.
+    /// A `--peer-dial` value isn't `NAME=URL` with the name of another node.
     #[error("--peer-dial {0}: must be NAME=URL, with the name of another node in --initial-cluster")]
     PeerDial(String),
     /// The election timeout is so short that followers could replace a healthy leader.
@@ -336,10 +337,10 @@ pub enum BadArgs {
         /// The heartbeat interval in milliseconds.
         heartbeat: u64,
     },
-    /// The node is to join a running cluster, and no other node is listed.
+    /// The node should join an existing cluster, but has no other node to contact.
     #[error("--initial-cluster-state existing: --initial-cluster lists no other node to contact")]
     NoOtherNode,
-    /// `#` separates the name from the suffix that a recovery adds.
+    /// The cluster token contains `#`, which is reserved for the suffix that `recover` adds.
     #[error("--initial-cluster-token {0}: must not contain `#`, which marks recovered clusters")]
     Token(String),
     /// The log level is invalid.
@@ -351,10 +352,10 @@ pub enum BadArgs {
     LogLevel {
         /// The flag's value.
         given: String,
-        /// The invalid part of it.
+        /// The invalid part of the value.
         word: String,
     },
-    /// The amount of history is invalid.
+    /// The value of `--auto-compaction-retention` is invalid. The fields are the value and the reason.
     #[error("--auto-compaction-retention {0}: {1}")]
     Retention(String, &'static str),
     /// There is no such bug.
@@ -362,11 +363,11 @@ pub enum BadArgs {
     Bug(String),
 }
 
-/// The log levels, from nothing to everything.
+/// The log levels, from least to most verbose.
 const LEVELS: [&str; 6] = ["off", "error", "warn", "info", "debug", "trace"];
 
-/// Rejects unknown levels. A filter would take an unknown word for the name of a module, and log only that
-/// module.
+/// Validates `--log-level`. Without this check, the log filter would treat a misspelled level as a module
+/// name, and log only that module.
 fn log_level(given: &str) -> Result<(), BadArgs> {
     let bad = |word: &str| BadArgs::LogLevel { given: given.to_owned(), word: word.to_owned() };
     for directive in given.split(',') {
@@ -386,7 +387,8 @@ impl Args {
         Ok(plan)
     }
 
-    /// Like [`Args::plan`], but leaves `https://` to the flags for TLS.
+    /// Validates the flags like [`Args::plan`], but allows `https://` URLs. The caller must check those
+    /// against the TLS flags.
     pub(crate) fn plan_of_any_scheme(&self) -> Result<Plan, BadArgs> {
         if !Identity::is_token(&self.initial_cluster_token) {
             return Err(BadArgs::Token(self.initial_cluster_token.clone()));
@@ -499,10 +501,11 @@ impl Args {
     }
 }
 
-/// A time as etcd writes it, such as `1h30m`.
+/// Parses a duration in etcd's format, such as `1h30m`.
 fn duration(mut text: &str) -> Result<Duration, &'static str> {
     const WRONG: &str = "must be a positive duration with a unit (ms, s, m or h), such as 30m";
-    let (is_digit, mut seconds) = (|letter: char| letter.is_ascii_digit() || letter == '.', 0.0);
+    let is_digit = |letter: char| letter.is_ascii_digit() || letter == '.';
+    let mut seconds = 0.0;
     while !text.is_empty() {
         let (number, rest) = text.split_at(text.find(|letter| !is_digit(letter)).ok_or(WRONG)?);
         let (unit, rest) = rest.split_at(rest.find(is_digit).unwrap_or(rest.len()));

@@ -4,8 +4,8 @@ use kv::auth::{AuthError, AuthReply, AuthStore, Caller};
 use kv::{Command, Frozen, Query, Store};
 use raft::StateMachine;
 
-/// A state machine with a key-value store. The server runs an [`AuthStore`], and the released
-/// [`EtcdApi`](crate::api::EtcdApi) takes a plain [`Store`].
+/// A state machine with a key-value store. The server runs an [`AuthStore`], but the public
+/// [`EtcdApi`](crate::api::EtcdApi) takes a plain [`Store`] for backward compatibility.
 pub(crate) trait Backend: node::Machine + StateMachine<Frozen = Frozen> {
     fn store(&self) -> &Store;
 

@@ -1,4 +1,4 @@
-//! Counts the calls of gRPC and the bytes of clients, under the names of etcd's metrics.
+//! Metrics for gRPC calls and client traffic, with the same names as in etcd.
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
@@ -18,7 +18,7 @@ use wire::schema::METHODS;
 
 type Response = http::Response<Body>;
 
-/// The names of gRPC's codes in etcd's labels, by number.
+/// The values of etcd's `grpc_code` label, indexed by gRPC status code.
 const CODES: [&str; 17] = [
     "OK",
     "Canceled",
@@ -39,10 +39,10 @@ const CODES: [&str; 17] = [
     "Unauthenticated",
 ];
 
-/// The figures of all client ports.
+/// The call and traffic metrics, summed over all client ports.
 #[derive(Debug)]
 pub(crate) struct Calls {
-    /// In the order of [`METHODS`].
+    /// The metrics of each method, in the order of [`METHODS`].
     methods: Vec<OfMethod>,
     pub(crate) received_bytes: AtomicU64,
     pub(crate) sent_bytes: AtomicU64,
@@ -91,7 +91,7 @@ impl Calls {
     }
 }
 
-/// The labels of a method, by its index.
+/// Returns the Prometheus labels for `METHODS[index]`.
 fn labels(index: usize) -> String {
     let Some(method) = METHODS.get(index) else { return String::new() };
     let (service, name) = method.path[1..].split_once('/').unwrap_or_default();
@@ -115,17 +115,18 @@ impl Call {
     fn begin(calls: &Arc<Calls>, path: &str) -> Option<Call> {
         let method = METHODS.iter().position(|method| method.path == path)?;
         calls.methods[method].started.fetch_add(1, Relaxed);
-        // That is the code if the client leaves before the end.
+        // Start with `Cancelled`, which is recorded if the client disconnects before the call completes.
         Some(Call { calls: Arc::clone(calls), method, began: Instant::now(), code: Code::Cancelled })
     }
 
-    /// Takes the code from headers or trailers. A response without one succeeds.
+    /// Records the gRPC status from headers or trailers. A missing status counts as `OK`.
     fn note(&mut self, headers: &http::HeaderMap) {
         self.code =
             headers.get(Status::GRPC_STATUS).map_or(Code::Ok, |code| Code::from_bytes(code.as_bytes()));
     }
 
-    /// Ends the call with its response, or with the end of its stream.
+    /// Records the call's result, and passes the response on. A streaming call stays in progress until its
+    /// response body is dropped.
     fn answer(mut self, response: Response) -> Response {
         if !METHODS[self.method].streams || response.headers().contains_key(Status::GRPC_STATUS) {
             self.note(response.headers());
@@ -150,11 +151,12 @@ impl Drop for Call {
     }
 }
 
-/// Services whose calls are counted.
+/// Middleware that records metrics for each call to the inner service.
 #[derive(Clone)]
 pub(crate) struct Counted<S>(pub(crate) S, pub(crate) Arc<Calls>);
 
-/// A response and its call, which are joined without a box.
+/// A response paired with its call's metrics guard. Naming this type lets the service return an unboxed
+/// future.
 type Answered<E> = (Result<Response, E>, Option<Call>);
 type Answer<F, E> = Map<Join<F, Ready<Option<Call>>>, fn(Answered<E>) -> Result<Response, E>>;
 

@@ -10,8 +10,8 @@ use node::tls::ClientFlags;
 use node::{BasicLogin, ClusterStatus};
 use tonic::transport::Uri;
 
-/// Commands for a running cluster. [`Offline`](crate::args::Offline) is released, so they have their own
-/// type.
+/// The subcommands for a running cluster. They have their own enum, because adding variants to
+/// [`Offline`](crate::args::Offline) would break the public API.
 #[derive(clap::Subcommand)]
 pub(crate) enum Command {
     /// Run a cluster on this machine, and kill, pause, add or remove its nodes
@@ -75,7 +75,7 @@ impl LoginFlags {
     }
 }
 
-/// Accepts an address without a scheme too, as `etcdctl` does.
+/// Parses an endpoint. As in `etcdctl`, the `http://` scheme is optional.
 fn endpoint(text: &str) -> Result<Uri, String> {
     if text.contains("://") { node::urls::uri(text) } else { node::urls::uri(&format!("http://{text}")) }
 }

@@ -187,8 +187,8 @@ mod tests {
         tokio::spawn(served);
     }
 
-    /// A client with its own connection. It answers pings, and grants the server more window only when it
-    /// reads.
+    /// Connects a client to a new in-memory server. The client responds to pings, but only opens its flow
+    /// control window when it reads a response.
     async fn client(budget: &Budget) -> Channel {
         let (near, far) = tokio::io::duplex(1 << 16);
         serve(budget.clone(), far);
@@ -204,7 +204,7 @@ mod tests {
         endpoint.connect_with_connector(connect).await.expect("the client connects")
     }
 
-    /// Sends a request, and returns a response of which nothing has been read.
+    /// Sends a request, and returns the response without reading its body.
     async fn ask(client: &mut Channel) -> http::Response<Body> {
         let mut body = vec![0; 5];
         pb::AuthenticateRequest::default().encode(&mut body).expect("the buffer grows");

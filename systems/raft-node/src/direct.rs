@@ -33,10 +33,12 @@ type Method<Q, R> = fn(&Api, tonic::Request<Q>) -> BoxFuture<'_, Result<tonic::R
 
 /// The size of a gRPC message's prefix, which holds a compression flag and the length.
 const PREFIX: usize = 5;
-/// The longest frame that takes this path, in bytes: HTTP/2's default, and far below the limit for messages.
+/// The maximum frame size for the fast path, in bytes. This is HTTP/2's default frame size, and far below the
+/// message size limit.
 const MAX_FRAME: usize = 16 << 10;
 
-/// gRPC services whose most frequent calls bypass the library.
+/// Middleware that serves the most frequent KV calls directly, and passes all other calls to the gRPC
+/// library.
 #[derive(Clone)]
 pub(crate) struct Direct<S> {
     pub(crate) library: S,
@@ -109,14 +111,14 @@ fn whole_message<Q: Message + Default>(frame: &Bytes) -> Option<Q> {
     Q::decode(rest).ok()
 }
 
-/// Encodes a successful response. Keeps its extensions, which hold its share of the
-/// [budget](crate::outgoing).
+/// Encodes a successful response. Keeps the response's extensions, which hold its reservation in the [memory
+/// budget](crate::outgoing) for unsent responses.
 fn encode<R: Message>(response: tonic::Response<R>) -> Response {
     let (metadata, message, extensions) = response.into_parts();
     let length = message.encoded_len();
     let mut data = Vec::with_capacity(PREFIX + length);
     data.put_u8(0);
-    data.put_u32(u32::try_from(length).expect("the API refuses longer responses"));
+    data.put_u32(u32::try_from(length).expect("the API rejects longer responses"));
     message.encode(&mut data).expect("a vector grows");
 
     let trailers = HeaderMap::from_iter([(Status::GRPC_STATUS, HeaderValue::from_static("0"))]);

@@ -18,7 +18,7 @@ use crate::api::Api;
 use crate::refusal;
 use crate::services::Services;
 
-/// The metadata key.
+/// The gRPC metadata key with which a client requires a leader.
 const KEY: &str = "hasleader";
 /// The streaming methods, which wait for the first leader after startup instead of failing.
 const STREAMS: [&str; 3] = ["/Watch", "/LeaseKeepAlive", "/Observe"];

@@ -70,15 +70,16 @@ mod watches;
 
 pub use services::VERSION;
 
-/// The exit code for wrong flags, a port in use, or another node's folder.
+/// The exit code for invalid flags, a port in use, or another node's data directory.
 const USAGE: u8 = 254;
-/// The exit code if data that this node acknowledged is damaged or lost: it must not take part any more.
+/// The exit code for damaged or lost data. The node may have lost writes that it acknowledged, so it must not
+/// rejoin as the same member.
 const DATA_LOST: u8 = 3;
 /// The exit code for anything else.
 const OTHER: u8 = 1;
 
-/// The whole program: takes its arguments, the program's name first, and returns the exit code. Blocks while
-/// the node runs.
+/// Runs `raft-node` and returns its exit code. `arguments` starts with the program's name. Blocks while the
+/// node runs.
 pub fn main_from(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
     #[cfg(feature = "commands")]
     node::local::exit_with_parent();
@@ -89,7 +90,7 @@ pub fn main_from(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
     match configuration.map(|configuration| start(command, configuration)) {
         Ok(Ok(code)) => code,
         Ok(Err(message)) => {
-            // Help goes to standard output, errors to standard error. If that fails, there is nowhere to
+            // Print the help or the usage error. Ignore a failure to print, because there is nowhere to
             // report it.
             let _ = message.print();
             ExitCode::from(if message.use_stderr() { USAGE } else { 0 })
@@ -98,7 +99,8 @@ pub fn main_from(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
     }
 }
 
-/// [`CommandLine`] is released, so later flags have types of their own.
+/// Additional flags. They have their own struct, because adding fields to [`CommandLine`] would break the
+/// public API.
 #[derive(clap::Args)]
 struct MoreFlags {
     #[command(flatten)]
@@ -121,13 +123,14 @@ fn augmented<Flags: clap::Args>(command: clap::Command) -> clap::Command {
     described(command, Flags::augment_args)
 }
 
-/// Extends a command and keeps its description, which clap would replace with that of the extension.
+/// Applies `extend` to a command, and restores the command's description. clap would otherwise replace it
+/// with the doc comment of the added type.
 fn described(command: clap::Command, extend: fn(clap::Command) -> clap::Command) -> clap::Command {
     let (about, long_about) = (command.get_about().cloned(), command.get_long_about().cloned());
     extend(command).about(about.unwrap_or_default()).long_about(long_about.unwrap_or_default())
 }
 
-/// Does what the command line says, and returns the exit code.
+/// Parses the command line, runs the subcommand or the node, and returns the exit code.
 fn start(command: clap::Command, configuration: Configuration) -> Result<ExitCode, clap::Error> {
     let Configuration { arguments, mut warnings } = configuration;
     let matches = command.try_get_matches_from(arguments)?;
@@ -146,7 +149,8 @@ fn start(command: clap::Command, configuration: Configuration) -> Result<ExitCod
     Ok(run(&args, &more, &warnings).into())
 }
 
-/// Prints a report on standard output. If that fails, the report goes to standard error.
+/// Runs `recover`, prints its report and returns the exit code. If writing to stdout fails, the report goes
+/// to stderr.
 fn recover_from(flags: &recover::Recover, revisions: Revisions) -> u8 {
     let result = recover::recover_with(flags, revisions);
     if let Some(warning) = revisions.warning().filter(|_| result.is_ok() && flags.data_dir.is_some()) {
@@ -166,7 +170,8 @@ fn run(args: &Args, MoreFlags { storage, tls, auth }: &MoreFlags, warnings: &[St
         Ok(plan) => plan,
         Err(why) => return end_with(&why, USAGE),
     };
-    // Otherwise the node would found an empty store beside the data, and every key would seem to be deleted.
+    // Reject a data directory that was written by etcd. The node would create an empty store next to etcd's
+    // data, and every key would seem to be lost.
     if plan.data_dir.join("member/wal").is_dir() && !plan.data_dir.join(wal::Identity::FILE).exists() {
         let why = "this directory contains etcd data, which raft-node cannot read; choose a different directory, \
              and copy the keys with `etcdctl make-mirror`";
@@ -186,14 +191,15 @@ fn run(args: &Args, MoreFlags { storage, tls, auth }: &MoreFlags, warnings: &[St
     };
     node::logs::start(&args.log_level, format);
     for warning in warnings {
-        // The configuration that is warned about may itself have turned warnings off.
+        // Log the warning as an error if warnings are disabled, so that a configuration can't hide its own
+        // problems.
         if tracing::enabled!(tracing::Level::WARN) {
             tracing::warn!("{warning}");
         } else {
             tracing::error!("{warning}");
         }
     }
-    // One thread: handing a request from one thread to another costs more than serving it.
+    // Use a single thread, because handing a request to another thread costs more than serving it.
     let ended = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()
@@ -257,7 +263,7 @@ fn exit_code(why: &ServeError) -> u8 {
     }
 }
 
-/// Writes the reason why the program ends on standard error, whatever the log level.
+/// Prints the reason for exiting to stderr, regardless of the log level, and returns `code`.
 fn end_with(why: &dyn std::fmt::Display, code: u8) -> u8 {
     node::logs::last_words(&format!("raft-node: {why}"));
     code

@@ -2,7 +2,8 @@
 
 use std::process::ExitCode;
 
-/// A request makes dozens of small allocations, for which the allocator of glibc is slow.
+/// Uses mimalloc, because each request makes dozens of small allocations, which are slow with glibc's
+/// allocator.
 #[cfg(feature = "mimalloc")]
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;

@@ -18,7 +18,7 @@ use crate::refusal::Rejected;
 
 // --- requests -----------------------------------------------------------------------------------
 
-/// Converts a range request, except for `serializable`.
+/// Converts a range request. The caller must handle its `serializable` flag.
 pub fn range(request: pb::RangeRequest) -> Result<Range, Rejected> {
     Ok(Range {
         revision: Revision(request.revision),
@@ -34,8 +34,8 @@ pub fn range(request: pb::RangeRequest) -> Result<Range, Rejected> {
     })
 }
 
-/// The store returns keys in order, so sorting by key needs no `Sort`. A target without an order means
-/// ascending.
+/// Converts a sort order and target. A target without an order means ascending. Returns `None` for ascending
+/// key order, which is the store's default.
 fn sort(order: i32, target: i32) -> Result<Option<Sort>, Rejected> {
     use pb::range_request::{SortOrder, SortTarget};
     let order = SortOrder::try_from(order).map_err(|_| Rejected::InvalidSort)?;
@@ -114,7 +114,8 @@ fn condition(compare: pb::Compare) -> Result<Condition, Rejected> {
     Ok(Condition { keys: Keys::new(compare.key, compare.range_end), comparison, operand })
 }
 
-/// An operand that does not match the target counts as missing, which means zero, as in etcd.
+/// Converts a comparison's operand. As in etcd, an operand that is missing or doesn't match the target counts
+/// as zero or empty.
 fn operand(target: i32, given: Option<pb::compare::TargetUnion>) -> Result<Operand, Rejected> {
     use pb::compare::{CompareTarget, TargetUnion};
     let target = CompareTarget::try_from(target).map_err(|_| Rejected::InvalidCompare)?;
@@ -185,7 +186,7 @@ fn step_response(revision: Revision, answer: Answer) -> pb::ResponseOp {
             Some(Response::ResponseDeleteRange(delete_range_response(header, deleted)))
         }
         Answer::Txn(inner) => Some(Response::ResponseTxn(txn_response(pb::ResponseHeader::default(), inner))),
-        _ => None, // no step asks for anything else
+        _ => None, // Transaction steps have no other kinds of result.
     };
     pb::ResponseOp { response }
 }

@@ -46,7 +46,8 @@ pub(super) enum Fields<'a> {
     Large(&'a Large),
 }
 
-/// A large hash. When a field is removed, the last one takes its place.
+/// A hash that is too large for the packed encoding. When a field is removed, the last field moves into its
+/// position.
 #[derive(Clone)]
 pub(super) struct Large {
     /// The fields in order. All chunks except the last are full.
@@ -113,7 +114,8 @@ fn take<'a>(packed: &mut &'a [u8]) -> Option<&'a [u8]> {
     packed.split_off(..usize::from(length))
 }
 
-/// Replaces, adds or removes a field of a packed hash. Returns whether it had that field.
+/// Sets a field of a packed hash, or removes it if `value` is `None`. Returns true if the field existed
+/// before.
 pub(super) fn change_packed(packed: &mut Vec<u8>, field: &[u8], value: Option<&[u8]>) -> bool {
     let size = |(field, value): Pair<'_>| 2 + field.len() + value.len();
     let from: usize = Fields::Packed(packed).iter().take_while(|pair| pair.0 != field).map(size).sum();
@@ -121,7 +123,7 @@ pub(super) fn change_packed(packed: &mut Vec<u8>, field: &[u8], value: Option<&[
     let rest = packed.split_off(from + old);
     packed.truncate(from);
     for text in value.into_iter().flat_map(|value| [field, value]) {
-        packed.push(text.len().try_into().expect("a hash with a long text is large"));
+        packed.push(text.len().try_into().expect("a packed hash has only short strings"));
         packed.extend_from_slice(text);
     }
     packed.extend(rest);
@@ -140,7 +142,7 @@ impl Large {
         large
     }
 
-    /// Replaces, adds or removes a field. Returns whether it had that field.
+    /// Sets a field, or removes it if `value` is `None`. Returns true if the field existed before.
     pub(super) fn change(&mut self, field: &[u8], value: Option<&[u8]>) -> bool {
         let size = |value: &[u8]| FIELD + field.len() + value.len();
         let hash = self.hasher.hash_one(field);

@@ -12,21 +12,21 @@ use crate::command::table;
 use crate::mutation::{DatabaseEffect, DatabaseOp, Mutation};
 use crate::reply::Sink;
 
-/// How many requests are parsed before they are executed.
+/// The number of requests or mutations whose keys are prefetched together.
 pub(super) const AHEAD: usize = 16;
 
-/// A request, and where the next one begins.
+/// A parsed `GET` or `SET`. `end` is the offset at which the next request begins.
 #[derive(Clone, Copy, Default)]
 struct Request<'a> {
     key: &'a [u8],
-    /// The value that `SET` writes.
+    /// The value for a `SET`, or `None` for a `GET`.
     value: Option<&'a [u8]>,
     end: usize,
 }
 
 impl Store {
-    /// Applies changes that commands have made in another store. The mutations of a command outside database
-    /// 0 must be passed in one call.
+    /// Applies mutations from another store, such as a shard's primary. Each call starts in database 0, so a
+    /// mutation for another database must be in the same call as the mutation that selects that database.
     pub fn apply_mutations(&mut self, mutations: &[Mutation]) {
         let mut database = 0;
         for next in mutations.chunks(AHEAD) {
@@ -74,8 +74,8 @@ impl Store {
         plain.map(|spec| Context::plain(now, out, |context| self.run(spec, words, context, None))).is_some()
     }
 
-    /// Executes the plain requests at the start of `bytes`, until `out` exceeds `most` bytes. Returns the
-    /// number of input bytes consumed.
+    /// Executes the `GET` and `SET` requests without options at the start of `bytes`, until `out` exceeds
+    /// `most` bytes. Returns the number of input bytes consumed.
     #[doc(hidden)]
     pub fn execute_pipeline(&mut self, bytes: &[u8], now: Millis, most: usize, out: &mut Vec<u8>) -> usize {
         let mut done = 0;
@@ -89,15 +89,15 @@ impl Store {
         done
     }
 
-    /// [`read_ahead`] in one database of this store.
+    /// Prefetches the keys of pipelined requests like [`read_ahead`], but from one database of this store.
     pub fn read_ahead(&self, database: usize, bytes: &[u8]) -> usize {
         let table = self.tables().nth(database);
         read_ahead_in(bytes, |_| table)
     }
 }
 
-/// Prefetches the data for the next plain requests of a pipeline into the CPU cache, and returns the number
-/// of those requests. `store` maps a key to its store.
+/// Prefetches the data for the `GET` and `SET` requests at the start of `bytes` into the CPU cache. Returns
+/// the number of requests covered. `store` maps a key to its store.
 pub fn read_ahead<'a>(bytes: &'a [u8], store: impl Fn(&'a [u8]) -> Option<&'a Store>) -> usize {
     read_ahead_in(bytes, |key| Some(&store(key)?.keys))
 }
@@ -116,16 +116,20 @@ fn read_ahead_in<'a>(bytes: &'a [u8], table: impl Fn(&'a [u8]) -> Option<&'a Tab
 
 /// Parses up to `AHEAD` plain requests, starting at `from`. Returns the requests and their count.
 fn parse_ahead(bytes: &[u8], from: usize) -> ([Request<'_>; AHEAD], usize) {
-    let (mut requests, mut count, mut end) = ([Request::default(); AHEAD], 0, from);
+    let mut requests = [Request::default(); AHEAD];
+    let mut count = 0;
+    let mut end = from;
     for request in &mut requests {
         let Some(found) = parse(bytes, end) else { break };
-        (*request, end, count) = (found, found.end, count + 1);
+        *request = found;
+        end = found.end;
+        count += 1;
     }
     (requests, count)
 }
 
-/// The plain request that begins at `from`, if there is one. Everything unusual is left to
-/// [`request`](crate::request).
+/// Parses a `GET` or `SET` without options at offset `from`. Returns `None` for anything else, which is left
+/// to the general parser in [`request`](crate::request).
 fn parse(bytes: &[u8], from: usize) -> Option<Request<'_>> {
     let (name, rest) = bytes.get(from..)?.split_first_chunk()?;
     let sets = match name {

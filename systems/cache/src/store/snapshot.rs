@@ -20,8 +20,8 @@ use super::table::Table;
 use crate::effect::Effect;
 use crate::mutation::Mutation;
 
-/// Returns the target size of each mutation of a large value, in bytes. Every mutation repeats the key, so a
-/// long key needs larger mutations.
+/// Returns the target size in bytes of the mutations into which a large value is split. Every mutation
+/// repeats the key, so the size grows with a long key to limit that overhead.
 fn part_size(key: &[u8]) -> usize {
     key.len().max(64 << 10)
 }
@@ -62,7 +62,7 @@ impl Iterator for Snapshot {
 /// An iterator over the mutations that rebuild one database.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 struct TableSnapshot {
-    /// The remaining work. The last element comes first.
+    /// The data that remains to be returned, as a stack with the next item at the end.
     stack: Vec<Source>,
     /// The fields of the large hashes whose entries haven't been reached yet, by key.
     hashes: BTreeMap<Box<[u8]>, Vec<Arc<Vec<Field>>>>,
@@ -104,13 +104,15 @@ impl TableSnapshot {
             return self.push_effect(Effect::Put { key, value, expires });
         }
 
-        // The expiry time can only be set once the key exists, so it goes below the value.
+        // Push the expiry time first, so that it is popped after the value. The receiver can only set it once
+        // the key exists.
         if expires.is_some() {
             self.push_effect(Effect::Expires { key: key.clone(), at: expires });
         }
         match entry.kind() {
             Kind::String => {
-                // The end of the string is sent first, so that the receiver allocates the right size once.
+                // The stack reverses these parts, so the end of the string is sent first. That lets the
+                // receiver allocate the full size once.
                 let size = part_size(&key);
                 for (number, part) in entry.value().chunks(size).enumerate() {
                     let bytes = Bytes::copy_from_slice(part);
@@ -138,7 +140,8 @@ impl TableSnapshot {
         self.stack.push(Source::Mutation(Mutation::Key(effect)));
     }
 
-    /// Returns a mutation with the next fields of a large hash, and puts the other fields back.
+    /// Returns a mutation with the next fields of a large hash, and pushes any remaining fields back onto the
+    /// stack.
     fn next_fields(&mut self, key: Bytes, fields: Arc<Vec<Field>>, mut skip: usize) -> Mutation {
         let mut part = Vec::new();
         let mut size = 0;

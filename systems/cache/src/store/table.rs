@@ -20,13 +20,13 @@ use super::fields::Large;
 use super::pipeline::AHEAD;
 use crate::command::Expires;
 
-/// The memory per key in `due`, in bytes. The time and hash take 16. The rest is unused space in B-tree
-/// nodes, which are half full if keys are inserted in expiry order.
+/// The memory per key in the expiry index (`Table::due`), in bytes. The time and the hash take 16 bytes. The
+/// rest is unused space in B-tree nodes, which are half full if keys are inserted in expiry order.
 const DUE: usize = 36;
-/// A part with a capacity below this never shrinks.
+/// The capacity up to which a part of the hash table is never shrunk.
 const SMALL: usize = 64;
-/// A table with one part is split when it reaches this many keys. Most shards stay smaller, but a shard with
-/// a million keys in one part would pause for so long when it grows that its node would look silent.
+/// The number of keys at which a table with a single part is split into several parts. Resizing one part with
+/// a million keys would block the node for so long that its peers would consider it failed.
 const SPLIT_KEYS: usize = 50_000;
 /// The number of parts after a split.
 const SPLIT_PARTS: usize = 128;
@@ -37,16 +37,17 @@ pub(super) struct Table {
     parts: Vec<HashTable<Place>>,
     hasher: SeedableRandomState,
     entries: Entries,
-    /// The expiry times, and the hashes of the keys. Should two keys have the same hash and the same time,
-    /// one of them may be removed only when it is read.
+    /// The expiry index, which holds `(expiry time, key hash)` pairs. If two keys collide on both, one of
+    /// them may only be removed when it is next read.
     due: BTreeSet<(Millis, u64)>,
     /// The memory of all parts, in bytes.
     index: usize,
-    /// The fields of large hashes, by key, and their memory.
+    /// The fields of large hashes, by key. `large_bytes` is their total memory usage.
     pub(super) large: HashMap<Box<[u8]>, Large, SeedableRandomState>,
     pub(super) large_bytes: usize,
     pub(super) collections: LargeCollections,
-    /// The method for recording the current command's accesses.
+    /// The way to record the current command's key accesses for eviction: as a time (LRU) or with a counter
+    /// (LFU).
     pub(super) now: Use,
 }
 
@@ -74,12 +75,12 @@ impl Table {
         self.due.len()
     }
 
-    /// The memory of all entries and of both indexes, in bytes.
+    /// Returns the total memory usage in bytes, including the hash table and the expiry index.
     pub(super) fn bytes(&self) -> usize {
         self.entries.bytes() + self.index + self.due.len() * DUE + self.large_bytes + self.collections.bytes
     }
 
-    /// The memory of one key.
+    /// Returns the memory usage of one key and its value, in bytes.
     pub(super) fn bytes_of(&self, place: Place) -> usize {
         let entry = self.get(place);
         let fields = self.large.get(entry.key()).map_or(0, |large| large.bytes);
@@ -96,7 +97,7 @@ impl Table {
         }
     }
 
-    /// The entries of a part, if there is one with this number.
+    /// Iterates over the entries in one part of the hash table. Returns `None` if `part` is out of range.
     pub(super) fn entries_of(&self, part: usize) -> Option<impl Iterator<Item = Entry<'_>>> {
         Some(self.parts.get(part)?.iter().map(|place| self.entries.get(*place)))
     }
@@ -120,11 +121,11 @@ impl Table {
         self.hasher.hash_one(key)
     }
 
-    /// The part for a hash. The sizes of the parts grow evenly from the last to the first, which is twice as
-    /// large.
+    /// Returns the index of the part that holds keys with this hash. The distribution is skewed, so that the
+    /// parts don't all resize at the same time. The last part gets about twice as many keys as the first.
     fn part(&self, hash: u64) -> usize {
-        // x = 0.344 x (1 - x) + x is close to log2(1 + x), for x from 0 to 1 in units of 2^-16. These bits of
-        // the hash are not used by the table of a part.
+        // Take 16 bits that the part's own table doesn't use, as a fixed-point fraction `x` between 0 and 1.
+        // Then skew `x` with `x + 0.344 * x * (1 - x)`, which approximates `log2(1 + x)`.
         let x = hash >> 40 & 0xffff;
         let x = (x * (88_080 - ((22_544 * x) >> 16))) >> 16;
         usize::try_from((x * self.parts.len() as u64) >> 16).unwrap_or(0)
@@ -162,7 +163,7 @@ impl Table {
         black_box(bytes);
     }
 
-    /// Sets a key to a string. Returns its expiry time.
+    /// Sets a key to a string. Returns the key's resulting expiry time.
     pub(super) fn put(&mut self, key: &[u8], value: &[u8], expires: Expires) -> Option<Millis> {
         if !self.large.is_empty() {
             self.large_bytes -= self.large.remove(key).map_or(0, |large| large.bytes);
@@ -170,7 +171,7 @@ impl Table {
         self.put_as(Kind::String, key, value, expires)
     }
 
-    /// Sets the entry of a key. Returns its expiry time.
+    /// Sets a key to an encoded value of the given kind. Returns the key's resulting expiry time.
     pub(super) fn put_as(
         &mut self,
         kind: Kind,
@@ -197,7 +198,8 @@ impl Table {
             self.due.extend(expires.map(|at| (at, hash)));
             return expires;
         };
-        let (before, last) = (entries.get(*place).expires(), entries.get(*place).accessed());
+        let before = entries.get(*place).expires();
+        let last = entries.get(*place).accessed();
         let after = match expires {
             Expires::Keep => before,
             Expires::Never => None,
@@ -211,8 +213,8 @@ impl Table {
                 entries.set_expiry(*place, at);
             }
         } else {
-            // A collection is only ever overwritten by another type, or by itself with a new size or expiry
-            // time.
+            // Free the old entry's large collection, if any, when another type overwrites it. If `kind` is
+            // `Collection`, the same collection is just being rewritten, so it must be kept.
             if kind != Kind::Collection {
                 self.collections.release(entries.get(*place));
             }
@@ -314,7 +316,7 @@ impl Table {
         self.collections.release(self.entries.get(place))
     }
 
-    /// When the next key expires.
+    /// Returns the earliest expiry time of any key.
     pub(super) fn next_due(&self) -> Option<Millis> {
         self.due.first().map(|(at, _)| *at)
     }
@@ -349,7 +351,7 @@ impl Table {
         *self = self.empty();
     }
 
-    /// A table like this one, without keys.
+    /// Returns an empty table with the same hasher and number of parts.
     pub(super) fn empty(&self) -> Table {
         Table { now: self.now, ..Table::new(self.parts.len(), self.hasher.clone()) }
     }
@@ -359,7 +361,7 @@ impl PartialEq for Table {
     fn eq(&self, other: &Table) -> bool {
         let is_in_other = |own: Entry<'_>| {
             let Some(theirs) = other.find(own.key()).map(|place| other.get(place)) else { return false };
-            // Equal collections can be stored differently.
+            // Compare collections by their contents, because equal collections can have different encodings.
             let has_same_value = match self.collection(own) {
                 Some(collection) => other.collection(theirs) == Some(collection),
                 None => own.kind() == theirs.kind() && own.value() == theirs.value(),

@@ -43,7 +43,7 @@ enum Step {
 }
 
 fn steps() -> impl Strategy<Value = Vec<Step>> {
-    // Lengths in chunks, around the largest size class, and above it.
+    // Generate short values, values near the 4 KiB limit of the slab allocator, and values far above it.
     let length = || prop_oneof![0..200_usize, 4000..4200_usize, 0..20_000_usize];
     let until = || proptest::option::of(NOW.0 + 1..NOW.0 + 1000);
     let step = prop_oneof![
@@ -59,7 +59,7 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(200))]
 
-    /// Entries move when others are removed or change their size. The content must not depend on that.
+    /// The store must match a `BTreeMap`, even though removals and resizes move its entries around in memory.
     #[test]
     fn content_matches_model(steps in steps()) {
         let (mut store, mut copy, mut now) = (Store::with_random_seed(3), Store::default(), NOW);
@@ -220,7 +220,7 @@ fn allkeys_lru_removes_keys_that_are_not_used() {
     for key in 0..6000 {
         now.0 += 100;
         assert!(set(&mut store, now, key, 100, None));
-        // These keys are read again and again.
+        // Keep reading the first 100 keys, so that LRU doesn't evict them.
         run(&mut store, &mut journal, now, &[b"GET", format!("key{:05}", key % 100).as_bytes()]);
         assert!(store.used_memory() <= 301_000, "{}", store.used_memory());
     }
@@ -244,7 +244,8 @@ fn volatile_policies_spare_keys_that_never_expire() {
         }
         assert!((0..300).all(|key| has(&store, key)), "{policy}");
         let first = (300..600).filter(|key| has(&store, *key)).count();
-        // The first keys expire last.
+        // Keys 300 to 599 are the oldest that can be evicted, but they expire last. Only `volatile-ttl`
+        // should keep them.
         assert!(if policy == Policy::VolatileTtl { first == 300 } else { first < 30 }, "{policy}: {first}");
         let accepted = (3000..6000).take_while(|key| set(&mut store, NOW, *key, 100, None)).count();
         assert!((200..1000).contains(&accepted), "{policy}: {accepted} keys replaced all that expire");
@@ -340,7 +341,8 @@ fn large_shard_is_split_into_parts_and_keeps_its_keys() {
     (0..60_000).for_each(|key| assert!(set(&mut store, NOW, key, 1, None)));
     assert!(store.keys.entries_of(0).unwrap().count() < 1_000);
     assert!((0..60_000).all(|key| has(&store, key)));
-    // A cluster scans each shard with a single call like this one.
+    // A cluster scans each shard with a single `SCAN` and the maximum count, so that call must cover all
+    // parts.
     let scan = run(&mut store, &mut Vec::new(), NOW, &[b"SCAN", b"0", b"COUNT", b"9223372036854775807"]);
     assert!(scan.starts_with("*2\r\n$1\r\n0\r\n*60000\r\n"));
 }

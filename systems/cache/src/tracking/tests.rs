@@ -56,7 +56,8 @@ fn noloop_client_still_learns_of_later_changes() {
     assert_eq!(told(&mut tracking, 1), []);
     tracking.changed(&key("a"), Some(2));
     assert_eq!(told(&mut tracking, 1), [Notice::Key(key("a"))]);
-    // A command can also evict other keys without the client knowing.
+    // A `NOLOOP` client must be notified if its own command evicts a key, because it can't know about the
+    // eviction.
     tracking.executes(1, &Command::Get(key("old")));
     let mut changes = Changes::default();
     changes.add(&Effect::Evicted(key("old")));

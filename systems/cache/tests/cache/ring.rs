@@ -9,8 +9,8 @@ use cache::placement::Strategy;
 use proptest::prelude::*;
 use raft::{Entry, EntryId, NodeId, Payload, StateMachine as _, Wall};
 
-/// Computes the homes from the members' numbers and weights, as the manual describes it. It shares no code
-/// with the cache: it sorts all points and walks along them.
+/// Computes the nodes of each shard with a naive hash ring, which sorts all points and walks along them. It
+/// follows the manual, and shares no code with the cache.
 fn expected_homes(weights: &BTreeMap<u16, u32>, shards: usize) -> Vec<Vec<NodeId>> {
     let mut ring = Vec::new();
     for (node, weight) in weights {
@@ -92,7 +92,7 @@ fn register(node: u16, founders: u16) -> Proposal {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(24))]
 
-    /// Each change sets a node's weight, and adds the node if it is new. Weight 0 stands for a removal.
+    /// Each change sets a node's weight, and adds the node if it is new. A weight of 0 removes the node.
     #[test]
     fn homes_depend_only_on_the_member_list(
         founders in 1..=5_u16,
@@ -142,8 +142,8 @@ fn earlier_release_cannot_register_in_a_ring_cluster() {
     assert!(cluster.propose(&register(4, 3)));
 }
 
-/// A halted older node stays a Raft member, and must not keep the other nodes from registering after a
-/// restart.
+/// Registrations must not need a feature level. A node with an older release halts in a ring cluster but
+/// stays a Raft member, so it would block every restarted node from registering.
 #[test]
 fn only_selecting_the_ring_needs_level_1() {
     let cluster = Cluster::new(Strategy::Ring, 3, 8);

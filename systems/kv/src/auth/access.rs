@@ -14,7 +14,7 @@ use crate::command::Keys;
 /// The name of the first admin, and of the role that makes a user an admin.
 pub const ROOT: &str = "root";
 
-// The messages of `AuthError::TooLong` and `AuthError::TooMany` state these limits.
+// Keep these limits in sync with the messages of `AuthError::TooLong` and `AuthError::TooMany`.
 const MAX_NAME_BYTES: usize = 256;
 const MAX_KEY_BYTES: usize = 1024;
 const MAX_USERS: usize = 10_000;
@@ -62,17 +62,18 @@ pub struct Access {
 }
 
 impl Access {
-    /// True if callers are checked.
+    /// True if authentication is on.
     pub fn is_enabled(&self) -> bool {
         self.is_enabled
     }
 
-    /// The number of changes that took effect, except changes to tokens.
+    /// Returns the auth revision, which increases when users or roles change, or when authentication is
+    /// turned on or off. Changes to tokens don't affect it.
     pub fn revision(&self) -> u64 {
         self.revision
     }
 
-    /// The number of all changes that were applied, including rejected changes.
+    /// Returns the number of calls to [`apply`](Access::apply), including those that rejected their change.
     pub fn version(&self) -> u64 {
         self.version
     }
@@ -92,7 +93,7 @@ impl Access {
         self.users.get(user.as_bytes())?.password_hash.as_deref()
     }
 
-    /// The number of the current tick, if there are tokens that could expire.
+    /// Returns the current tick of the logical clock that expires tokens, or `None` if there are no tokens.
     pub fn token_tick(&self) -> Option<u64> {
         (!self.tokens.by_digest.is_empty()).then_some(self.tokens.tick)
     }
@@ -185,14 +186,15 @@ impl Access {
         self.user(name)?;
         self.users.remove(name.as_bytes());
         self.revision += 1;
-        // Otherwise, a later user with the same name would inherit these tokens.
+        // Remove the user's tokens, so that they don't become valid for a later user with the same name.
         self.tokens.remove_where(|token| *token.user == *name);
         Ok(())
     }
 
     fn set_password(&mut self, caller: &Caller, name: &str, hash: &str) -> Result<(), AuthError> {
         let mut user = self.user(name)?.clone();
-        // An operator's reset must also work for a `root` user whose certificate is lost.
+        // A certificate-only user can't be given a password. The server itself is exempt, so that an operator
+        // can reset a `root` user whose certificate is lost.
         if user.password_hash.is_none() && *caller != Caller::System {
             return Err(AuthError::NoPasswordUser);
         }
@@ -249,7 +251,8 @@ impl Access {
         self.roles.remove(name.as_bytes());
         self.revision += 1;
 
-        // Otherwise, these users would get the permissions of a later role with the same name.
+        // Revoke the role from its users, so that they don't get the permissions of a later role with the
+        // same name.
         let holders = self.users.iter().filter(|(_, user)| user.roles.contains(name));
         let holders: Vec<User> = holders.map(|(_, user)| User::clone(user)).collect();
         for mut user in holders {
@@ -281,7 +284,7 @@ impl Access {
         if !self.is_enabled {
             return Err(AuthError::NotEnabled);
         }
-        // The password may have changed while the server was verifying it.
+        // Reject the login if the password changed while the server was verifying it.
         if self.password_hash(name) != Some(verified_hash) {
             return Err(AuthError::LoginFailed);
         }

@@ -59,7 +59,8 @@ impl Access {
             Command::DeleteRange(delete) => rights.allows_delete(delete),
             Command::Txn(txn) => rights.allows_txn(txn, leases),
             Command::Lease(LeaseCommand::Grant(..)) => true,
-            // Both commands decide how long the lease's keys exist.
+            // Renewing or revoking a lease decides when its keys are deleted, so both need write access to
+            // all of those keys.
             Command::Lease(LeaseCommand::Renew(id) | LeaseCommand::Revoke(id)) => {
                 rights.covers_lease(Write, *id, leases)
             }
@@ -139,7 +140,8 @@ impl<'a> Rights<'a> {
         if put.previous && self.reach(Read, &put.key).is_none() {
             return false;
         }
-        // A user who attached a key to someone else's lease would stop its owner from renewing it.
+        // Require write access to all keys of the lease. Otherwise, a user could attach a key to someone
+        // else's lease, and the owner could no longer renew it without access to that key.
         match put.lease {
             None | Some(LeaseId::NONE) => true,
             Some(id) => self.covers_lease(Write, id, leases),
@@ -164,8 +166,8 @@ impl<'a> Rights<'a> {
 
     /// True if the user can access all of these keys. Several roles may each cover a part of a range.
     fn covers(self, operation: Operation, keys: &Keys) -> bool {
-        // etcd's decision for a reversed range is arbitrary, so denying it is the only way to never allow
-        // more than etcd.
+        // Deny a reversed range. etcd's result for such a range is arbitrary, and we must never allow a
+        // request that etcd denies.
         if matches!(keys, Keys::Between(start, end) if end < start) {
             return false;
         }

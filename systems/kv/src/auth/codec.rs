@@ -20,7 +20,7 @@ use crate::command::Command;
 
 const VERSION: u8 = 2;
 
-// These numbers are stored, so they must never be reused.
+// The type tags of requests. They are persisted in the log, so a number must never be reused.
 const COMMAND: u8 = 0;
 const ENABLE: u8 = 1;
 const DISABLE: u8 = 2;
@@ -185,7 +185,7 @@ pub(super) fn get_permission(from: &mut Bytes) -> Result<Permission, Malformed> 
     Ok(Permission::new(keys, mode))
 }
 
-/// Writes a kind, followed by strings.
+/// Writes the type tag `kind`, followed by length-prefixed strings.
 pub(super) fn put_fields(kind: u8, strings: &[&str], out: &mut Vec<u8>) {
     out.put_u8(kind);
     for string in strings {

@@ -14,7 +14,7 @@ use crate::reply::Reply;
 use crate::snapshot::Frozen;
 use crate::store::Store;
 
-/// The feature level of log entries that have a caller.
+/// The feature level that all members must support before a log entry may identify its caller.
 const AUTH_LEVEL: u32 = 1;
 
 /// A key-value store with users and permissions.
@@ -42,12 +42,12 @@ impl AuthStore {
         AuthStore { store, access: Access::default() }
     }
 
-    /// The keys and leases, without any permission check.
+    /// Returns the inner store. Access through it bypasses all permission checks.
     pub fn store(&self) -> &Store {
         &self.store
     }
 
-    /// The keys and leases, for offline commands.
+    /// Returns the inner store for offline commands, which change it without going through the log.
     pub fn store_mut(&mut self) -> &mut Store {
         &mut self.store
     }
@@ -67,7 +67,8 @@ impl AuthStore {
         self.access.authorize_command(caller, command, &self.store.leases)
     }
 
-    /// True once a change was applied, which proves that all members support authentication.
+    /// True once any auth change has been applied. Such an entry only enters the log if all members support
+    /// authentication.
     fn has_reached_auth_level(&self) -> bool {
         self.access.version > 0
     }
@@ -80,7 +81,8 @@ impl StateMachine for AuthStore {
 
     fn check(&self, entry: &Bytes) -> Result<(), Unreadable> {
         match codec::decode(entry) {
-            // No version can execute a truncated entry, so all nodes reject it in the same way.
+            // Let a truncated entry pass. No release can decode it, so every node rejects it in `apply` and
+            // the replicas stay equal.
             Ok(_) | Err(Malformed::Short) => Ok(()),
             Err(error) => Err(Unreadable(format!("a command of the key-value store {error}"))),
         }
@@ -94,9 +96,10 @@ impl StateMachine for AuthStore {
         if self.check(entry).is_err() {
             return u32::MAX;
         }
-        // A new member counts as level 0 until it starts. Every write has a caller once authentication is on,
-        // so adding a member would block all writes. An old release can't join by then anyway, because it
-        // can't read the state.
+        // Require the feature level only until the first auth change is applied. A newly added member counts
+        // as level 0 until it starts, so a permanent requirement would block all authenticated writes in the
+        // meantime. Dropping it is safe, because an old release can't read the state and therefore can't
+        // join.
         if codec::has_caller(entry) && !self.has_reached_auth_level() { AUTH_LEVEL } else { 0 }
     }
 
@@ -129,7 +132,8 @@ impl StateMachine for AuthStore {
 
     fn freeze(&self) -> Frozen {
         let mut frozen = self.store.freeze();
-        // Keep the old format for as long as a member may run an older release.
+        // Omit the users and roles until the first auth change, so that members with an older release can
+        // still read the snapshot.
         if self.has_reached_auth_level() {
             frozen.access = Some(self.access.clone());
         }

@@ -14,7 +14,7 @@ pub(super) enum End {
 impl End {
     fn from_keys(keys: &Keys) -> End {
         match keys {
-            // No key sorts between `a` and `a\0`.
+            // The single key `a` equals the range `[a, a\0)`, because no key sorts between those bounds.
             Keys::One(key) => End::Before([key, &[0][..]].concat().into()),
             Keys::Between(_, end) => End::Before(end.clone()),
             Keys::From(_) => End::Unbounded,

@@ -1,4 +1,4 @@
-//! Callers, changes to users and roles, and the errors for them.
+//! The types for auth requests: callers, permissions, changes to users and roles, and errors.
 
 use std::sync::Arc;
 
@@ -27,7 +27,7 @@ pub enum Mode {
     Read,
     /// Putting and deleting keys.
     Write,
-    /// Both.
+    /// Both reading and writing.
     ReadWrite,
 }
 
@@ -53,9 +53,9 @@ impl Permission {
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub enum Change {
-    /// Starts checking callers. The user `root` must have the role `root`.
+    /// Turns authentication on. The user `root` must have the role `root`.
     Enable,
-    /// Stops checking callers, and invalidates all tokens.
+    /// Turns authentication off, and invalidates all tokens.
     Disable,
     /// Adds a user with this password hash. A user without a hash needs a client certificate.
     AddUser(String, Option<String>),
@@ -75,7 +75,8 @@ pub enum Change {
     GrantPermission(String, Permission),
     /// Removes a role's permission for exactly these keys.
     RevokePermission(String, Keys),
-    /// Issues a token to a user, if the hash that their password was verified against is still current.
+    /// Issues a token. The fields are the user, the password hash that the login was verified against, and
+    /// the token's digest. Fails if the user's hash has changed since the verification.
     Login(String, String, TokenDigest),
     /// Records that these tokens were used, which postpones their expiry.
     RenewTokens(Vec<TokenDigest>),
@@ -84,8 +85,8 @@ pub enum Change {
     EndTick(u64),
 }
 
-/// The reason why a request was rejected. It had no effect. Clients match the texts that start with
-/// `etcdserver`.
+/// The reason why a request was rejected without any effect. Messages that start with `etcdserver` must not
+/// change, because etcd clients match on them.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum AuthError {
@@ -140,7 +141,7 @@ pub enum AuthError {
     /// A name or a key is too long.
     #[error("raft-node: names can have at most 256 bytes, and the keys in a permission at most 1024")]
     TooLong,
-    /// A table is full.
+    /// The limit on the number of users, roles or permissions has been reached.
     #[error(
         "raft-node: there can be at most 10000 users, 10000 roles, 128 roles per user and 512 permissions per role"
     )]

@@ -1,7 +1,8 @@
-//! The binary format of the access rules and of their replies in snapshots.
+//! The binary format of users, roles, tokens and auth replies in snapshots.
 //!
-//! The rules come before the store, in pieces that contain whole records. Releases without authentication
-//! don't know this kind of piece, so they reject the snapshot instead of serving its keys to everyone.
+//! The auth data comes before the store's data, in pieces that contain whole records. Releases without
+//! authentication don't recognize this kind of piece, so they reject the snapshot instead of serving its keys
+//! to everyone.
 
 use bytes::{Buf as _, BufMut as _, Bytes};
 
@@ -15,7 +16,7 @@ use crate::codec::{
 };
 use crate::snapshot::{self, ACCESS, PIECE};
 
-// The kinds of records.
+// The type tags of snapshot records.
 const USER: u8 = 0;
 const ROLE: u8 = 1;
 const TOKEN: u8 = 2;
@@ -41,7 +42,8 @@ pub(crate) fn encode(access: &Access) -> Vec<Bytes> {
         out.put_u64_le(token.renewed);
     }
 
-    // The counters come last, because loading a user or a role increases the revision.
+    // Write the counters last. Loading a user or a role increments the revision, so the saved value must be
+    // restored afterwards.
     let out = pieces.next_record();
     out.put_u8(COUNTERS);
     put_bool(access.is_enabled, out);
@@ -71,7 +73,8 @@ pub(super) fn is_access(piece: &Bytes) -> bool {
 
 /// Adds the records of one piece to `access`.
 pub(super) fn load(access: &mut Access, piece: &[u8]) -> Result<(), Malformed> {
-    // Permissions keep slices of this buffer, so it must not be part of a larger one, such as a whole backup.
+    // Copy the piece, because permissions keep slices of this buffer. Slices of the original could keep a
+    // whole backup in memory.
     let from = &mut Bytes::copy_from_slice(&piece[1..]);
     while !from.is_empty() {
         match get_u8(from)? {
@@ -99,13 +102,13 @@ pub(super) fn load(access: &mut Access, piece: &[u8]) -> Result<(), Malformed> {
     Ok(())
 }
 
-// A reply of the store has a revision, and then 0 for an error or 1 for success. The other replies continue
-// that list.
+// An encoded reply starts with a revision and a tag byte. The store's replies use the tags 0 (error) and 1
+// (success), so the tags for auth replies start at 2.
 const REVISION_BYTES: usize = size_of::<i64>();
 const CHANGED: u8 = 2;
 const REJECTED: u8 = 3;
 
-/// An encoded error is an index into this table, so new errors go at the end.
+/// All auth errors. Each is encoded as its index in this table, so new errors must go at the end.
 const ERRORS: [AuthError; 18] = [
     AuthError::UserEmpty,
     AuthError::InvalidToken,

@@ -4,9 +4,9 @@
 //! of each token is stored, which is useless to someone who reads a data directory or a backup.
 //!
 //! A token expires when it has been idle for its time to live (TTL). The state has no clock, so it counts
-//! *ticks*, which the leader ends [`TICKS_PER_TTL`] times per TTL. Reads don't go through the log, so the
-//! member that sees a token in use proposes to renew it, at most once per tick. With a TTL of 300 s, a token
-//! expires 300 to 330 s after its last use.
+//! *ticks*. The leader advances the tick through the log, [`TICKS_PER_TTL`] times per TTL. Reads don't go
+//! through the log, so the member that sees a token in use proposes to renew it, at most once per tick. With
+//! a TTL of 300 s, a token expires 300 to 330 s after its last use.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -51,7 +51,8 @@ impl Tokens {
     }
 
     pub(super) fn end_tick(&mut self, tick: u64) {
-        // Two leaders may propose to end the same tick, and tokens must not age twice.
+        // Ignore a duplicate proposal, which two successive leaders can cause. It would make tokens expire
+        // early.
         if tick != self.tick {
             return;
         }

@@ -35,15 +35,15 @@ pub struct Renewal(pub u64);
 /// A lease.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub struct Lease {
-    /// Its id.
+    /// The lease's ID.
     pub id: LeaseId,
     /// The TTL, which restarts with each renewal.
     pub seconds: u64,
-    /// Its last renewal.
+    /// The sequence number of the lease's grant or latest renewal.
     pub renewal: Renewal,
 }
 
-/// A change of leases.
+/// A command that creates, renews or ends leases.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub enum LeaseCommand {
     /// Create a lease with a TTL in seconds.
@@ -52,12 +52,12 @@ pub enum LeaseCommand {
     Renew(LeaseId),
     /// Revoke a lease, and delete its keys in one revision.
     Revoke(LeaseId),
-    /// Revoke each listed lease unless it has been renewed since. Ignored if it enters the log in a different
-    /// term.
+    /// Revoke each listed lease, unless it has been renewed after the listed renewal. The command is ignored
+    /// unless it enters the log in the given term.
     Expire(Term, Vec<(LeaseId, Renewal)>),
 }
 
-/// The leases of a store. Numbers in keys are big-endian.
+/// The leases of a store. IDs and renewal numbers are encoded as big-endian map keys.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Leases {
     pub(crate) by_id: Map<Lease>,
@@ -89,7 +89,7 @@ impl Leases {
         Answer::Lease(lease, Vec::new())
     }
 
-    /// The leases whose last renewal came after this one.
+    /// Returns the leases that were granted or renewed after `renewal`.
     fn renewed_after(&self, renewal: Renewal) -> Vec<Lease> {
         let after = renewal.0.to_be_bytes();
         self.by_renewal.range((Bound::Excluded(&after), Bound::Unbounded)).map(|(_, lease)| *lease).collect()

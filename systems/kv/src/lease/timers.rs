@@ -10,7 +10,8 @@ use crate::bug::{AddedBug, Bug};
 use crate::command::{Command, LeaseId};
 use crate::store::Store;
 
-/// The interval at which an expiry is proposed again. It is under a second, so the reported TTL stays at 0.
+/// The interval at which a lease's expiry is proposed again until it is applied. Each retry moves the
+/// deadline, so the interval must be under a second for the reported TTL to stay at 0.
 const AGAIN: Duration = Duration::from_millis(500);
 /// The maximum number of leases that one command expires.
 const BATCH: usize = 10_000;
@@ -20,9 +21,9 @@ const BATCH: usize = 10_000;
 pub struct Leadership {
     /// The node itself.
     pub node: NodeId,
-    /// Its term.
+    /// The node's current term.
     pub term: Term,
-    /// The leader of that term, if it knows one.
+    /// The leader of that term, if the node knows it.
     pub leader: Option<NodeId>,
 }
 
@@ -31,15 +32,15 @@ pub struct Leadership {
 #[derive(Clone, Debug, Default)]
 pub struct LeaseTimers {
     leadership: Option<Leadership>,
-    /// The last renewal that has a timer.
+    /// The highest renewal number that `tick` has processed.
     seen: Renewal,
     timers: BTreeMap<LeaseId, (Renewal, Mono)>,
     by_end: BTreeSet<(Mono, LeaseId)>,
 }
 
 impl LeaseTimers {
-    /// Starts timers for new renewals. On the leader, returns a command that expires the overdue leases.
-    /// `now` must have been read after the store reached this state.
+    /// Starts timers for new renewals. On the leader, returns a command that expires the overdue leases. Read
+    /// `now` after the store's last change, or a timer could start before its renewal.
     pub fn tick(&mut self, store: &Store, leadership: Leadership, now: Mono) -> Option<Command> {
         let is_new = self.leadership != Some(leadership);
         if is_new {
@@ -88,7 +89,8 @@ impl LeaseTimers {
         self.by_end.insert((end, id));
     }
 
-    /// Removes the timers of leases that have ended, once they are the majority.
+    /// Removes the timers of revoked leases. To amortize the scan, this waits until they make up more than
+    /// half of all timers.
     fn forget_revoked(&mut self, store: &Store) {
         if self.timers.len() > 2 * store.leases.by_id.len() {
             self.timers.retain(|id, _| store.leases.get(*id).is_ok());

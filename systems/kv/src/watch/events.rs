@@ -14,7 +14,7 @@ use crate::history::Live;
 use crate::reply::KeyValue;
 use crate::store::{Change, Store};
 
-/// The maximum number of spared events, and their maximum total size in bytes.
+/// The limits on the events that are kept after a compaction, as `(count, total bytes)`.
 const SPARED: (usize, usize) = (4096, 4 << 20);
 
 /// A change of a key.
@@ -32,7 +32,7 @@ impl Event {
         self.kv.version == 0
     }
 
-    /// Its approximate size in bytes.
+    /// Returns the event's approximate size in bytes.
     pub fn size(&self) -> usize {
         [Some(&self.kv), self.previous.as_ref()]
             .iter()
@@ -59,7 +59,8 @@ impl<'a> Stored<'a> {
 }
 
 impl Store {
-    /// Whether all events from this revision on are known. Revision 1 has none.
+    /// True if no event at or after `revision` has been lost to compaction. Events start at revision 2,
+    /// because revision 1 is the empty store.
     pub(super) fn has_events_from(&self, revision: Revision) -> bool {
         revision.max(Revision(2)) >= self.oldest_event()
     }
@@ -73,14 +74,15 @@ impl Store {
         self.local.spared.first().map_or(self.compacted().next(), |event| event.kv.modified)
     }
 
-    /// The known events from this revision on, in order.
+    /// Iterates over the available events at or after `revision`, in order.
     pub(super) fn events_from(&self, revision: Revision) -> impl Iterator<Item = Stored<'_>> {
         let spared = &self.local.spared;
         let spared = spared[spared.partition_point(|event| event.kv.modified < revision)..].iter();
         spared.map(Stored::Spared).chain(self.changes_after(Revision(revision.0 - 1)).map(Stored::Change))
     }
 
-    /// The first revision from this one on that may have changed the key.
+    /// Returns the first revision at or after `revision` that may have changed `key`, so that a watch can
+    /// skip ahead.
     pub(super) fn next_change(&self, key: &[u8], revision: Revision) -> Revision {
         if revision <= self.compacted() {
             return revision;
@@ -98,7 +100,8 @@ impl Store {
         };
         let versions = self.keys.get(key).expect("a change that is not compacted has its version").versions();
         let mut place = versions.partition_point(|version| version.at < *revision);
-        // Nested transactions can put a key and then delete it.
+        // Nested transactions can put and then delete a key, which gives it two versions in one revision.
+        // Count the key's earlier changes in this revision to find the right version.
         if versions.get(place + 1).is_some_and(|next| next.at == *revision) {
             let earlier = self.changes_after(Revision(revision.0 - 1)).take(*sub as usize);
             place += earlier.filter(|change| change.key == key).count();

@@ -26,14 +26,15 @@ use index::Index;
 /// The byte budget for one call of [`Watchers::take`]. A call can exceed it, because a revision is never
 /// split.
 const PAGE: usize = 256 << 10;
-/// The cost of scanning a change that yields no event, in bytes of that budget.
+/// The number of bytes that are charged to the budget of [`Watchers::take`] for scanning a change that yields
+/// no event.
 const LOOK: usize = 32;
 
 /// A connection of a client, which carries any number of watches.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct StreamId(pub u64);
 
-/// The number of a watch in its stream.
+/// The ID of a watch, which is unique within its stream.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
 pub struct WatchId(pub i64);
 
@@ -43,7 +44,7 @@ pub struct WatchId(pub i64);
 pub struct Watch {
     /// The keys.
     pub keys: Keys,
-    /// The first revision; 0 or less for the next one.
+    /// The first revision to watch. With 0 or less, the watch starts at the store's next revision.
     pub start: Revision,
     /// Whether puts are sent.
     pub puts: bool,
@@ -56,7 +57,7 @@ pub struct Watch {
 }
 
 impl Watch {
-    /// All changes of these keys from a revision on.
+    /// Creates a watch for all changes to `keys` from revision `start` on.
     pub fn of(keys: Keys, start: Revision) -> Watch {
         Watch { keys, start, puts: true, deletions: true, previous: false, progress: false }
     }
@@ -77,10 +78,10 @@ pub enum Notice {
 /// The reason why a watch was rejected. The messages match etcd's.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum BadWatch {
-    /// Its range ends before it begins.
+    /// The watch's key range is empty or reversed.
     #[error("mvcc: watcher range is empty")]
     EmptyRange,
-    /// The stream has a watch with this id.
+    /// The stream already has a watch with this ID.
     #[error("mvcc: duplicate watch ID provided on the WatchStream")]
     DuplicateId,
 }
@@ -88,7 +89,8 @@ pub enum BadWatch {
 #[derive(Clone, Debug)]
 struct Cursor {
     watch: Watch,
-    /// No event before this revision is left to send. `None` if the watch began in the compacted past.
+    /// The first revision that may have unsent events. `None` if the watch's start revision was already
+    /// compacted.
     next: Option<Revision>,
     is_due: bool,
     /// True if the watch has had events since the last round of progress notifications.
@@ -98,7 +100,7 @@ struct Cursor {
 #[derive(Clone, Debug, Default)]
 struct Stream {
     cursors: BTreeMap<WatchId, Cursor>,
-    /// The watches that are due, in round-robin order.
+    /// The watches that may have unsent events, in round-robin order.
     due: VecDeque<WatchId>,
     free_id: WatchId,
 }
@@ -108,7 +110,8 @@ struct Stream {
 pub struct Watchers {
     streams: BTreeMap<StreamId, Stream>,
     index: Index,
-    /// Idle watches have no event up to this revision.
+    /// The store's revision at the last call to `advance`. Watches that aren't due have no unsent events up
+    /// to this revision.
     seen: Revision,
     term: Term,
     /// The streams that are waiting for a progress notification.
@@ -130,8 +133,8 @@ impl Watchers {
         if self.index.is_empty() || is_new_term && store.has(Bug::SkipEventsAtFailover) {
             return;
         }
-        // Wake the streams that requested progress, because this node may now have reached their start
-        // revisions.
+        // Wake the streams that have requested a progress notification. The notification is held back while a
+        // watch starts at a future revision, and the store may now have reached that revision.
         self.woken.extend(&self.asking);
         if !store.has_events_from(from) {
             for (id, stream) in &mut self.streams {
@@ -172,7 +175,8 @@ impl Watchers {
             return Err(BadWatch::DuplicateId);
         }
         let start = first_revision(store, watch.start);
-        let (next, is_due) = ((start >= store.compacted()).then_some(start), start <= self.seen);
+        let next = (start >= store.compacted()).then_some(start);
+        let is_due = start <= self.seen;
         self.index.insert(&watch.keys, (stream_id, id));
         stream.cursors.insert(id, Cursor { watch, next, is_due, was_active: false });
         stream.due.extend(is_due.then_some(id));
@@ -211,10 +215,12 @@ impl Watchers {
         self.streams.get(&id).is_some_and(is_due)
     }
 
-    /// Returns a stream's next messages. The result can be empty even if the stream is still due.
+    /// Returns a stream's next messages. Each call does a bounded amount of work, so the result can be empty
+    /// while [`is_due`](Watchers::is_due) is still true.
     pub fn take(&mut self, store: &Store, stream_id: StreamId) -> Vec<Notice> {
         self.advance(store);
-        let (mut notices, mut left) = (Vec::new(), PAGE);
+        let mut notices = Vec::new();
+        let mut left = PAGE;
         while let Some(stream) = self.streams.get_mut(&stream_id).filter(|_| left > 0) {
             let Some(id) = stream.due.pop_front() else {
                 if self.asking.contains(&stream_id) && stream.is_at(self.seen) {
@@ -223,7 +229,7 @@ impl Watchers {
                 }
                 break;
             };
-            let cursor = stream.cursors.get_mut(&id).expect("a watch that ends is not due");
+            let cursor = stream.cursors.get_mut(&id).expect("a cancelled watch isn't in the queue");
             if let Some((events, upto)) = cursor.read(store, &mut left) {
                 stream.due.extend(cursor.is_due.then_some(id));
                 notices.extend((!events.is_empty()).then_some(Notice::Events(id, events, upto)));
@@ -254,7 +260,7 @@ impl Watchers {
     }
 }
 
-/// The keys whose changes a watch gets.
+/// Returns the requested keys unchanged, unless a deliberate bug alters the range.
 fn watched_keys(store: &Store, asked: Keys) -> Keys {
     match asked {
         Keys::Between(from, _) | Keys::From(from) if store.has(AddedBug::WatchRangeAsPrefix) => {
@@ -294,7 +300,8 @@ impl Stream {
         if cursor.is_due || !key.is_none_or(concerns) {
             return false;
         }
-        (cursor.is_due, cursor.next) = (true, cursor.next.max(Some(revision)));
+        cursor.is_due = true;
+        cursor.next = cursor.next.max(Some(revision));
         self.due.push_back(id);
         self.due.len() == 1
     }
@@ -305,8 +312,9 @@ impl Stream {
 }
 
 impl Cursor {
-    /// True if a progress notification can report `revision`, the store's latest. Clients resume after the
-    /// reported revision, which must not take them back before the watch's start.
+    /// True if the watch has caught up, so that a progress notification may report the store's latest
+    /// `revision`. This is false while the watch's start is further in the future, because a client that
+    /// resumed from the notification would get events from before that start.
     fn is_at(&self, revision: Revision) -> bool {
         !self.is_due && self.next <= Some(revision.next())
     }
@@ -315,9 +323,11 @@ impl Cursor {
     /// covered, or `None` if the events are compacted.
     fn read(&mut self, store: &Store, left: &mut usize) -> Option<(Vec<Event>, Revision)> {
         self.is_due = false;
-        let (watch, next) = (&self.watch, self.next.filter(|next| store.has_events_from(*next))?);
+        let watch = &self.watch;
+        let next = self.next.filter(|next| store.has_events_from(*next))?;
         let from = if let Keys::One(key) = &watch.keys { store.next_change(key, next) } else { next };
-        let (mut events, mut last) = (Vec::new(), from);
+        let mut events = Vec::new();
+        let mut last = from;
         for stored in store.events_from(from) {
             let (revision, key) = stored.place();
             self.is_due = *left == 0 && revision > last;
@@ -328,7 +338,10 @@ impl Cursor {
             let event = event.filter(|event| if event.is_deletion() { watch.deletions } else { watch.puts });
             let event = event
                 .map(|Event { kv, previous }| Event { kv, previous: previous.filter(|_| watch.previous) });
-            (*left, last) = (left.saturating_sub(event.as_ref().map_or(LOOK, Event::size)), revision);
+            // Charge for changes that don't match too, so that one slow watch can't stall the event loop.
+            let cost = event.as_ref().map_or(LOOK, Event::size);
+            *left = left.saturating_sub(cost);
+            last = revision;
             events.extend(event);
         }
         let upto = if self.is_due { last } else { store.revision() };

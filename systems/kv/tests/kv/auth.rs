@@ -37,8 +37,8 @@ fn is_valid(state: &AuthStore, token: u32) -> bool {
     state.access().require_user(&Caller::Token(u128::from(token).to_be_bytes())).is_ok()
 }
 
-/// Changes that turn authentication on. `app` is logged in with [`TOKEN`], and has two roles without
-/// permissions.
+/// Returns the changes that turn authentication on. They also log in the user `app` with [`TOKEN`], and give
+/// it two roles without permissions.
 fn setup() -> Vec<Change> {
     vec![
         Change::AddUser("root".into(), Some("hash".into())),
@@ -125,7 +125,8 @@ fn formats_stay_the_same_until_the_first_change() {
     assert_eq!(encoded_replies[0], encoded_replies[1]);
     assert!(state.freeze().eq(plain.freeze()));
 
-    // A plain store behaves like an older release, which must not serve the keys without their permissions.
+    // A plain `Store` plays the part of an older release. It must reject entries and snapshots with auth
+    // data, or it would serve the keys without permission checks.
     let first_change = encode_change(&Caller::Anonymous, &setup()[0]);
     assert_eq!([state.level_of(&entry), state.level_of(&first_change)], [0, 1]);
     assert!(plain.check(&first_change).is_err());
@@ -148,7 +149,7 @@ fn snapshot_restores_users_roles_and_tokens() {
     state.store_mut().execute(&put(&"a".into(), 0));
     assert!(state.freeze().count() > 4, "the tokens should need several pieces");
 
-    // The snapshot must also remove what the replica had before.
+    // Restore into a replica that has an extra role, which the restore must remove.
     let mut restored = with_users();
     change(&mut restored, &Change::AddRole("outdated".into()));
     restored.restore(&mut state.freeze()).unwrap();
@@ -187,7 +188,8 @@ fn entries_are_authorized_when_they_are_applied() {
     change(&mut state, &Change::RevokeRole("app".into(), "r0".into()));
     assert_eq!(apply(&mut state, &write), denied);
 
-    // A node that hasn't seen `auth enable` yet still proposes entries without a caller.
+    // An entry without a caller must be rejected. A node that hasn't applied `auth enable` yet can still
+    // propose such entries.
     let anonymous = kv::codec::encode(&put(&"a".into(), 0));
     assert_eq!(apply(&mut state, &anonymous), AuthReply::Rejected(AuthError::UserEmpty));
 }
@@ -205,7 +207,7 @@ fn token_expires_after_a_whole_ttl_without_renewal() {
     change(&mut state, &login("app", 1));
     change(&mut state, &login("app", 2));
     for tick in 0..u64::from(TICKS_PER_TTL) {
-        // A repeated entry must not count twice.
+        // Apply each tick twice, to check that duplicates don't age the tokens.
         change(&mut state, &Change::EndTick(tick));
         change(&mut state, &Change::EndTick(tick));
     }

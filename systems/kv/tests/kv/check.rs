@@ -1,5 +1,5 @@
-//! The checks before a command enters the log, compared with an exhaustive search through all executions of a
-//! transaction.
+//! Tests request validation. The check for duplicate writes is compared with an exhaustive search of a
+//! transaction's executions.
 
 use crate::strategies::{key, keys, put, txn};
 use bytes::Bytes;
@@ -42,7 +42,8 @@ fn collide(one: &Step, other: &Step) -> bool {
     }
 }
 
-/// Whether two steps of the branch, or of one within it, can write the same key.
+/// True if two steps in the branch, or in any nested branch, can write the same key in a way that etcd
+/// rejects.
 fn writes_twice(branch: &[Step]) -> bool {
     let writes = |step| executions(std::slice::from_ref(step)).concat();
     branch.iter().enumerate().any(|(place, later)| {
@@ -60,7 +61,7 @@ fn expected(txn: &Txn) -> Result<(), Refusal> {
     if writes_twice(&txn.success) || writes_twice(&txn.failure) { Err(Refusal::DuplicateKey) } else { Ok(()) }
 }
 
-/// Mostly deletes of ranges that nest, touch and overlap, and a few puts.
+/// Generates mostly range deletes, which may nest, touch or overlap, and a few puts.
 fn write() -> impl Strategy<Value = Step> {
     let run = prop_oneof![
         8 => (key(), key()).prop_map(|(one, other)| Keys::Between(one.clone().min(other.clone()), one.max(other))),

@@ -1,4 +1,4 @@
-//! Leases, their timers, alarms, and automatic compaction.
+//! Tests of leases, lease timers, alarms and automatic compaction.
 
 use std::time::Duration;
 
@@ -104,7 +104,7 @@ fn alarm_stops_growth_until_it_is_removed() {
 
 #[test]
 fn compactor_keeps_what_it_is_told() {
-    // One revision a second.
+    // The test writes one revision per second, so both policies should keep about 100 revisions.
     for retention in [Retention::Time(Duration::from_secs(100)), Retention::Revisions(100)] {
         let (mut store, mut compactor) = (Store::new(), Compactor::new(retention));
         for second in 0..500 {

@@ -15,13 +15,13 @@ use raft::{Entry, EntryId, Payload, StateMachine, Wall};
 
 type Map = BTreeMap<Bytes, KeyValue>;
 
-/// `pasts[r]` is the map at revision r.
+/// The reference model. `pasts[r]` holds all keys as of revision `r`.
 struct Reference {
     pasts: Vec<Map>,
     compacted: i64,
 }
 
-/// A group of changes in progress: the map before it, and the current one.
+/// A command in progress, with the keys as they were before the command and as they are now.
 struct Draft {
     before: Map,
     now: Map,
@@ -181,7 +181,7 @@ impl Reference {
                 SortBy::Value => kvs.sort_by_key(|kv| kv.value.clone()),
             }
             if sort.order == Order::Descending {
-                // Equal keys stay in key order: reverse everything, then reverse each run of equal ones back.
+                // Reverse the list, and then reverse each run of ties again, so that ties stay in key order.
                 kvs.reverse();
                 kvs.chunk_by_mut(|one, other| match sort.by {
                     SortBy::Key => false,
@@ -244,7 +244,7 @@ impl Draft {
     }
 }
 
-/// A command as an entry of the log.
+/// Encodes a command, and returns its log entry together with the encoded bytes.
 fn entry(index: u64, command: &Command) -> (Entry, Bytes) {
     let bytes = codec::encode(command);
     let payload = Payload::Command(bytes.clone());

@@ -37,7 +37,7 @@ fn all() -> Range {
 fn read(store: &Store, range: Range) -> Result<Kvs, Refusal> {
     store.query(&Query::Range(range)).result.map(|answer| match answer {
         Answer::Range(kvs) => kvs,
-        other => panic!("a range is answered with keys, not {other:?}"),
+        other => panic!("expected a range result, got {other:?}"),
     })
 }
 
@@ -57,7 +57,7 @@ fn names(kvs: &Kvs) -> Vec<&str> {
 fn run(store: &mut Store, txn: Txn) -> Result<TxnAnswer, Refusal> {
     store.execute(&Command::Txn(txn)).result.map(|answer| match answer {
         Answer::Txn(answer) => answer,
-        other => panic!("a transaction is answered as one, not with {other:?}"),
+        other => panic!("expected a transaction result, got {other:?}"),
     })
 }
 
@@ -67,7 +67,7 @@ fn condition(key: &'static str, comparison: Comparison, operand: Operand) -> Con
 
 fn holds(store: &mut Store, condition: Condition) -> bool {
     let txn = Txn { conditions: vec![condition], ..Txn::default() };
-    run(store, txn).expect("conditions alone are never refused").succeeded
+    run(store, txn).expect("a transaction without steps is never rejected").succeeded
 }
 
 #[test]
@@ -220,14 +220,14 @@ fn put_and_delete_return_previous_versions_on_request() {
     let Ok(Answer::Put(replaced)) =
         store.execute(&Command::Put(Put { previous: true, ..put_of("a", "2") })).result
     else {
-        panic!("a put is answered as one")
+        panic!("expected the result of a put")
     };
     assert_eq!(replaced.previous.unwrap().value, "1");
     let delete = DeleteRange { keys: Keys::From("a".into()), previous: true };
     let Ok(Answer::DeleteRange(Deleted { count, previous })) =
         store.execute(&Command::DeleteRange(delete)).result
     else {
-        panic!("a delete is answered as one")
+        panic!("expected the result of a delete")
     };
     assert_eq!((count, &previous[0].value[..]), (1, &b"2"[..]));
 }
@@ -237,7 +237,7 @@ fn keeping_the_value_needs_an_existing_key() {
     let mut store = Store::new();
     let keep = |key| Command::Put(Put { value: None, ..put_of(key, "") });
     assert_eq!(store.execute(&keep("a")).result, Err(Refusal::KeyNotFound));
-    assert_eq!(store.revision(), Revision(1), "a refusal changes nothing");
+    assert_eq!(store.revision(), Revision(1), "a rejected put changes nothing");
     put(&mut store, "a", "1");
     assert!(store.execute(&keep("a")).result.is_ok());
     let kept = get(&store, "a").unwrap();
@@ -343,7 +343,7 @@ fn txn_that_could_write_is_not_read_only() {
 fn command_of_a_later_version_fails_the_check() {
     let (store, known) = (Store::new(), codec::encode(&Command::Compact(Revision(1))));
     assert_eq!(store.check(&known), Ok(()));
-    assert_eq!(store.check(&known.slice(..4)), Ok(()), "a truncated command is refused when it is applied");
+    assert_eq!(store.check(&known.slice(..4)), Ok(()), "a truncated command is rejected in `apply`");
     let (version, kind, field) = ([&[2], &known[1..]].concat(), vec![1, 99], [&known[..], &[0]].concat());
     let step = vec![1, 4, 0, 0, 0, 0, 1, 0, 0, 0, 99];
     for later in [version, kind, field, step] {

@@ -31,7 +31,7 @@ proptest! {
             store.execute(command);
         }
         let (frozen, then) = (store.freeze(), store.clone());
-        // The store changes while the snapshot is read, which must not be visible in it.
+        // Change the store before reading the snapshot. The snapshot must not include these changes.
         for command in &after {
             store.execute(command);
         }
@@ -73,7 +73,7 @@ fn pieces_are_bounded_and_the_first_is_required() {
     assert_eq!(restored(pieces.clone()), store);
     assert!(
         Store::new().restore(&mut pieces.into_iter().skip(1)).is_err(),
-        "a snapshot without its first piece is refused"
+        "a snapshot without its first piece is rejected"
     );
     assert!(Store::new().restore(&mut std::iter::empty()).is_err());
 }

@@ -18,7 +18,7 @@ pub(crate) enum Ask {
     Look(Query),
 }
 
-/// Short keys, some of them prefixes of others.
+/// Generates short keys, some of which are prefixes of others.
 pub(crate) fn key() -> impl Strategy<Value = Bytes> {
     prop::sample::select(vec!["a", "aa", "b", "b\0", "c", "d"])
         .prop_map(|key| Bytes::from_static(key.as_bytes()))
@@ -45,13 +45,13 @@ fn lease() -> impl Strategy<Value = Option<LeaseId>> {
     prop_oneof![20 => Just(Some(LeaseId::NONE)), 4 => Just(None), 1 => Just(Some(LeaseId(7)))]
 }
 
-/// Puts, a few of which keep the value or name a lease.
+/// Generates puts, a few of which keep the current value or name a lease.
 pub(crate) fn put() -> impl Strategy<Value = Put> {
     (key(), prop_oneof![6 => value().prop_map(Some), 1 => Just(None)], lease(), any::<bool>())
         .prop_map(|(key, value, lease, previous)| Put { key, value, lease, previous })
 }
 
-/// Deletes.
+/// Generates deletes of single keys and ranges.
 fn delete() -> impl Strategy<Value = DeleteRange> {
     (keys(), any::<bool>()).prop_map(|(keys, previous)| DeleteRange { keys, previous })
 }
@@ -63,7 +63,7 @@ fn sort() -> impl Strategy<Value = Sort> {
         .prop_map(|(by, order)| Sort { by, order })
 }
 
-/// Ranges with every option.
+/// Generates range reads with random values for all options.
 pub(crate) fn range() -> impl Strategy<Value = Range> {
     let bound = || prop_oneof![4 => Just(0), 1 => 1..12_i64, 1 => Just(-1)].prop_map(Revision);
     (
@@ -106,7 +106,7 @@ fn condition() -> impl Strategy<Value = Condition> {
     })
 }
 
-/// Transactions up to three levels deep, valid or not.
+/// Generates valid and invalid transactions, nested up to three levels deep.
 pub(crate) fn txn() -> impl Strategy<Value = Txn> {
     let step = prop_oneof![
         range().prop_map(Step::Range),
@@ -121,7 +121,7 @@ pub(crate) fn txn() -> impl Strategy<Value = Txn> {
         .prop_map(|(conditions, success, failure)| Txn { conditions, success, failure })
 }
 
-/// Commands, valid or not.
+/// Generates valid and invalid puts, deletes, transactions and compactions.
 pub(crate) fn command() -> impl Strategy<Value = Command> {
     prop_oneof![
         8 => put().prop_map(Command::Put),
@@ -149,17 +149,17 @@ pub(crate) fn any_command() -> impl Strategy<Value = Command> {
     ]
 }
 
-/// Requests that pass [`check`].
+/// Generates commands and queries that pass [`check`].
 pub(crate) fn ask() -> impl Strategy<Value = Ask> {
     let look = prop_oneof![
         3 => range().prop_map(|range| Some(Query::Range(range))),
         1 => txn().prop_map(|txn| ReadOnly::new(txn).ok().map(Query::Txn)),
     ];
     prop_oneof![
-        2 => command().prop_filter_map("refused by check", |command| {
+        2 => command().prop_filter_map("rejected by check", |command| {
             check::command(&command).is_ok().then_some(Ask::Do(command))
         }),
-        1 => look.prop_filter_map("writes, or refused by check", |query| {
+        1 => look.prop_filter_map("writes, or rejected by check", |query| {
             query.filter(|query| check::query(query).is_ok()).map(Ask::Look)
         }),
     ]

@@ -1,4 +1,4 @@
-//! Watches, compared with what reads of each revision return.
+//! Tests of watches, including a comparison of their events with the results of range reads.
 #![expect(clippy::unwrap_used, reason = "a test may panic")]
 
 use bytes::Bytes;
@@ -44,7 +44,8 @@ fn read(store: &Store, keys: &Keys) -> Vec<KeyValue> {
 }
 
 proptest! {
-    /// This must hold with a slow client, compactions, and other watches that were created earlier.
+    /// Replaying a watch's events must reproduce the store's contents, even with a slow client, compactions
+    /// and other watches.
     #[test]
     fn events_turn_each_state_into_the_next(
         steps in vec((any_command(), any::<bool>()), 0..60),

@@ -1,4 +1,4 @@
-//! A rebuild replaces the state and its files, while queries and emitted events continue.
+//! Tests that a rebuild replaces a projection's state and files without interrupting queries or output.
 
 use events::{Archive, NewEvent, NoFiles};
 use projections::registry::Change;
@@ -10,7 +10,7 @@ use crate::node::{Node, id, named};
 const COUNTING: &str = "name = 'orders'\n[[rule]]\ntype = 'placed'\ncount = 'placed'\n";
 const EMITTING: &str =
     "emit_from = 'start'\nname = 'orders'\n[[rule]]\ntype = 'placed'\ncount = 'placed'\nemit.type = 'due'\n";
-/// More events than one page has, so that a replay takes several steps.
+/// The number of orders. It exceeds one page of events, so that a replay takes several steps.
 const ORDERS: u64 = 5000;
 
 impl Node {
@@ -28,8 +28,7 @@ impl Node {
         self.append("orders", events);
     }
 
-    /// Stores a state that is wrong but looks valid, because it has seen the last order twice, and restarts
-    /// from it.
+    /// Saves a state that looks valid but counts one order too many, and restarts the node from it.
     fn plant_wrong_state(&mut self) {
         let mut fold = self.fold().clone();
         let mut extra = self.store.view().event(fold.position()).unwrap();
@@ -107,7 +106,8 @@ fn rebuild_that_would_change_the_output_keeps_the_previous_state() {
     let mut node = Node::with_orders(EMITTING);
     let extra_id = node.fold().version().emitted_id(ORDERS);
     node.plant_wrong_state();
-    // A state file is used only if the output stream has as many events as the state has emitted.
+    // Append the extra event that the wrong state claims to have emitted. Without it, the node would ignore
+    // the planted state file.
     let extra = NewEvent { id: extra_id, kind: "due".into(), ..NewEvent::default() };
     node.change(&Change::Paused(named()));
     node.append("emitted-orders-1", vec![extra]);

@@ -1,5 +1,5 @@
-//! After a scavenge, a projection is rebuilt without the erased events, and its output continues exactly
-//! once.
+//! Tests that a projection is rebuilt without the erased events after a scavenge, and that no output is lost
+//! or repeated.
 
 use std::collections::BTreeMap;
 
@@ -29,7 +29,8 @@ impl Node {
         self.write(metadata_stream, "$metadata", format!(r#"{{"$tb":{before}}}"#));
     }
 
-    /// Replaces this node with a scavenged one, and returns the effect on the first version.
+    /// Scavenges the store, and restarts the node without its state files. Returns the effect on the first
+    /// projection version.
     fn scavenge(&mut self) -> Result<ScavengeImpact, ScavengeError> {
         let view = self.store.view();
         let archive = Archive::new(NoFiles);

@@ -13,7 +13,7 @@ use tonic::{Code, Status};
 
 use crate::refusal;
 
-/// The delay before a login is rejected because too many others are waiting.
+/// The delay before a login is rejected when the password hasher's queue is full.
 const BUSY_DELAY: Duration = Duration::from_millis(500);
 
 /// Checks callers against the last state that this node has applied, without a round trip to the event loop.
@@ -26,7 +26,8 @@ pub(crate) struct Authenticator {
 }
 
 impl Authenticator {
-    /// Updates the copy. The event loop calls this before it responds to the requests that it has applied.
+    /// Updates this node's copy of the users and roles. The event loop calls this before it responds to the
+    /// requests that it has applied.
     pub(crate) fn update(&self, access: &Access) {
         if self.access().version() != access.version() {
             self.access.send_replace(access.clone());
@@ -63,8 +64,8 @@ impl Authenticator {
         std::mem::take(&mut *used).into_iter().collect()
     }
 
-    /// Replaces a token with its user. A call that waits, such as a watch, then survives the expiry of its
-    /// token.
+    /// Resolves a token to its user, so that a long-running call such as a watch survives the token's expiry.
+    /// An invalid token is returned unchanged.
     pub(crate) fn resolve(&self, caller: &Caller) -> Caller {
         match self.access().require_user(caller) {
             Ok(Some(name)) => Caller::User(name.clone()),
@@ -81,7 +82,7 @@ impl Authenticator {
     ) -> Result<String, Status> {
         let hash = self.access().password_hash(user).map(str::to_owned);
         let verified = self.hasher.verify(password, hash.as_deref(), address).await;
-        // An immediate error would let a client that retries in a loop keep the event loop busy.
+        // Delay the error, so that a client that retries in a tight loop can't keep the event loop busy.
         if verified == Err(CredentialsError::Busy) {
             tokio::time::sleep(BUSY_DELAY).await;
         }

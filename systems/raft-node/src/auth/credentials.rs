@@ -17,11 +17,11 @@ use crate::outgoing::Unsent;
 /// The header in which etcd's gRPC clients send their token.
 const TOKEN: &str = "token";
 
-/// The other end of a connection.
+/// The identity of a connected client, as far as the connection reveals it.
 #[derive(Debug, Default)]
 pub(crate) struct Client {
     pub(crate) address: Option<IpAddr>,
-    /// The common name in the client's certificate, if it counts as a user name.
+    /// The common name in the client's certificate, if certificates are used to identify users.
     certificate_user: Option<Arc<str>>,
 }
 
@@ -72,7 +72,7 @@ fn parse_basic(header: &[u8]) -> Option<Credentials> {
     Some(Credentials::Basic { user: user.to_owned(), password: password.to_owned() })
 }
 
-/// Returns the caller that the gate has found for a request.
+/// Returns the caller that the `Gate` middleware has attached to a request, or `Anonymous` if there is none.
 pub(crate) fn caller(extensions: &Extensions) -> Caller {
     extensions.get::<Caller>().cloned().unwrap_or(Caller::Anonymous)
 }
@@ -84,7 +84,8 @@ pub(crate) fn new_token() -> (String, TokenDigest) {
     (token, digest)
 }
 
-/// A token is long and random, so unlike a password it needs neither a salt nor a slow hash.
+/// Hashes a token with truncated SHA-256. A token is long and random, so unlike a password it needs neither a
+/// salt nor a slow hash.
 fn digest(token: &[u8]) -> TokenDigest {
     *Sha256::digest(token).first_chunk().expect("SHA-256 is longer than a token digest")
 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 use node::Password;
 use node::credentials::{self, CredentialsError, PasswordFileError};
 
-/// etcd's default.
+/// The default lifetime of an unused token, as in etcd.
 const TOKEN_TTL_SECONDS: u32 = 300;
 
 #[derive(clap::Args)]
@@ -26,7 +26,7 @@ pub(crate) struct AuthFlags {
     reset_root_password_file: Option<PathBuf>,
 }
 
-/// The settings that follow from the flags and their files.
+/// The authentication settings, loaded from the flags and the password files that they name.
 pub(crate) struct AuthSettings {
     pub(crate) peer_password: Password,
     pub(super) token_ttl: Duration,

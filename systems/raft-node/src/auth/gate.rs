@@ -1,10 +1,10 @@
-//! The layer that applies each method's [`Rule`], and tells the services who the caller is.
+//! Middleware that enforces each method's access [`Rule`], and passes the caller's identity to the services.
 //!
-//! It wraps both the gRPC library's router and the [direct path](crate::direct), and the JSON gateway calls
-//! through it. So no request reaches a service without passing it.
+//! Every request to a service goes through this layer. It wraps both the gRPC library's router and the
+//! [direct path](crate::direct), and the JSON gateway calls through it.
 //!
-//! A client can send a request's headers, and hold back its body until after a revocation. The gate therefore
-//! checks an admin's call again at the end of its body, which is when the service starts.
+//! A client can send a request's headers, and hold back the body until after its permissions are revoked.
+//! Admin calls are therefore checked again at the end of the body, which is when the service starts.
 
 use std::convert::Infallible;
 use std::net::IpAddr;
@@ -29,7 +29,7 @@ use crate::outgoing::Unsent;
 type Request = http::Request<Body>;
 type Response = http::Response<Body>;
 
-/// gRPC services that check their callers.
+/// Middleware that checks the caller of each request before passing the request to `services`.
 #[derive(Clone)]
 pub(crate) struct Gate<S> {
     pub(crate) services: S,
@@ -50,11 +50,12 @@ where
 
     fn call(&mut self, mut request: Request) -> Self::Future {
         let Some(rule) = Rule::for_path(request.uri().path()) else {
-            // An outer layer adds the method's name.
+            // Leave the error message empty, because an outer layer fills in the method's name.
             return Either::Right(future::ok(Status::unimplemented("").into_http()).boxed());
         };
 
-        // Nearly all requests can be admitted without waiting for anything.
+        // Fast path: admit the request synchronously if this node's copy of the users allows it. This covers
+        // nearly all requests.
         let credentials = Credentials::from_request(&request);
         if let Credentials::Caller(caller) = &credentials
             && matches!(rule, Rule::Open | Rule::PerRequest | Rule::User)
@@ -81,7 +82,8 @@ impl<S: Service<Request, Response = Response, Error = Infallible>> Gate<S> {
     ) -> Result<Response, Status> {
         let Gate { services, api } = self;
 
-        // Only the gate checks a membership change, so it must see every acknowledged change to the users.
+        // Catch up with the leader before authorizing a membership change. The state machine doesn't check
+        // these requests, so this check must see every acknowledged revocation.
         if rule == Rule::Membership {
             api.catch_up().await?;
         }
@@ -95,8 +97,8 @@ impl<S: Service<Request, Response = Response, Error = Infallible>> Gate<S> {
         request.extensions_mut().insert(caller.clone());
         let Ok(response) = services.oneshot(request).await;
 
-        // A linearizable `MemberList` has made this node catch up, so the caller may have turned out to be
-        // revoked.
+        // Check the caller again. A linearizable `MemberList` makes this node catch up, which may reveal that
+        // the caller's access was revoked.
         if rule == Rule::Monitor {
             rule.check(&api.auth().access(), &caller).map_err(auth_error)?;
         }
@@ -104,7 +106,8 @@ impl<S: Service<Request, Response = Response, Error = Infallible>> Gate<S> {
     }
 }
 
-/// Returns a body that ends with an error if the caller no longer satisfies the rule by then.
+/// Wraps a request body so that the caller is checked again when the body ends. If that check fails, the body
+/// ends with an error.
 fn with_final_check(body: Body, api: Arc<Api>, rule: Rule, caller: Caller) -> Body {
     let check = stream::once(async move {
         if rule == Rule::Membership {
@@ -113,7 +116,8 @@ fn with_final_check(body: Body, api: Arc<Api>, rule: Rule, caller: Caller) -> Bo
         rule.check(&api.auth().access(), &caller).map_err(auth_error)
     });
     let error = check.filter_map(|result| future::ready(result.err().map(Err)));
-    // The gRPC library stops reading at the trailers, so they would let a client skip the check.
+    // Drop the request's trailers. The gRPC library stops reading when it sees them, so a client could use
+    // them to skip the check.
     let data = body.into_data_stream().map_ok(Frame::data);
     Body::new(StreamBody::new(data.chain(error)))
 }

@@ -21,6 +21,7 @@ pub(crate) use flags::{AuthFlags, AuthSettings};
 pub(crate) use gate::Gate;
 pub(crate) use upkeep::spawn_tasks;
 
-/// The size limit for a request to the `Auth` service. Anyone can send hundreds of logins that wait for the
-/// hasher. The largest valid request, a permission with two long keys, has less than 3 KiB.
+/// The size limit for a request to the `Auth` service. It is low because unauthenticated clients can queue
+/// hundreds of logins, which stay in memory until their passwords are hashed. The largest valid request is
+/// under 3 KiB.
 pub(crate) const MAX_MESSAGE: usize = 16 << 10;

@@ -7,8 +7,8 @@ use kv::auth::{Access, AuthError, Caller};
 pub(super) enum Rule {
     /// Anyone.
     Open,
-    /// Anyone may open the stream, and the service checks each request in it. etcd's clients expect errors
-    /// there.
+    /// Anyone may open the stream, and the service checks each request in it. etcd's clients expect auth
+    /// errors as responses within the stream.
     PerRequest,
     /// Any user. The state machine or the service then checks the keys and names in the request.
     User,
@@ -16,8 +16,8 @@ pub(super) enum Rule {
     Admin,
     /// Any user. The method reports on the cluster, and works without a quorum.
     Monitor,
-    /// Users with the role `root`. The method changes the cluster, but the state machine never sees its
-    /// caller.
+    /// Users with the role `root`, for methods that change the members or the leader. The state machine never
+    /// sees their caller, so this rule is the only check.
     Membership,
 }
 
@@ -75,8 +75,8 @@ impl Rule {
         }
     }
 
-    /// True for the methods that `raft-node status` and `raft-node cluster` call. These commands must work
-    /// while there is no quorum to issue a token, so they send a password with each call.
+    /// True if the method accepts an HTTP Basic password instead of a token. `raft-node status` and
+    /// `raft-node cluster` need this, because they must work when there is no quorum to issue a token.
     pub(super) fn accepts_password(self) -> bool {
         matches!(self, Rule::Monitor | Rule::Membership)
     }

@@ -30,11 +30,12 @@ pub(crate) fn spawn_tasks(services: &Services, settings: AuthSettings) {
     }));
 }
 
-/// Renews the tokens that this node's clients use. The leader also ends ticks, which expires the other
-/// tokens.
+/// Renews the tokens that this node's clients use. On the leader, also advances the replicated tick counter,
+/// which expires idle tokens.
 async fn expire_tokens(api: &Api, ttl: Duration) {
     let tick_length = ttl / TICKS_PER_TTL;
-    // Followers time the tick too, so that frequent leader changes can't keep a token alive forever.
+    // Track the current tick's age on followers too. If each new leader restarted the timer, frequent
+    // elections could keep a token alive forever.
     let mut tick = None;
     let mut tick_start = Instant::now();
     loop {
@@ -64,8 +65,8 @@ async fn expire_tokens(api: &Api, ttl: Duration) {
 /// Takes a snapshot whenever authentication is turned on or off.
 ///
 /// A restarted node serves serializable reads from its snapshot until it reaches a leader. If that snapshot
-/// predated `auth enable`, the node would serve them to anyone. The same goes for a new member that replays
-/// the old log, so the snapshot also replaces the log.
+/// predated `auth enable`, the node would serve them to anyone. A new member that replays the old log would
+/// have the same problem, so the log is compacted too.
 async fn snapshot_on_toggle(api: &Api, mut was_enabled: bool) {
     let mut access = api.auth().subscribe();
     while access.wait_for(|access| access.is_enabled() != was_enabled).await.is_ok() {

@@ -7,7 +7,7 @@ use std::path::Path;
 use super::yaml::{self, Value};
 use super::{Setting, Source};
 
-/// The sections for TLS, and the prefix of their flags.
+/// The file's TLS sections, each with the prefix that turns its keys into flag names.
 const SECTIONS: [(&str, &str); 2] = [("client-transport-security", ""), ("peer-transport-security", "peer-")];
 
 /// Returns one setting for each key, and adds a warning for each key that is overridden.
@@ -44,7 +44,8 @@ fn parse(text: &str, overridden: &mut Vec<String>) -> Result<Vec<Setting>, Strin
     Ok(settings)
 }
 
-/// The entries of a map, without those that another entry overrides.
+/// Returns a YAML map's entries, with one entry for each case-insensitive key. Adds repeated keys to
+/// `overridden`. `what` names the map in errors.
 fn entries<'a>(
     map: &'a Value,
     what: &str,
@@ -63,7 +64,8 @@ fn entries<'a>(
             entries.push((key, value));
             continue;
         };
-        // etcd applies the keys in sorted order, so `data-dir` overrides `Data-Dir` wherever it is.
+        // Keep the spelling that sorts last, because etcd applies keys in sorted order. For example,
+        // `data-dir` overrides `Data-Dir` even if it comes first in the file.
         if key.as_str() >= earlier.0 {
             *earlier = (key, value);
         }
@@ -72,7 +74,7 @@ fn entries<'a>(
     Ok(entries)
 }
 
-/// The flag for a key in a section for TLS, if etcd has one.
+/// Returns the etcd flag that corresponds to a key in a TLS section, if there is such a flag.
 fn flag_in_section(prefix: &str, key: &str) -> Option<String> {
     let side = if prefix.is_empty() { "client-" } else { prefix };
     match key {
@@ -90,7 +92,7 @@ fn text_of(value: &Value) -> String {
     match value {
         Value::Scalar(text) => text.clone(),
         Value::List(items) => items.iter().map(text_of).collect::<Vec<_>>().join(","),
-        // Only settings that have no effect here are maps.
+        // No supported setting takes a map, so it only matters whether the map is empty, which means unset.
         Value::Map(entries) if entries.is_empty() => String::new(),
         Value::Map(_) => "…".to_owned(),
     }

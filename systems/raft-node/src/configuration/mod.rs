@@ -1,8 +1,8 @@
 //! Reads a configuration that was written for etcd: its flags, its `ETCD_*` variables and its YAML file, in
 //! this order of precedence.
 //!
-//! A setting is honoured if this server has the flag of its name. Any other gets a warning, unless the node
-//! would then be less durable or less protected than the setting promises.
+//! A setting takes effect if this server has a flag with the same name. Other settings are ignored with a
+//! warning. If ignoring a setting would weaken durability or security, it is an error instead.
 
 mod file;
 mod unsupported;
@@ -23,7 +23,7 @@ const PREFIX: &str = "ETCD_";
 /// etcd's default election timeout, in milliseconds.
 const ETCD_ELECTION_TIMEOUT: u64 = 1000;
 
-/// The flags that name the other sources.
+/// The flags that enable reading settings from a file or from the environment.
 #[derive(clap::Args)]
 #[command(next_help_heading = "etcd configuration")]
 pub(crate) struct Sources {
@@ -36,11 +36,11 @@ pub(crate) struct Sources {
     etcd_env: bool,
 }
 
-/// A setting, under the name of etcd's flag.
+/// A setting from any source. `name` is the name of the corresponding etcd flag.
 struct Setting {
     name: String,
     value: String,
-    /// How the operator has written it.
+    /// The setting's name as the operator wrote it, such as `ETCD_DATA_DIR`.
     origin: String,
     source: Source,
 }
@@ -52,14 +52,15 @@ enum Source {
     File,
 }
 
-/// The result of all sources.
+/// The merged settings from flags, environment variables and the configuration file.
 pub(crate) struct Configuration {
     /// A command line with only this server's flags.
     pub(crate) arguments: Vec<OsString>,
     pub(crate) warnings: Vec<String>,
 }
 
-/// Combines a command line with the variables and the file that it asks for.
+/// Merges a command line with the `ETCD_*` variables and the configuration file, if the command line enables
+/// them.
 pub(crate) fn resolve(
     command: &Command,
     mut arguments: Vec<OsString>,
@@ -70,7 +71,8 @@ pub(crate) fn resolve(
         return Ok(Configuration { arguments, warnings });
     }
     let mut settings = take_unsupported(&mut arguments);
-    // A subcommand and `--help` need no configuration, and any error is reported by the next parse.
+    // Return early for a subcommand or `--help`, which need no configuration. Do the same for invalid
+    // arguments, because the caller parses them again and reports the error.
     let matches = command.clone().try_get_matches_from(&arguments).ok();
     let Some(matches) = matches.filter(|matches| matches.subcommand().is_none()) else {
         return Ok(Configuration { arguments, warnings });
@@ -100,7 +102,8 @@ pub(crate) fn resolve(
     let is_set = |setting: &Setting| !setting.value.is_empty();
     for setting in settings.into_iter().filter(is_set).filter(|setting| seen.insert(setting.name.clone())) {
         match flag_named(command, &setting.name) {
-            // These two are one flag here, and either may be true.
+            // The command line takes precedence. The exceptions are `auto-tls` and `peer-auto-tls`, which are
+            // aliases of one flag here, so setting one must not hide the other.
             Some(flag) if is_given(flag, &arguments) && !setting.name.ends_with("auto-tls") => {}
             Some(_) => arguments.push(format!("--{}={}", setting.name, setting.value).into()),
             None => ignored.extend(unsupported::check(&setting)?),
@@ -121,8 +124,9 @@ fn setting_of_variable((name, value): (OsString, OsString)) -> Option<Setting> {
     Some(Setting { name, value: value.to_string_lossy().into_owned(), origin, source: Source::Variable })
 }
 
-/// Rejects a file that moves the node away from its data. Release 0.1.4 and earlier ones ignored keys with
-/// capital letters, such as `Data-Dir` or `Name`, and kept the data in the default directory instead.
+/// Fails if an upgrade would silently switch the node to a different data directory. Releases up to 0.1.4
+/// ignored keys with capital letters, such as `Data-Dir` or `Name`, and kept the data in the default
+/// directory instead.
 fn protect_existing_data(settings: &[Setting], matches: &ArgMatches) -> Result<(), String> {
     let was_ignored = |setting: &Setting| setting.source == Source::File && setting.origin != setting.name;
     let old = data_dir(matches, settings.iter().filter(|setting| !was_ignored(setting)));
@@ -142,7 +146,7 @@ fn protect_existing_data(settings: &[Setting], matches: &ArgMatches) -> Result<(
     ))
 }
 
-/// The data directory that follows from the command line and these settings.
+/// Returns the data directory that the command line and these settings select.
 fn data_dir<'a>(matches: &ArgMatches, settings: impl Iterator<Item = &'a Setting>) -> PathBuf {
     let settings: Vec<&Setting> = settings.collect();
     let value = |id: &str, name: &str| {
@@ -161,8 +165,8 @@ fn data_dir<'a>(matches: &ArgMatches, settings: impl Iterator<Item = &'a Setting
     PathBuf::from(directory)
 }
 
-/// Lengthens the default election timeout if the heartbeat interval needs it, as etcd's default of 100 ms
-/// does.
+/// Raises the default election timeout if it is too short for the configured heartbeat interval. For example,
+/// this happens with etcd's default interval of 100 ms.
 pub(crate) fn fit_election_timeout(args: &mut Args, matches: &ArgMatches) {
     let is_default = matches.value_source("election_timeout") == Some(ValueSource::DefaultValue);
     let minimum = MIN_HEARTBEATS * args.heartbeat_interval;
@@ -171,7 +175,7 @@ pub(crate) fn fit_election_timeout(args: &mut Args, matches: &ArgMatches) {
     }
 }
 
-/// Removes the flags that only etcd has from a command line.
+/// Removes the etcd flags that this server doesn't support from `arguments`, and returns them as settings.
 fn take_unsupported(arguments: &mut Vec<OsString>) -> Vec<Setting> {
     let mut settings = Vec::new();
     let mut rest = std::mem::take(arguments).into_iter().peekable();
@@ -193,13 +197,14 @@ fn take_unsupported(arguments: &mut Vec<OsString>) -> Vec<Setting> {
             source: Source::Flag,
         });
     }
-    // Of a repeated flag, the last one counts.
+    // Reverse the list so that the last occurrence of a repeated flag wins. The caller keeps the first
+    // setting with each name.
     settings.reverse();
     settings
 }
 
-/// Where etcd listens at several addresses and this server at one, chooses the first that other hosts can
-/// reach. Returns the warnings.
+/// Reduces the peer and metrics listen URLs to one address each, preferring the first non-loopback address.
+/// etcd accepts lists for these flags, but this server doesn't. Returns a warning for each shortened list.
 pub(crate) fn choose_addresses(args: &mut Args) -> Vec<String> {
     let peers = ("listen-peer-urls", Some(&mut args.listen_peer_urls));
     let metrics = ("listen-metrics-urls", args.listen_metrics_urls.as_mut());
@@ -219,7 +224,8 @@ pub(crate) fn choose_addresses(args: &mut Args) -> Vec<String> {
 mod tests {
     use super::*;
 
-    /// The flags and the warnings that follow from this command line, these variables and this file.
+    /// Resolves a configuration from flags, variables and a file's contents. Returns the resulting flags and
+    /// the warnings.
     fn resolved(flags: &str, variables: &[(&str, &str)], file: &str) -> Result<(String, String), String> {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("etcd.yml");

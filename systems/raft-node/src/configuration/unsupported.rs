@@ -2,7 +2,8 @@
 
 use super::Setting;
 
-/// Flags of etcd 3.4 to 3.6. Other unknown flags are refused, since they are probably misspelt.
+/// The flags of etcd 3.4 to 3.6 that this server recognizes but doesn't support. Unknown flags are rejected,
+/// because they are probably typos.
 const FLAGS: &str = "auth-token backend-batch-interval backend-batch-limit \
     backend-bbolt-freelist-type bcrypt-cost client-cert-file client-key-file compact-hash-check-time \
     compaction-batch-limit compaction-sleep-interval corrupt-check-time cors debug enable-grpc-gateway \
@@ -13,9 +14,9 @@ const FLAGS: &str = "auth-token backend-batch-interval backend-batch-limit \
     proxy raft-read-timeout raft-write-timeout self-signed-cert-validity socket-reuse-address socket-reuse-port \
     strict-reconfig-check unsafe-no-fsync v2-deprecation wal-dir warning-apply-duration \
     warning-unary-request-duration";
-/// The beginnings of the names of whole families.
+/// The name prefixes of further unsupported etcd flags.
 const FAMILIES: [&str; 3] = ["discovery", "experimental-", "proxy-"];
-/// This server has it under both names.
+/// The only `experimental-` flag that is supported, as an alias of `--watch-progress-notify-interval`.
 const SUPPORTED: &str = "experimental-watch-progress-notify-interval";
 
 pub(super) fn is_flag_of_etcd(name: &str) -> bool {
@@ -23,10 +24,11 @@ pub(super) fn is_flag_of_etcd(name: &str) -> bool {
     is_of_family && name != SUPPORTED || FLAGS.split(' ').any(|flag| flag == name)
 }
 
-/// Returns what the warning says about a setting, if it needs one.
+/// Checks whether an unsupported setting can be ignored. Returns the text to list in the warning, or `None`
+/// if the value matches this server's behavior anyway.
 ///
 /// # Errors
-/// The node would be less durable or less protected without the setting.
+/// Ignoring the setting would weaken durability or security.
 pub(super) fn check(Setting { name, value, origin, .. }: &Setting) -> Result<Option<String>, String> {
     let refusal = |why: &str| Err(format!("{origin} is not supported, and {why}"));
     let with_note = |note: &str| Ok(Some(format!("{origin} ({note})")));

@@ -13,7 +13,8 @@ const INTEGERS: [&str; 5] = [
     "snapshot-catchup-entries",
     "snapshot-count",
 ];
-/// etcd raises shorter intervals between progress notifications to this one.
+/// The minimum interval between progress notifications. As in etcd, shorter intervals are raised to this
+/// value.
 const MIN_PROGRESS_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Returns the value for the flag, or an empty string if the flag keeps its default. A value that etcd would
@@ -41,8 +42,7 @@ fn log_level(value: &str) -> Option<String> {
     }
 }
 
-/// Parses the booleans of YAML 1.1, which etcd's file uses, and those of Go, which its flags and variables
-/// use.
+/// Parses a boolean in YAML 1.1 syntax (for etcd's file) or Go syntax (for its flags and variables).
 fn boolean(value: &str) -> Option<bool> {
     match value.to_ascii_lowercase().as_str() {
         "true" | "t" | "yes" | "y" | "on" | "1" => Some(true),
@@ -57,11 +57,14 @@ fn integer(value: &str) -> Option<i64> {
     if let Ok(number) = digits.parse() {
         return Some(number);
     }
-    // A float that is a whole number prints without a fraction.
+    // Handle `8e9` by parsing a float and printing it. Only a whole number prints without a fraction and
+    // parses as an integer.
     digits.parse::<f64>().ok()?.to_string().parse().ok()
 }
 
-/// etcd's file has durations in nanoseconds, and zero selects the default everywhere.
+/// Translates the interval between progress notifications. Zero becomes an empty string, which selects the
+/// default. In etcd's file, a bare number means nanoseconds. Returns `None` if the value needs no
+/// translation.
 fn progress_interval(value: &str, source: Source) -> Option<String> {
     if matches!(value, "0" | "0s") {
         return Some(String::new());

@@ -9,7 +9,7 @@ use yaml_rust2::Yaml;
 use yaml_rust2::parser::{Event, Parser};
 use yaml_rust2::scanner::{ScanError, TScalarStyle};
 
-/// etcd's settings are nested three levels deep at most.
+/// The maximum nesting depth. It is generous, because etcd's settings use at most three levels.
 const MAX_DEPTH: usize = 32;
 /// The maximum size of a document after its aliases are expanded: the bytes of its strings, plus `VALUE_COST`
 /// for each value.
@@ -36,7 +36,7 @@ pub(super) fn load(text: &str) -> Result<Value, ScanError> {
         }
     }
     let document = loader.value(0)?;
-    // Text after the document's last value is a syntax error, which only the next event reveals.
+    // Read one more event, so that the parser reports any trailing text as a syntax error.
     loader.parser.next_token()?;
     Ok(document)
 }
@@ -69,7 +69,7 @@ impl Loader<'_> {
             Event::Alias(anchor) => {
                 let (value, size) =
                     self.anchors.get(&anchor).ok_or_else(|| error("an alias refers to itself"))?;
-                // Aliases of nested values could otherwise build a value of any depth.
+                // Count the aliased value's own depth, or a chain of aliases could bypass the limit.
                 if depth + value.depth() > MAX_DEPTH {
                     return Err(error("the values are nested too deeply"));
                 }
@@ -112,7 +112,7 @@ impl Loader<'_> {
         Ok(Value::Map(entries))
     }
 
-    /// Consumes the next event if it is this one.
+    /// Consumes the next event and returns true if it equals `event`. Otherwise, returns false.
     fn skip(&mut self, event: &Event) -> Result<bool, ScanError> {
         let is_next = self.parser.peek()?.0 == *event;
         if is_next {

@@ -95,7 +95,7 @@ const ROUTES: [(&str, &str); 50] = [
     ("auth/role/revoke", "RoleRevokePermission"),
 ];
 
-/// gRPC services that also answer plain HTTP.
+/// Middleware that serves plain HTTP requests, and passes gRPC requests to the inner service.
 #[derive(Clone)]
 pub(crate) struct Gateway<S>(pub(crate) S, pub(crate) Arc<Services>);
 
@@ -116,8 +116,10 @@ where
         if request.headers().get(CONTENT_TYPE).is_some_and(is_grpc) {
             return Either::Left(self.0.call(request));
         }
-        let (grpc, page) = (self.0.clone(), page(&self.1, &request));
-        let (api, uri) = (self.1.api.clone(), request.uri().clone());
+        let grpc = self.0.clone();
+        let page = page(&self.1, &request);
+        let api = self.1.api.clone();
+        let uri = request.uri().clone();
         let answer = async move {
             if let Some(page) = page {
                 return page;
@@ -157,7 +159,7 @@ fn page(services: &Services, request: &Request) -> Option<Response> {
     })
 }
 
-/// The response for an error, with the HTTP status that etcd gives it.
+/// Builds the JSON response for an error, with the same HTTP status as etcd.
 fn failure(error: &Status) -> Response {
     let text = json!({ "error": error.message(), "message": error.message(), "code": error.code() as i32 });
     with_json(http_status(error.code()), text.to_string())
@@ -195,7 +197,8 @@ async fn translate(
     let body = body.to_bytes();
     let body = compute(body.len(), move || messages(method.request, &body)).await?;
     let mut call = Request::new(Body::new(Full::new(body)));
-    (*call.method_mut(), *call.uri_mut()) = (Method::POST, http::Uri::from_static(method.path));
+    *call.method_mut() = Method::POST;
+    *call.uri_mut() = http::Uri::from_static(method.path);
     *call.extensions_mut() = head.extensions;
     call.extensions_mut().insert(ViaGateway);
     call.headers_mut().extend(head.headers.get(AUTHORIZATION).map(|token| (AUTHORIZATION, token.clone())));
@@ -243,8 +246,8 @@ fn line(result: Result<String, Status>) -> String {
     }
 }
 
-/// Runs `work`, which converts `bytes` bytes. Large conversions run on a blocking thread, because this thread
-/// also sends the heartbeats.
+/// Runs `work`, a JSON conversion whose input has `bytes` bytes. Large conversions run on a blocking thread,
+/// so that they don't delay the Raft heartbeats on this thread.
 async fn compute<T: Send + 'static>(
     bytes: usize,
     work: impl FnOnce() -> Result<T, Status> + Send + 'static,

@@ -45,7 +45,8 @@ fn random_command(seed: &mut u64) -> String {
 fn snapshot_is_unaffected_by_later_commands() {
     let endings = ["DBSIZE", "FLUSHALL", "RENAME hash0 list0", "DEL string0 hash0 list0 set0 zset0"];
     for (mut seed, ending) in (0..).zip(endings) {
-        // The control gets the same commands, but never has a snapshot.
+        // `control` gets the same commands as `store` but is never snapshotted, so any difference is caused
+        // by the snapshot.
         let mut store = Store::default();
         let mut control = Store::default();
         let mut run_on_both = |store: &mut Store, command: &str| {
