@@ -1,11 +1,11 @@
-//! Why a system that already runs cannot be reached.
+//! Errors from loading an external cluster's certificates and resolving its hosts.
 
 use std::io;
 use std::net::SocketAddr;
 
 use system_url::Host;
 
-/// Why the certificates or the hosts of a URL cannot be used.
+/// An error from loading the certificates or resolving the hosts of a URL.
 #[derive(Debug, thiserror::Error)]
 #[error(transparent)]
 pub struct OpenError(#[from] Problem);

@@ -12,7 +12,7 @@ use tonic::metadata::AsciiMetadataValue;
 use tonic::transport::Channel;
 use tonic::{Request, Status};
 
-/// A call with one request and one response.
+/// A unary gRPC method with request type `Q` and response type `R`.
 pub struct Method<Q, R>(&'static str, PhantomData<fn(Q) -> R>);
 
 impl<Q: Message, R: Message + Default> Method<Q, R> {
@@ -21,7 +21,7 @@ impl<Q: Message, R: Message + Default> Method<Q, R> {
         Method(path, PhantomData)
     }
 
-    /// The path of its requests.
+    /// Returns the method's HTTP path.
     pub fn path(&self) -> &'static str {
         self.0
     }

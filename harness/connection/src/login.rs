@@ -11,11 +11,11 @@ use crate::transport::Transport;
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 #[non_exhaustive]
 pub struct Login {
-    /// Empty if there is none.
+    /// The user name, or empty if there is none.
     pub user: String,
-    /// Empty if there is none.
+    /// The password, or empty if there is none.
     pub password: Password,
-    /// Empty if there is none.
+    /// The database name, or empty if there is none.
     pub database: String,
     /// Opens the connections.
     pub transport: Transport,

@@ -15,18 +15,18 @@ use crate::transport::Transport;
 /// The timeout for resolving a host name.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The nodes that a URL names. Clones share their routes.
+/// An external cluster, given by a URL. Clones share one [`Transport`], including its routes.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Remote {
     /// The cluster's URL, with the same user and database as `login`.
     pub url: Url,
-    /// The login of its clients.
+    /// The credentials and transport that clients use for this cluster.
     pub login: Login,
 }
 
 impl Remote {
-    /// The nodes of this URL. Nothing is read or looked up before [`Remote::open`].
+    /// Creates the cluster for this URL. No I/O happens until [`Remote::open`].
     pub fn new(Resolved { url, password, .. }: Resolved) -> Remote {
         let login = Login {
             user: url.user.clone(),
@@ -43,8 +43,7 @@ impl Remote {
         self.url.tls.is_some() && !cfg!(feature = "tls")
     }
 
-    /// Reads the certificates and looks up the hosts. From then on, clients can use the addresses that it
-    /// returns.
+    /// Loads the certificates and resolves the hosts. Returns the address that clients use for each host.
     pub async fn open(&self) -> Result<Vec<SocketAddr>, OpenError> {
         self.login.transport.load_certificates()?;
         let mut addresses = Vec::new();
@@ -102,6 +101,6 @@ async fn look_up(host: &Host) -> io::Result<SocketAddr> {
             format!("no response within {LOOKUP_TIMEOUT:?}"),
         ));
     };
-    // Servers announce each other by their IPv4 addresses, if they have both kinds.
+    // Prefer an IPv4 address, which sorts first, because dual-stack servers refer to each other by IPv4.
     found?.min().ok_or_else(|| io::Error::new(io::ErrorKind::NotFound, "it has no address"))
 }

@@ -18,7 +18,7 @@ use tokio_rustls::rustls::{
 use crate::error::Problem;
 use crate::transport::{Secured, Stream};
 
-/// The certificates of a URL, read and checked.
+/// A TLS client configuration, built from the certificate files that a URL names.
 pub(crate) struct Tls {
     config: ClientConfig,
     #[cfg(feature = "mysql")]
@@ -110,7 +110,8 @@ fn unreadable(path: &Path, why: impl Into<Box<dyn std::error::Error + Send + Syn
     Problem::Certificate { file: path.to_owned(), why: why.into() }
 }
 
-/// The usual verification, with the two exceptions that databases need.
+/// Standard certificate verification with two exceptions: a server may present a `pinned` certificate, and
+/// `ignores_name` skips the host name check.
 #[derive(Debug)]
 struct Verifier {
     usual: Arc<WebPkiServerVerifier>,
@@ -131,13 +132,15 @@ impl ServerCertVerifier for Verifier {
     ) -> Result<ServerCertVerified, Error> {
         let result = self.usual.verify_server_cert(shown, intermediates, name, ocsp, now);
         let Err(Error::InvalidCertificate(error)) = &result else { return result };
-        // The dates are checked first and the name last, so neither exception hides an earlier problem.
+        // The standard verifier checks the validity period first and the host name last. Accepting the errors
+        // below therefore never admits an expired certificate.
         let is_pinned = self.pinned.contains(shown);
         let is_excused = match error {
             CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. } => {
                 self.ignores_name || is_pinned
             }
-            // `rustls` has no error variant for a CA certificate that is used as a server certificate.
+            // Match on the debug output, because `rustls` has no error variant for a CA certificate that is
+            // used as a server certificate.
             CertificateError::Other(why) => is_pinned && format!("{why:?}").contains("CaUsedAsEndEntity"),
             _ => false,
         };

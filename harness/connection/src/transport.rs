@@ -73,7 +73,8 @@ impl Transport {
         Ok(())
     }
 
-    /// From now on, clients reach this host at `address`, which is its `real` address or that of a proxy.
+    /// Makes clients reach `host` at `address`, which is either its `real` address or a proxy's address.
+    /// Replaces any earlier route to `real`.
     pub fn add_route(&self, address: SocketAddr, host: &Host, real: SocketAddr) {
         if let Some(mut routes) = self.routes() {
             routes.retain(|_, route| route.real != real);
@@ -86,7 +87,7 @@ impl Transport {
         self.0.as_ref().is_some_and(|remote| remote.settings.is_some())
     }
 
-    /// How long a node has to answer a probe.
+    /// Returns how long a node has to respond to a probe. External nodes get longer.
     pub fn probe_timeout(&self) -> Duration {
         if self.0.is_some() { REMOTE_PROBE_TIMEOUT } else { PROBE_TIMEOUT }
     }
@@ -96,7 +97,8 @@ impl Transport {
         self.route(address).map_or_else(|| address.into(), |route| route.host)
     }
 
-    /// Where a connection to this node goes.
+    /// Returns the endpoint to dial for `address`: the configured host if the route is direct, and otherwise
+    /// `address` itself, such as a proxy's.
     pub fn destination(&self, address: SocketAddr) -> Host {
         let direct = self.route(address).filter(|route| route.real == address);
         direct.map_or_else(|| address.into(), |route| route.host)

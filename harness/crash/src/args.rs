@@ -1,4 +1,4 @@
-//! The flags of `harness crash`, and the settings that they lead to.
+//! The flags of `harness crash`, and their validation.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -14,15 +14,15 @@ use itertools::Itertools;
 use crate::case::CrashCase;
 use crate::work::Work;
 
-/// Stands for the data folder in all commands.
+/// The placeholder for the data directory in the setup, the program's arguments and the check.
 pub(crate) const DATA: &str = "{data}";
-/// Stands for the file with the program's output in the check.
+/// The placeholder in `--check` for the file that holds the program's output.
 pub(crate) const OUTPUT: &str = "{output}";
 
 const DEFAULT_OUT: &str = "histories/runs";
 /// The greatest value of `--max-states`. The result of each state is kept in memory.
 const MAX_STATES: usize = 1_000_000;
-/// How many letters of the program's name go into the name of a folder.
+/// The maximum number of characters of the program's name to use in a directory name.
 const MAX_NAME: usize = 40;
 
 /// Check every state in which a power failure can leave a program's files.
@@ -46,20 +46,20 @@ pub struct CrashArgs {
     pub(crate) output: Output,
 }
 
-/// A validated case, and where its results go.
+/// The validated flags of a run, including its output options.
 #[derive(Clone)]
 pub(crate) struct Settings {
-    /// The case without its seed.
+    /// The flags as given, except that the seed has been moved to `seed`.
     pub(crate) case: CrashCase,
     pub(crate) seed: u64,
     pub(crate) rules: Rules,
     pub(crate) time_limit: Duration,
     pub(crate) check_timeout: Duration,
-    /// None if failures are not to be explained.
+    /// The time limit for reducing each failure and finding its fix. `None` skips both.
     pub(crate) reduce_for: Option<Duration>,
     pub(crate) out: PathBuf,
     pub(crate) output: Output,
-    /// The work of the failed run, if this run is one of its variations.
+    /// How much the originally failed run wrote and acknowledged. Only set when rerunning a finding.
     pub(crate) expected_work: Option<Work>,
 }
 
@@ -125,7 +125,7 @@ impl Settings {
         self.case.program.iter().map(|word| shell_word(&word.to_string_lossy())).join(" ")
     }
 
-    /// The name of the folder for all runs of this program.
+    /// Returns the name of the directory that holds all runs of this program, such as `crash-save.py`.
     pub(crate) fn group(&self) -> String {
         let name = Path::new(&self.case.program[0]).file_name().unwrap_or_default().to_string_lossy();
         let plain = name.chars().filter(|letter| letter.is_ascii_alphanumeric() || "-_.".contains(*letter));
@@ -133,13 +133,14 @@ impl Settings {
     }
 }
 
-/// Refuses a word that is meant as `{output}`. The check would find no such file, and pass every state. Other
-/// braces belong to the shell or to a program.
+/// Rejects a misspelled `{output}`, such as `{ouput}`, with which the check would see no output and could
+/// pass every state. Other braces are allowed, since they may be shell or program syntax.
 fn refuse_misspelled_output(check: &str) -> Result<(), Refusal> {
     for (start, _) in check.match_indices('{') {
         let Some((name, _)) = check[start + 1..].split_once('}') else { continue };
         let word = format!("{{{name}}}");
-        // A variable of an inline program, such as Python's `f'{out}'`, is also named outside of braces.
+        // Allow variables: `${name}`, or a name that also appears outside braces, as in Python's
+        // `out = 1; f'{out}'`.
         let is_variable = check[..start].ends_with('$') || names(&check.replace(&word, " ")).contains(&name);
         if word != OUTPUT && !is_variable && resembles_output(name) {
             return Err(Refusal::wrong(format_args!(
@@ -150,7 +151,8 @@ fn refuse_misspelled_output(check: &str) -> Result<(), Refusal> {
     Ok(())
 }
 
-/// The names in a command. A flag keeps its dashes, so that `--out {out}` is not mistaken for a variable.
+/// Splits a command into identifier-like words. A flag keeps its dashes, so that `--out {out}` isn't mistaken
+/// for a variable named `out`.
 fn names(text: &str) -> impl Iterator<Item = &str> {
     text.split(|letter: char| !letter.is_alphanumeric() && !"_-".contains(letter))
 }
@@ -162,7 +164,7 @@ fn resembles_output(name: &str) -> bool {
     is_one_name && (name == "stdout" || name.contains("output") || is_shuffled || is_similar)
 }
 
-/// Quotes a word for a shell. The placeholder alone needs no quotes.
+/// Quotes a word for a shell, unless its only special characters are the braces of `{data}`.
 fn shell_word(word: &str) -> String {
     let without_placeholder = word.replace(DATA, "data");
     if quote(&without_placeholder) == without_placeholder { word.to_owned() } else { quote(word) }

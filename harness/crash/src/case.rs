@@ -1,4 +1,4 @@
-//! The case of a run, which the run saves and `harness recheck` loads.
+//! The flags that define a run. They are saved with its results, so that `harness recheck` can repeat it.
 //!
 //! A new flag needs `#[serde(default)]`, because saved cases lack it.
 
@@ -74,7 +74,7 @@ impl CrashCase {
     }
 }
 
-/// A program may get arguments that aren't UTF-8, but JSON can't hold them.
+/// Serializes arguments as strings, replacing invalid UTF-8, which JSON can't hold.
 fn to_strings<S: Serializer>(words: &[OsString], serializer: S) -> Result<S::Ok, S::Error> {
     serializer.collect_seq(words.iter().map(|word| word.to_string_lossy()))
 }

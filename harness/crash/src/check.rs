@@ -17,7 +17,8 @@ use crate::args::{DATA, OUTPUT, Settings};
 use crate::commands::{Commands, Ending, cannot, end_of, last_lines};
 use crate::title;
 
-/// No more checks start once this many were undecided, because each can cost the whole timeout.
+/// Checking stops after this many checks were killed without a result, because each can cost the whole
+/// timeout.
 const MAX_UNDECIDED: usize = 4;
 
 /// How many characters of a message are kept.
@@ -32,7 +33,7 @@ pub(crate) struct Fingerprint(u64);
 pub(crate) enum Answer {
     Passed,
     Failed(Arc<Complaint>),
-    /// The checker [has stopped](Checker::is_stopped).
+    /// The state wasn't checked, because the checker [has stopped](Checker::is_stopped).
     Skipped,
 }
 
@@ -42,11 +43,12 @@ pub(crate) struct Complaint {
     pub(crate) ending: Ending,
     /// True if the check was killed before it produced a result.
     pub(crate) is_undecided: bool,
-    /// The end of its output, with placeholders for the temporary paths.
+    /// The last lines of the check's output, with temporary paths replaced by `{data}` and `{output}`.
     pub(crate) output: String,
     /// The most informative line of the output.
     pub(crate) message: String,
-    /// Equal for failures of the same kind.
+    /// The key that groups similar failures: the exit status, the message without numbers and paths, and any
+    /// crash signature.
     pub(crate) kind: String,
 }
 
@@ -63,7 +65,8 @@ pub(crate) struct Checker<'a> {
 
 impl<'a> Checker<'a> {
     pub(crate) fn new(settings: &'a Settings, commands: &'a Commands, output: &'a [u8]) -> Checker<'a> {
-        let (runs, undecided) = (AtomicUsize::new(0), AtomicUsize::new(0));
+        let runs = AtomicUsize::new(0);
+        let undecided = AtomicUsize::new(0);
         Checker {
             settings,
             commands,
@@ -80,7 +83,7 @@ impl<'a> Checker<'a> {
         self.settings.case.check.contains(OUTPUT)
     }
 
-    /// How often the command has been started.
+    /// Returns how many times the check command has been run.
     pub(crate) fn runs(&self) -> usize {
         self.runs.load(Ordering::Relaxed)
     }
@@ -131,7 +134,7 @@ impl<'a> Checker<'a> {
         self.run(printed, |data| image.save(data))
     }
 
-    /// Runs the command on these files after their contents were overwritten.
+    /// Runs the check after overwriting every file of `image` with garbage.
     pub(crate) fn check_ruined(&self, image: &Image, printed: usize) -> Result<Answer, Refusal> {
         self.run(printed, |data| image.save(data).and_then(|()| ruin(data)))
     }
@@ -162,7 +165,8 @@ impl<'a> Checker<'a> {
         if self.is_interrupted() {
             return Ok(Answer::Skipped);
         }
-        // Each check has new files, since recovery changes them.
+        // Give each check its own copy of the files, because the check may run recovery code that modifies
+        // them.
         let number = self.runs.fetch_add(1, Ordering::Relaxed);
         let [data, output, log] =
             ["data", "output", "log"].map(|name| self.commands.path(&format!("{number}-{name}")));
@@ -172,7 +176,8 @@ impl<'a> Checker<'a> {
                 .map_err(cannot("write to the temporary directory"))?;
         }
 
-        let (data_path, output_path) = (data.to_string_lossy(), output.to_string_lossy());
+        let data_path = data.to_string_lossy();
+        let output_path = output.to_string_lossy();
         let command = self.settings.case.check.replace(DATA, &data_path).replace(OUTPUT, &output_path);
         let answer = match self.commands.shell(&command, &log, self.settings.check_timeout)? {
             Ending::Exited(status) if status.success() => Answer::Passed,
@@ -206,7 +211,7 @@ fn ruin(folder: &Path) -> io::Result<()> {
 }
 
 fn ruin_file(path: &Path) -> io::Result<()> {
-    // The file may be read-only.
+    // Remove the file first, because it may be read-only.
     fs::remove_file(path)?;
     fs::write(path, [0xa5; 512])
 }
@@ -220,11 +225,12 @@ impl Complaint {
         let is_undecided = !matches!(ending, Ending::Exited(_));
         let message = title::from_output(output).chars().take(MAX_MESSAGE).collect::<String>();
 
-        // Numbers and paths tell where the damage is, not what it is.
+        // Ignore numbers and paths when grouping failures, because they only say where the damage is.
         let is_general =
             |word: &&str| !word.contains(|letter: char| letter.is_ascii_digit() || letter == '/');
         let words: Vec<&str> = message.split_whitespace().filter(is_general).collect();
-        // Different bugs can panic with the same message, such as `index out of range`.
+        // Group by crash site too, because different bugs can panic with the same message, such as
+        // `index out of range`.
         let site = Crash::find_all(output).last().map(Crash::signature).unwrap_or_default();
         let kind =
             if is_undecided { ending.to_string() } else { format!("{ending}: {} {site}", words.join(" ")) };

@@ -19,11 +19,12 @@ use nemesis_net::{Launch, Process, Supervisor};
 
 use crate::orphans::Orphans;
 
-/// The most bytes that a command may print.
+/// The maximum size of a command's output, in bytes.
 pub(crate) const MAX_OUTPUT: u64 = 64 << 20;
-/// How much of the end of an output is read. The stacks of all threads may follow the message of a panic.
+/// The number of bytes to read from the end of an output. It is large because all threads' stacks may follow
+/// a panic message.
 const END_BYTES: u64 = 256 << 10;
-/// How much of it is kept for messages.
+/// The limits for an output excerpt in a message, in bytes and in lines.
 const TAIL_BYTES: usize = 4096;
 const TAIL_LINES: usize = 20;
 
@@ -99,7 +100,7 @@ impl Commands {
         Ok(Running { process, outputs, turn })
     }
 
-    /// Runs a shell command. All that it prints goes to `log`.
+    /// Runs a shell command, and writes its stdout and stderr to `log`.
     pub(crate) fn shell(&self, command: &str, log: &Path, timeout: Duration) -> Result<Ending, Refusal> {
         let launch = Launch {
             program: "/bin/sh".into(),
@@ -161,7 +162,8 @@ impl fmt::Display for Ending {
     }
 }
 
-/// The end of a file; empty if it cannot be read, since it only illustrates a message.
+/// Returns the last [`END_BYTES`] of a file. A read error gives an empty string, since the text is only used
+/// in messages.
 pub(crate) fn end_of(path: &Path) -> String {
     let read = || -> io::Result<Vec<u8>> {
         let mut file = File::open(path)?;

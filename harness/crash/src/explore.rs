@@ -26,7 +26,7 @@ pub(crate) struct Explorer<'a> {
 /// Why the states of a recording are checked.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Purpose<'a> {
-    /// To find failures, each of which is announced.
+    /// To find all failures. New kinds of failure are printed as they appear.
     Search,
     /// To see whether added syncs prevent this kind of failure. One such failure is enough to stop.
     VerifyKind(&'a str),
@@ -43,14 +43,15 @@ pub(crate) struct Explored {
     pub(crate) selected: usize,
     pub(crate) checked: usize,
     pub(crate) failed: usize,
-    /// How many of the checked states lack something that the program had written.
+    /// The number of checked states that lost at least one op.
     pub(crate) lossy: usize,
     /// The number of crash points at which states were checked.
     pub(crate) checked_moments: usize,
     pub(crate) moments: Moments,
     /// Whether every possible state was checked.
     pub(crate) is_complete: bool,
-    /// The kinds of failure. Decided failures come first, ordered by increasing data loss.
+    /// The failures, grouped by kind and ordered by increasing data loss. Groups whose check was killed come
+    /// last.
     pub(crate) groups: Vec<Group>,
 }
 
@@ -63,7 +64,8 @@ pub(crate) struct Group {
     rank: Rank,
 }
 
-/// Orders states by their loss. The position makes the order independent of the threads.
+/// A sort key that puts the state with the least data loss first. Its `position` in the selection breaks
+/// ties, independently of thread scheduling.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct Rank {
     lost_ops: usize,

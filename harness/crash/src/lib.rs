@@ -4,10 +4,10 @@
 //! states*, which are the file contents that a power failure could leave behind:
 //!
 //! 1. `record` runs the program, and `states` chooses the crash states to check. If there are too many to
-//!    check them all, it samples from each group of similar crash points (see `moments`).
+//!    check them all, it samples from each group of similar crash points (see `crash_points`).
 //! 2. `explore` uses `check` to run the user's command on each state, and groups the failures by message.
 //! 3. `shrink` takes one failing state from each group, and reduces it until as little data as possible is
-//!    lost. `remedy` then finds the syncs that would prevent the failure.
+//!    lost. `fixes` then finds the syncs that would prevent the failure.
 //! 4. `report` produces the verdict, the summary, the HTML report and the run directory.
 //! 5. After a failure, `variations` runs the program a few more times to measure how often the failure
 //!    recurs. `harness recheck` uses this failure rate, and `work` tells it whether a program still does its
@@ -63,7 +63,8 @@ use crate::work::Work;
 /// The maximum number of failure kinds to reduce and report. A check that quotes corrupt data produces a new
 /// kind for each state.
 const MAX_KINDS: usize = 8;
-/// The number of crash points at which a check that passed every state is first tested on damaged states.
+/// If a check passes every state, it is given deliberately damaged files to see whether it can fail at all.
+/// The first pass tries this many crash points.
 const BLINDNESS_MOMENTS: usize = 8;
 
 /// Runs `harness crash`. The command line `_argv` is ignored.
@@ -176,13 +177,14 @@ fn find_failures(
     } else {
         None
     };
-    // A program that was cut off must do less work to finish, so this run can't serve as a baseline.
+    // Don't save the work of a program that was stopped early as the baseline for `recheck`. A fixed program
+    // would have to do less work to finish.
     let work = recorded.cut.is_none().then_some(work);
     Ok(Findings { explored, kinds, combined, blindness, work, shortfall })
 }
 
-/// Tests a check that passed every state on states that it should reject. A check that ignores the output
-/// gets a note regardless.
+/// Runs a check that passed every state on deliberately damaged states, and returns the damage that it
+/// misses. Skipped if the check sees no output, because the report already warns about that.
 fn find_blindness(
     recorded: &Recorded,
     explorer: &Explorer<'_>,
@@ -194,14 +196,16 @@ fn find_blindness(
         return Ok(None);
     }
 
-    // A program may delete what it wrote, so the check may rightly accept anything at the last crash point.
+    // Try several crash points, not just the last. A program may delete what it wrote, so the check may
+    // rightly accept anything at the end.
     explorer.board.phase("testing whether the check can fail");
     let at_first = blindness_at(&recording.critical_moments(), BLINDNESS_MOMENTS, recording, checker)?;
     if at_first != Some(Blindness::ToEverything) {
         return Ok(at_first);
     }
 
-    // This result would make the verdict unknown, so first retry with the other prefixes of the output.
+    // A check that accepts everything makes the verdict unknown. Before concluding that, try a crash point
+    // for each distinct prefix of the output.
     let mut moments: Vec<usize> = (recording.uncertain_ops()..=recording.steps.len()).collect();
     moments.dedup_by_key(|ops| recording.printed_after(*ops));
     blindness_at(&moments, max_states, recording, checker)
@@ -238,7 +242,8 @@ fn examine_failure(
     group: &Group,
     settings: &Settings,
 ) -> Result<Finding, Refusal> {
-    let (recording, checker) = (&recorded.recording, explorer.checker);
+    let recording = &recorded.recording;
+    let checker = explorer.checker;
     let example = Example::of(group, recording);
     let mut finding =
         Finding { example, states: group.states, is_certain: false, remedy: Remedy::NotSearched };
@@ -250,7 +255,8 @@ fn examine_failure(
         finding.example = shrink::shrink(finding.example, recording, checker)?;
     }
 
-    // Checks that run at the same time can disturb each other, so the example must also fail alone.
+    // Confirm the failure by running its check alone, because concurrent checks can interfere with each
+    // other.
     let Example { outcome, moment, .. } = &finding.example;
     match checker.check_again(&outcome.image, moment.printed)? {
         Answer::Failed(complaint) if complaint.is_undecided => finding.example.complaint = complaint,

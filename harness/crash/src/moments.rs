@@ -1,9 +1,11 @@
-//! Groups the critical moments by what the program does there, so that a sample does not miss the rare ones.
+//! Groups similar crash points, so that a sample doesn't miss the rare ones.
 //!
-//! A database commits a thousand times for each checkpoint, and its bugs are in the checkpoint. The *shape*
-//! of a moment is the sequence of actions since the previous moment, with files numbered as they appear:
-//! names can be random. Two moments are in one group if they have the same shape, and so have their
-//! predecessors, whose ops may be unsynced still.
+//! For example, a database may commit a thousand times per checkpoint, and have its bug in the checkpoint.
+//! The *shape* of a crash point is the sequence of distinct actions since the previous crash point. Files are
+//! numbered in order of appearance, because their names can be random.
+//!
+//! Two crash points are in the same group if both their own shapes and their predecessors' shapes match. The
+//! predecessor matters because its ops may still be unsynced.
 
 use std::collections::HashMap;
 use std::hash::Hash;
@@ -15,29 +17,34 @@ use rand::seq::SliceRandom as _;
 use crate::recording::Recording;
 use crate::steps::Action;
 
-/// Further files of a shape count as one, or each number of files would make a new group.
+/// The number of files that a shape distinguishes. All further files share one number, so that each file
+/// count doesn't create a new group.
 const MAX_FILES: usize = 3;
 
-/// For each op: whether the program has printed something before it, its action, and the number of its file.
+/// The distinct ops between two crash points. Each tuple holds whether the program printed just before the
+/// op, the op's action, and the number of its file.
 type Shape = Vec<(bool, Action, usize)>;
 
-/// The critical moments in groups, the smallest group first. Within a group, moments with different paths
-/// take turns, and the order is otherwise random.
+/// Returns the crash points in groups of the same shape, smallest group first. Each group is shuffled, and
+/// interleaves crash points that involve different paths.
 pub(crate) fn of(recording: &Recording, rng: &mut impl Rng) -> Vec<Vec<usize>> {
     let mut classified = Vec::new();
-    let (mut first, mut previous) = (recording.uncertain_ops(), Shape::new());
+    let mut first = recording.uncertain_ops();
+    let mut previous = Shape::new();
     for moment in recording.critical_moments() {
-        // This includes the sync that follows the moment. The end has none, which gives it a group of its
-        // own.
+        // Include the sync that follows the crash point. The last crash point has no such sync, and gets its
+        // own group.
         let positions = first..recording.steps.len().min(moment + 1);
         let shape = shape(recording, positions.clone());
         let texts = recording.steps[positions].iter().map(|step| without_digits(&step.description));
         let is_end = moment == recording.steps.len();
         classified.push(((is_end, previous, shape.clone()), (texts.unique().collect_vec(), moment)));
-        (first, previous) = (moment + 1, shape);
+        first = moment + 1;
+        previous = shape;
     }
 
-    // On a tie, the end comes first, since everything has been acknowledged by then.
+    // Keep the last crash point first among groups of equal size, because everything has been acknowledged by
+    // then.
     classified.reverse();
     classified[1..].shuffle(rng);
     let mut groups = grouped(classified).into_iter().map(|members| in_turns(grouped(members))).collect_vec();
@@ -45,7 +52,7 @@ pub(crate) fn of(recording: &Recording, rng: &mut impl Rng) -> Vec<Vec<usize>> {
     groups
 }
 
-/// Numbers in a path or a description mostly count, and say nothing about its kind.
+/// Removes all digits, so that strings such as `log-1` and `log-2` compare equal.
 pub(crate) fn without_digits(text: &str) -> String {
     text.replace(|letter: char| letter.is_ascii_digit(), "")
 }
@@ -65,7 +72,8 @@ fn shape(recording: &Recording, positions: impl Iterator<Item = usize>) -> Shape
     shape.into_iter().unique().collect()
 }
 
-/// The values of each key. Unlike a map, it keeps their order, so that a seed repeats its sample.
+/// Groups values by key, in order of first appearance. A hash map's order would vary between runs with the
+/// same seed.
 fn grouped<K: Eq + Hash, V>(pairs: Vec<(K, V)>) -> Vec<Vec<V>> {
     let mut positions = HashMap::new();
     let mut groups: Vec<Vec<V>> = Vec::new();
@@ -77,7 +85,7 @@ fn grouped<K: Eq + Hash, V>(pairs: Vec<(K, V)>) -> Vec<Vec<V>> {
     groups
 }
 
-/// The first item of each list, then the second one of each, and so on.
+/// Interleaves lists: returns the first item of each list, then the second item of each, and so on.
 pub(crate) fn in_turns<T>(lists: Vec<Vec<T>>) -> Vec<T> {
     let ranked = lists.into_iter().flat_map(|list| list.into_iter().enumerate());
     ranked.sorted_by_key(|(rank, _)| *rank).map(|(_, item)| item).collect()

@@ -15,17 +15,19 @@ use nix::sys::wait::{WaitPidFlag, WaitStatus, waitpid};
 use nix::unistd::Pid;
 
 pub(crate) struct Orphans {
-    /// The children that the harness has started for itself.
+    /// The children to leave alone: the harness's own helpers, and orphans that it can't kill.
     helpers: Vec<Pid>,
-    /// Commands are numbered from 1.
+    /// The number of the most recently started command, counting from 1.
     last_command: u64,
     running: BTreeSet<u64>,
-    /// Each orphan, and the last command that it may belong to. Its id stays valid until it is reaped here.
+    /// Maps each orphan to the latest command that could have started it. A PID can't be reused until we reap
+    /// it.
     seen: BTreeMap<Pid, u64>,
 }
 
 impl Orphans {
-    /// Adopts orphans from now on. The main thread must start no further processes.
+    /// Makes this process adopt orphans. The main thread must not spawn processes afterwards, or they would
+    /// be mistaken for orphans.
     pub(crate) fn adopt() -> io::Result<Orphans> {
         set_child_subreaper(true)?;
         Ok(Orphans { helpers: children(), last_command: 0, running: BTreeSet::new(), seen: BTreeMap::new() })
@@ -38,7 +40,7 @@ impl Orphans {
         self.last_command
     }
 
-    /// Kills the orphans that cannot belong to another running command.
+    /// Marks a command as finished, and kills the orphans that no running command could have started.
     pub(crate) fn end_command(&mut self, number: u64) {
         self.running.remove(&number);
         let oldest = self.running.first().copied().unwrap_or(u64::MAX);
@@ -53,15 +55,15 @@ impl Orphans {
                 if kill(pid, Signal::SIGKILL).is_ok() {
                     let _ = waitpid(pid, None);
                 } else {
-                    // It belongs to another user.
+                    // The process belongs to another user and can't be killed, so ignore it from now on.
                     self.helpers.push(pid);
                 }
             }
         }
     }
 
-    /// Reaps the orphans that have ended, since a command may wait until its daemon is gone. Returns whether
-    /// any is still running, or was killed.
+    /// Reaps the orphans that have exited, since a command may be waiting for its daemon to disappear.
+    /// Returns true if any orphan is still running or died of SIGKILL.
     pub(crate) fn reap(&mut self) -> bool {
         self.look();
         let mut was_killed = false;

@@ -27,7 +27,7 @@ const MAX_RECORDED: usize = 512 << 20;
 /// The memory overhead charged per op and per new file. A file occupies a page during replay.
 const OP_COST: usize = 512;
 const FILE_COST: usize = 4096;
-/// The bytes that the program can print between two reads of its output.
+/// The capacity of the pipe for the program's standard output, in bytes.
 const PIPE_SIZE: i32 = 1 << 20;
 
 /// One run of the program.
@@ -39,7 +39,7 @@ pub(crate) struct Recorded {
     pub(crate) errors: String,
     /// The reason why the recording was cut short, if it was.
     pub(crate) cut: Option<String>,
-    /// Whether some of its processes were still running when it exited.
+    /// True if the program left other processes running when it exited.
     pub(crate) was_outlived: bool,
     /// The reason why the recording is inconclusive, if it is.
     pub(crate) flaw: Option<String>,
@@ -57,7 +57,7 @@ impl Recorded {
 struct Recorder {
     ops: Vec<Reported>,
     bytes: usize,
-    /// A pipe, since a program could overwrite its earlier output in a file, as `> /dev/stdout` does.
+    /// The program's standard output. It is a pipe, because `> /dev/stdout` would truncate a regular file.
     stdout: File,
     output: Vec<u8>,
     is_closed: bool,
@@ -89,11 +89,11 @@ impl Recorder {
         self.output.len() as u64 > MAX_OUTPUT
     }
 
-    /// Takes what the program has printed so far.
+    /// Drains the pipe into `output`, up to just past the output limit.
     fn read_output(&mut self) {
         if !self.is_closed {
             let remaining = (MAX_OUTPUT + 1).saturating_sub(self.output.len() as u64);
-            // This ends with an error when the pipe is empty, but keeps what it has read.
+            // Ignore the `WouldBlock` error from an empty pipe. The bytes read until then are kept.
             let _ = (&self.stdout).take(remaining).read_to_end(&mut self.output);
         }
     }
@@ -114,7 +114,7 @@ fn open_pipe(path: &Path) -> io::Result<File> {
     Ok(pipe)
 }
 
-/// A panic in the recorder is reported as a failure of the disk.
+/// Locks the recorder, ignoring poisoning. A panic in the recorder is already reported as a disk failure.
 fn lock(recorder: &Mutex<Recorder>) -> MutexGuard<'_, Recorder> {
     recorder.lock().unwrap_or_else(PoisonError::into_inner)
 }
@@ -122,13 +122,16 @@ fn lock(recorder: &Mutex<Recorder>) -> MutexGuard<'_, Recorder> {
 pub(crate) fn record(settings: &Settings, commands: &Commands) -> Result<Recorded, Refusal> {
     match record_once(settings, commands, true)? {
         Some(recorded) => Ok(recorded),
-        None => Ok(record_once(settings, commands, false)?.expect("nothing is in doubt")),
+        None => Ok(record_once(settings, commands, false)?
+            .expect("only `sees_writeback` can require a second recording")),
     }
 }
 
-/// Records one run. Returns `None` if `sees_writeback` is set and a signal interrupted a call. That call
-/// could have been either `sync_file_range` or `sync`, and the program got an error that the real call never
-/// returns.
+/// Records one run. If `sees_writeback` is set, the disk also intercepts `sync_file_range`.
+///
+/// In that mode, a call that a signal interrupts could be either `sync_file_range` or `sync`, and fails with
+/// an error that the real call never returns. This function then returns `None`, and the caller must record
+/// again without `sees_writeback`.
 fn record_once(
     settings: &Settings,
     commands: &Commands,
@@ -158,7 +161,8 @@ fn record_once(
     let observer = Arc::clone(&recorder);
     let start = disk.trace(move |_, op, cause, time| lock(&observer).add(op, cause, time));
 
-    // The recording is closed before the program is killed, so nothing that the kill causes counts.
+    // Run the program. Close the recording before killing the program, so that ops caused by the kill aren't
+    // recorded.
     let launch = Launch { stdout, stderr: stderr.clone(), ..on_disk(settings, &disk, &data) };
     let mut program = commands.spawn(launch)?;
     let ending = program.wait(settings.time_limit, || {
@@ -199,7 +203,8 @@ fn record_once(
         Ending::TooMuchOutput | Ending::Stopped => Some(ending.to_string()),
     };
 
-    // A state that refers to this directory by absolute path must not find the setup's files there.
+    // Delete the original data directory, so that a check can't reach the setup's files through an absolute
+    // path that the program stored.
     let _ = fs::remove_dir_all(&data);
     let output = std::mem::take(&mut recorder.output);
     let steps = steps::of(&start, &std::mem::take(&mut recorder.ops));
@@ -212,7 +217,7 @@ fn set_up(settings: &Settings, commands: &Commands, data: &Path) -> Result<(), R
     let log = commands.path("setup.log");
     match commands.shell(&setup.replace(DATA, &data.to_string_lossy()), &log, settings.time_limit)? {
         Ending::Exited(status) if status.success() => Ok(()),
-        // The program is stopped for the same reason.
+        // Ctrl-C isn't a setup failure. It will also stop the program, and is reported then.
         Ending::Stopped => Ok(()),
         ending => Err(Refusal::wrong(format!("--setup failed ({ending})\n{}", tail(&log)).trim_end())),
     }
@@ -228,7 +233,7 @@ fn on_disk(settings: &Settings, disk: &Disk, data: &Path) -> Launch {
         program: "/proc/self/exe".into(),
         name: Some(faulty_disk::HELPER.into()),
         arguments,
-        // Buffered acknowledgements arrive too late, which hides lost writes.
+        // Disable Python's output buffering, because late acknowledgements would hide lost writes.
         environment: vec![("PYTHONUNBUFFERED".into(), Some("1".into()))],
         ..Launch::default()
     }

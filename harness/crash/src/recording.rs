@@ -65,10 +65,10 @@ impl Recording {
 }
 
 impl Replay<'_> {
-    /// The moment after this many ops.
+    /// Advances the replay, and returns the crash point after the first `ops` ops.
     pub(crate) fn until(&mut self, ops: usize) -> Moment {
         for step in &self.recording.steps[self.ops..ops] {
-            // This copies the file system only while an earlier moment is still in use.
+            // `make_mut` copies the file system only if an earlier crash point still refers to it.
             Arc::make_mut(&mut self.files).apply(&step.op, step.time);
         }
         self.ops = ops;

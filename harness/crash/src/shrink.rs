@@ -1,6 +1,7 @@
 //! Reduces a failing state to the least loss that causes the same kind of failure.
 //!
-//! A higher pick never loses more data. So picks are raised as long as the check fails in the same way: first
+//! A state has one *pick* per unsynced item, such as a sector, which selects the version that survives. A
+//! higher pick never loses more data. So picks are raised as long as the check fails in the same way: first
 //! in groups by delta debugging, and then individually by bisection.
 
 use std::sync::Arc;
@@ -30,7 +31,7 @@ struct Goal<'a> {
 
 impl Reducible for Goal<'_> {
     type Case = State;
-    /// None if the check has passed.
+    /// The failure, or `None` if the check passed or was skipped.
     type Run = Option<Example>;
     type Error = Refusal;
 
@@ -69,7 +70,8 @@ pub(crate) fn shrink(
         return Ok(example);
     };
 
-    // Minimize the number of choices that lose data.
+    // First lose as few items as possible. Each *choice* is an unsynced item, such as a sector, and its
+    // greatest pick loses nothing.
     let greatest = example.moment.files.crash().greatest_picks();
     let lossy_choices = |picks: &[usize]| -> Vec<usize> {
         (0..greatest.len()).filter(|choice| picks[*choice] < greatest[*choice]).collect()
@@ -80,7 +82,8 @@ pub(crate) fn shrink(
             state.picks[*choice] = example.picks[*choice];
         }
     };
-    // Items are dropped from the end, and a disk is likelier to keep what was written first.
+    // Reverse the list, because the reducer drops items from the end. It then restores the earliest writes
+    // first, which a real disk is likelier to keep.
     let latest_first: Vec<usize> = lossy_choices(&example.picks).into_iter().rev().collect();
     reducer.drop_items(&latest_first, |_| 1, lose_only);
 
@@ -95,7 +98,9 @@ pub(crate) fn shrink(
     // Try crashing just before the first lost op, since the failure may not need any data loss. Skip this for
     // a program that uses `mmap`, which may never have been in that state.
     let first_lost = reducer.run().as_ref().and_then(|smallest| smallest.outcome.lost_ops.first().copied());
-    if let Some(first) = first_lost.filter(|_| recording.mapped_files.is_empty()) {
+    if let Some(first) = first_lost
+        && recording.mapped_files.is_empty()
+    {
         let moment = recording.replay().until(position(first));
         let picks = moment.files.crash().greatest_picks();
         reducer.attempt(1, |state| *state = State { moment, picks });

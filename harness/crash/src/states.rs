@@ -1,10 +1,10 @@
 //! Chooses the states to check: all distinct ones if they are few enough, and otherwise a sample.
 //!
 //! A power failure picks a version of each unsynced sector, length and name, so the combinations grow
-//! exponentially. A sample is spread evenly over the groups of similar crash points (see [moments]), and then
-//! over some points in each group. At each point, it starts with the extremes of losing everything and
-//! nothing. It then alternates random losses with losses of a single sector or name, which leave the holes
-//! that recovery code tends to miss.
+//! exponentially. A sample is spread evenly over the groups of similar crash points (see `crash_points.rs`),
+//! and then over some points in each group. At each point, it starts with the extremes of losing everything
+//! and nothing. It then alternates random losses with losses of a single sector or name, which leave the
+//! holes that recovery code tends to miss.
 
 use std::collections::hash_map::Entry;
 use std::collections::{BTreeMap, HashMap};
@@ -20,11 +20,13 @@ use crate::check::{Checker, Fingerprint};
 use crate::moments::{self, in_turns};
 use crate::recording::{Moment, Recording};
 
-/// How many combinations are built for each state that may be checked, in the hope that most are equal.
+/// Exhaustive enumeration builds at most this many times `--max-states` combinations. Many combinations give
+/// the same state, so they may still fit the limit.
 const COMBINATIONS_PER_STATE: usize = 32;
 /// The number of candidates generated per state when sampling.
 const DRAWS_PER_STATE: usize = 8;
-/// Within a group, a sample leaves out moments rather than giving each fewer states than this.
+/// The target minimum of states per sampled crash point. A sample skips some crash points of a group rather
+/// than spreading its states more thinly.
 const MIN_STATES_PER_MOMENT: usize = 8;
 
 /// The states to check, in crash point order and without duplicates.
@@ -35,7 +37,7 @@ pub(crate) struct Selection {
     pub(crate) moments: Moments,
 }
 
-/// How many critical moments there are, and how many of them a sample has left out.
+/// The numbers of crash points and of their groups, and how many of each the sample skipped.
 #[derive(Clone, Copy, Default, Serialize)]
 pub(crate) struct Moments {
     pub(crate) total: usize,
@@ -53,12 +55,13 @@ pub(crate) struct State {
     pub(crate) loss: Loss,
 }
 
-/// A compact encoding of a power failure's picks, which can be too many to store for each state.
+/// A compact encoding of which version (*pick*) of each unsynced item survives a power failure. The full list
+/// can be too long to store for every state.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Loss {
     /// The combination with this number. Number 0 loses nothing.
     Combination(usize),
-    /// One choice has this pick, and the others lose nothing.
+    /// The item at index `choice` survives in version `pick`, and nothing else is lost.
     Single { choice: usize, pick: usize },
     /// Picks generated from this pattern and seed.
     Drawn(Pattern, u64),
@@ -105,7 +108,7 @@ pub(crate) fn select(
 /// Deduplicates states. If several losses produce the same state, keeps the one that loses the fewest ops.
 struct Distinct<'a> {
     checker: &'a Checker<'a>,
-    /// The position of each state, and the number of its lost ops.
+    /// Maps each state's fingerprint to its index in `states` and its number of lost ops.
     seen: HashMap<Fingerprint, (usize, usize)>,
     states: Vec<State>,
 }
@@ -115,7 +118,8 @@ impl<'a> Distinct<'a> {
         Distinct { checker, seen: HashMap::new(), states: Vec::new() }
     }
 
-    /// Adds states of one moment until there are `total` states.
+    /// Adds the distinct states that `losses` produce at this crash point, until there are `total` states
+    /// overall.
     fn fill(&mut self, moment: &Moment, losses: impl IntoIterator<Item = Loss>, total: usize) {
         let crash = moment.files.crash();
         for loss in losses {
@@ -123,7 +127,8 @@ impl<'a> Distinct<'a> {
                 return;
             }
             let outcome = crash.outcome(&loss.picks(&crash));
-            let (state, lost_ops) = (State { ops: moment.ops, loss }, outcome.lost_ops.len());
+            let state = State { ops: moment.ops, loss };
+            let lost_ops = outcome.lost_ops.len();
             match self.seen.entry(self.checker.fingerprint(&outcome.image, moment.printed)) {
                 Entry::Vacant(unseen) => {
                     unseen.insert((self.states.len(), lost_ops));
@@ -132,7 +137,8 @@ impl<'a> Distinct<'a> {
                 Entry::Occupied(seen) => {
                     let (position, fewest) = seen.into_mut();
                     if lost_ops < *fewest && self.states[*position].ops == moment.ops {
-                        (self.states[*position], *fewest) = (state, lost_ops);
+                        self.states[*position] = state;
+                        *fewest = lost_ops;
                     }
                 }
             }
@@ -140,7 +146,7 @@ impl<'a> Distinct<'a> {
     }
 }
 
-/// The number of combinations of picks, or `usize::MAX` if there are more.
+/// Returns the number of ways to lose unsynced data at this crash point, saturating at `usize::MAX`.
 fn combinations(moment: &Moment) -> usize {
     let greatest = moment.files.crash().greatest_picks();
     greatest.iter().fold(1, |product: usize, pick| product.saturating_mul(pick + 1))
@@ -182,7 +188,7 @@ fn sample(
     distinct.states
 }
 
-/// The moments of a sample, each with its number of states.
+/// Chooses the crash points to sample, and maps each to its share of `max_states`.
 fn shares_of_moments(
     recording: &Recording,
     groups: &[Vec<usize>],
@@ -210,7 +216,7 @@ fn shares_of_moments(
     result
 }
 
-/// Divides `total` evenly, but no share is greater than its size.
+/// Divides `total` as evenly as possible, capping each share at the corresponding entry of `sizes`.
 fn shares(sizes: &[usize], mut total: usize) -> Vec<usize> {
     let mut smallest_first: Vec<usize> = (0..sizes.len()).collect();
     smallest_first.sort_by_key(|index| sizes[*index]);
@@ -222,7 +228,7 @@ fn shares(sizes: &[usize], mut total: usize) -> Vec<usize> {
     shares
 }
 
-/// About `count` losses at this moment, the most promising ones first.
+/// Returns about `count` candidate losses for this crash point, those likeliest to expose a bug first.
 fn candidates(moment: &Moment, count: usize, rng: &mut ChaCha8Rng) -> Vec<Loss> {
     let mut singles = Vec::new();
     for (choice, greatest) in moment.files.crash().greatest_picks().into_iter().enumerate() {
@@ -233,7 +239,8 @@ fn candidates(moment: &Moment, count: usize, rng: &mut ChaCha8Rng) -> Vec<Loss> 
     }
     singles.shuffle(rng);
 
-    // If there are few combinations, all of them follow the single losses.
+    // Start with the two extremes. If there are few combinations, add the single losses and then every
+    // combination, instead of sampling.
     let mut losses = vec![Loss::Drawn(Pattern::Everything, 0), Loss::Drawn(Pattern::Nothing, 0)];
     let combinations = combinations(moment);
     if combinations <= count {

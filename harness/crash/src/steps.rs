@@ -1,4 +1,5 @@
-//! Turns the ops of the disk into steps: the calls as the program made them, and what each of them does.
+//! Converts the disk's raw ops into steps. It reassembles writes that the kernel split, and classifies and
+//! describes each op.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -14,19 +15,19 @@ pub(crate) struct Reported {
     pub(crate) printed: usize,
 }
 
-/// One op.
+/// A recorded file operation, with the details that reports show.
 #[derive(Clone)]
 pub(crate) struct Step {
     pub(crate) op: Op,
     pub(crate) action: Action,
     /// The file or directory that the op changes, names or syncs.
     pub(crate) subject: Option<Inode>,
-    /// The path of the subject, by which the program knew it.
+    /// The path that the program used for `subject`.
     pub(crate) path: String,
     pub(crate) description: String,
-    /// Such as `git#2: fsync`; empty if that is not known.
+    /// The process and system call, such as `git#2: fsync`. Empty if unknown.
     pub(crate) caller: String,
-    /// Since the Unix epoch.
+    /// The time of the op, since the Unix epoch.
     pub(crate) time: Duration,
     /// The length of the program's output before the op took effect, in bytes.
     pub(crate) printed: usize,
@@ -37,7 +38,7 @@ pub(crate) struct Step {
 pub(crate) enum Action {
     Append,
     Overwrite,
-    /// Stores into a mapping.
+    /// A write through `mmap`.
     Store,
     Truncate,
     Grow,
@@ -46,7 +47,7 @@ pub(crate) enum Action {
     Rename,
     Remove,
     Sync,
-    /// Nothing that a power failure can lose.
+    /// An op that changes nothing that a power failure could lose.
     Other,
 }
 
@@ -70,7 +71,7 @@ impl Action {
         matches!(self, Action::Append | Action::Overwrite | Action::Store)
     }
 
-    /// True if it can take away data that was there before.
+    /// True if the action can destroy existing data.
     pub(crate) fn is_destructive(self) -> bool {
         matches!(self, Action::Truncate | Action::Rename | Action::Remove)
     }
@@ -83,7 +84,7 @@ impl Step {
         Step { action: Action::Sync, subject: sync.synced_inode(), op: sync, ..self.clone() }
     }
 
-    /// Its description and its caller.
+    /// Formats the step as a trace line, with its caller in parentheses.
     pub(crate) fn line(&self) -> String {
         self.with_caller(&self.description)
     }
@@ -97,7 +98,7 @@ impl Step {
     }
 }
 
-/// The steps for these ops, which apply to `start`.
+/// Converts raw ops into steps by replaying them on the file system `start`.
 pub(crate) fn of(start: &FileSystem, reported: &[Reported]) -> Vec<Step> {
     let mut files = start.clone();
     let mut callers = Callers::default();

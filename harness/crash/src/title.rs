@@ -8,7 +8,7 @@ use crate::moments::without_digits;
 
 /// The prefixes of lines that runtimes and shells print after an error.
 const TRAILER_PREFIXES: [&str; 4] = [" ", "\t", "note: ", "Node.js v"];
-/// Whole lines that follow an error, without their digits.
+/// Boilerplate lines that runtimes print after an error. Digits are removed before comparing.
 const TRAILERS: [&str; 11] = [
     "",
     "goroutine  [running]:",
@@ -26,7 +26,8 @@ const TRAILERS: [&str; 11] = [
 /// Returns the title for this output, which is empty if the check printed nothing.
 pub(crate) fn from_output(output: &str) -> String {
     let mut lines: Vec<&str> = output.lines().collect();
-    // Go doesn't indent the function of a frame, so only the location in the next line reveals it.
+    // Blank out the function lines of Go stack frames. They aren't indented, so they are recognized by the
+    // `.go:` location on the next line.
     for at in 1..lines.len() {
         if lines[at].starts_with('\t') && lines[at].contains(".go:") {
             lines[at - 1] = "";
@@ -35,7 +36,8 @@ pub(crate) fn from_output(output: &str) -> String {
     let Some(last) = lines.iter().rposition(|line| !is_trailer(line)) else {
         return output.lines().last().unwrap_or_default().trim().to_owned();
     };
-    // An error message can span several lines. But if a new paragraph follows, the check survived that error.
+    // Use a panic's or exception's message only if its trace reaches the last paragraph. If another paragraph
+    // follows, the check survived that error, so use the last line.
     let last_paragraph = lines[..last].iter().rposition(|line| is_trailer(line)).map_or(0, |gap| gap + 1);
     match Crash::last_message(output) {
         Some((message, trace_end)) if trace_end >= last_paragraph => message,

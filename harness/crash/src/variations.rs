@@ -17,14 +17,16 @@ use crate::explore::Purpose;
 use crate::report::Report;
 use crate::work::Work;
 
-/// The signature of every failure. The message of a check usually has details that differ in each state.
+/// The signature that all `harness crash` findings share. A check's message can't serve as one, because its
+/// details usually differ in each state.
 pub(crate) const SIGNATURE: &str = "the check fails after a power failure";
 const MAX_MEASURED_RUNS: u64 = 20;
 
 #[derive(Serialize, Deserialize)]
 struct Setup {
     seed: u64,
-    /// Release 0.1.5 didn't record this.
+    /// How much the failed run wrote and acknowledged. `None` if its program was stopped early, or if release
+    /// 0.1.5 saved the finding.
     work: Option<Work>,
 }
 
@@ -59,7 +61,7 @@ pub(crate) fn save_finding(settings: &Settings, report: &Report, board: &Board) 
     board.phase("measuring how often it fails");
     let scratch = tempfile::tempdir().map_err(Refusal::broken)?;
     let recordings = Recordings::new(settings, saved.threads)?;
-    // The verdict stands even if the program can't run a second time.
+    // A failed measurement only gets a note, because the original failure is already confirmed.
     match saved.measure(&recordings, scratch.path(), MAX_MEASURED_RUNS, budget) {
         Ok(()) => saved.write(&folder),
         Err(error) => {
@@ -102,7 +104,7 @@ impl Variations for Recordings {
         unmeasured_finding(&self.settings.with_seed(seed))?.write(&Folder::open(directory)?)
     }
 
-    /// The checks of one run use all threads.
+    /// Runs one variation at a time, because each already uses all threads for its checks.
     fn threads(&self) -> usize {
         1
     }

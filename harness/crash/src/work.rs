@@ -57,8 +57,8 @@ impl Work {
         work
     }
 
-    /// Explains why a passing run with this work is no evidence of a fix. `before` is the work of the
-    /// failed run, if its finding has recorded that.
+    /// Explains why this passing run did too little work to show a fix, or returns `None` if it did enough.
+    /// `before` is the failed run's work, if that was recorded.
     pub(crate) fn shortfall(
         &self,
         before: Option<&Work>,
@@ -66,7 +66,8 @@ impl Work {
         blindness: Option<Blindness>,
         checker: &Checker<'_>,
     ) -> Result<Option<String>, Refusal> {
-        // A program that rejects every request passes a check that only looks for acknowledged writes.
+        // Require acknowledged writes, because a program that rejects every request would pass a durability
+        // check trivially.
         let must_acknowledge = before.map_or(checker.reads_output(), |before| before.acknowledgements > 0);
         if must_acknowledge && (self.acknowledgements == 0 || blindness.is_some()) {
             return Ok(Some(
@@ -93,7 +94,8 @@ impl Work {
             ));
         }
 
-        // One amount alone proves nothing: batching needs fewer operations, and a log needs fewer bytes.
+        // Require two measures to fall, because a real fix can lower one: batching needs fewer operations,
+        // and a log writes fewer bytes.
         let writes_less = self.written_bytes == 0 || has_fallen(self.written_bytes, before.written_bytes);
         let achieves_less =
             has_fallen(self.changes, before.changes) || has_fallen(self.stored_bytes, before.stored_bytes);

@@ -23,7 +23,8 @@ const EXAMPLES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/examples
 const WRITE: &str = "echo new > {data}/file; echo saved";
 /// Passes unless the acknowledged file is missing or incomplete.
 const FILE_SURVIVES: &str = "! test -s {output} || grep -qs new {data}/file || exit 1";
-/// Is true for some states of [`WRITE`], but neither before nor after the program.
+/// Succeeds if the file exists but is empty. That holds in some crash states of [`WRITE`], but not before or
+/// after it runs.
 const IS_EMPTY: &str = "test -e {data}/file && ! test -s {data}/file";
 
 fn harness_command() -> Command {
@@ -37,10 +38,10 @@ struct Place(TempDir);
 
 impl Place {
     fn new() -> Place {
-        let folder = tempfile::tempdir().unwrap();
-        fs::create_dir(folder.path().join("tmp")).unwrap();
-        std::os::unix::fs::symlink(EXAMPLES, folder.path().join("examples")).unwrap();
-        Place(folder)
+        let dir = tempfile::tempdir().unwrap();
+        fs::create_dir(dir.path().join("tmp")).unwrap();
+        std::os::unix::fs::symlink(EXAMPLES, dir.path().join("examples")).unwrap();
+        Place(dir)
     }
 
     fn path(&self, name: &str) -> PathBuf {
@@ -64,7 +65,7 @@ impl Place {
         output
     }
 
-    /// The report of a run that must end with this verdict.
+    /// Runs `harness crash`, asserts its verdict, and returns its JSON report.
     #[track_caller]
     fn report(&self, verdict: &str, flags: &[&str], check: &str, script: &str) -> Value {
         report_of(&self.output(&[flags, &["--json"]].concat(), check, script), verdict)
@@ -98,7 +99,7 @@ fn report(verdict: &str, flags: &[&str], check: &str, script: &str) -> Value {
     Place::new().report(verdict, flags, check, script)
 }
 
-/// This field of each failure.
+/// Returns a JSON array with the given field of each failure in the report.
 fn of_failures(report: &Value, field: &str) -> Value {
     report["failures"].as_array().unwrap().iter().map(|failure| failure[field].clone()).collect()
 }
@@ -140,7 +141,8 @@ fn has_python() -> bool {
 }
 
 fn sqlite(verdict: &str, synchronous: &str) -> Value {
-    let (setup, check) = ("examples/sqlite.sh setup {data}", "examples/sqlite.sh check {data} {output}");
+    let setup = "examples/sqlite.sh setup {data}";
+    let check = "examples/sqlite.sh check {data} {output}";
     report(verdict, &["--setup", setup], check, &format!("examples/sqlite.sh insert {{data}} {synchronous}"))
 }
 
@@ -211,8 +213,8 @@ fn equal_states_are_checked_once() {
     if !has_fuse() {
         return;
     }
-    // Rewriting a file with the same bytes leaves four states: no file, and one with nothing, zeros or the
-    // text.
+    // Rewriting a file with the same bytes gives only four distinct states: the file is missing, empty,
+    // zero-filled or complete.
     let place = Place::new();
     let script = "for i in 1 2 3; do echo same > {data}/file; echo $i; done; sync {data}/file";
     let report = place.report("valid", &[], "echo {data} >> checked", script);
@@ -226,7 +228,8 @@ fn equal_files_are_checked_again_after_more_output() {
     if !has_fuse() {
         return;
     }
-    // The file can be missing before its sync, and again after its removal. Only the second breaks a promise.
+    // The file can be missing before its sync, and again after its removal. Only the latter state fails the
+    // check, because it follows the acknowledgement `saved`.
     let script =
         "echo new > {data}/file; sync {data}/file; echo saved; rm {data}/file; echo new > {data}/file";
     let report = report("invalid", &[], "! test -s {output} || test -e {data}/file", script);
@@ -310,7 +313,7 @@ fn interrupted_global_sync_causes_no_false_alarm() {
     if !has_fuse() {
         return;
     }
-    // Older kernels do not report every interrupted call.
+    // Skip kernels before 6.11, which don't report every interrupted call.
     let release = fs::read_to_string("/proc/sys/kernel/osrelease").unwrap();
     if release.split(['.', '-']).map_while(|part| part.parse::<u32>().ok()).lt([6, 11])
         || !is_installed("python3")
@@ -414,9 +417,9 @@ fn kept_state_is_unchanged_by_the_check() {
     let place = Place::new();
     let check = format!("touch {{data}}/recovered; {FILE_SURVIVES}");
     let report = place.report("invalid", &["--junit", "junit.xml"], &check, WRITE);
-    let folder = place.path("runs/latest/failure-1");
-    assert_eq!(fs::read_to_string(folder.join("output")).unwrap(), "saved\n");
-    assert!(folder.join("data").is_dir() && !folder.join("data/recovered").exists());
+    let dir = place.path("runs/latest/failure-1");
+    assert_eq!(fs::read_to_string(dir.join("output")).unwrap(), "saved\n");
+    assert!(dir.join("data").is_dir() && !dir.join("data/recovered").exists());
     assert!(fs::read_to_string(place.path("junit.xml")).unwrap().contains("<failure message="));
 
     let again = report["failures"][0]["check_again"].as_str().unwrap();

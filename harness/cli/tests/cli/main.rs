@@ -1,7 +1,7 @@
 //! Tests of the program `harness`, started as a user starts it.
 //!
 //! `cargo smoke` builds them without the `full` feature, which leaves only the `smoke` module.
-#![expect(clippy::unwrap_used, reason = "a test may stop where it stands")]
+#![expect(clippy::unwrap_used, reason = "tests may panic")]
 
 #[cfg(feature = "full")]
 mod commands;

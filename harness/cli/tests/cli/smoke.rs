@@ -20,8 +20,8 @@ nodes = 'all'
 
 /// Kills all nodes once, on disks that lose unsynced data. Returns the exit code and the report.
 ///
-/// On a busy machine, a short run can end before it has tested anything. Only such a run is followed by a
-/// longer one.
+/// On a busy machine, a short run can end before it has tested anything. In that case, it is retried once
+/// with a longer time limit.
 fn run(flags: &str) -> (Option<i32>, Value) {
     let (code, report) = run_for("6", flags);
     let doubts = report["doubts"].as_array().map_or(&[][..], Vec::as_slice);

@@ -12,9 +12,9 @@ use crate::recording::Recording;
 
 /// The syncs for all kinds of failure together.
 pub(crate) struct CombinedSyncs {
-    /// Not empty, and in the order of their ops.
+    /// The syncs to add, in program order. Never empty.
     pub(crate) syncs: Vec<AddedSync>,
-    /// None if there was no time to check them together.
+    /// The result of checking with all these syncs added, or `None` if checking stopped early.
     pub(crate) verification: Option<Verification>,
 }
 
@@ -26,8 +26,7 @@ pub(crate) struct Verification {
     pub(crate) remaining: Vec<Arc<Complaint>>,
 }
 
-/// Merges the syncs of several remedies into one list without duplicates. Returns `None` if no remedy has
-/// any.
+/// Merges the syncs of several fixes into one list without duplicates. Returns `None` if no fix adds a sync.
 pub(crate) fn combine<'a>(
     remedies: impl Iterator<Item = &'a Remedy>,
     recording: &Recording,
@@ -51,8 +50,8 @@ pub(crate) fn combine<'a>(
     };
     let mut verification = verify(&candidates)?;
 
-    // A sync for one failure can make a sync for another failure unnecessary. A single list is already
-    // minimal.
+    // Try dropping each sync, because the fix for one failure may also prevent another. A single failure's
+    // list is already minimal.
     if lists.len() > 1 {
         for index in (0..candidates.len()).rev() {
             let Some(with_all) = &verification else { break };
@@ -71,8 +70,8 @@ pub(crate) fn combine<'a>(
 }
 
 impl Verification {
-    /// True if no further failure remains. A sample proves too little for that, since it may just have missed
-    /// one.
+    /// True if all states were checked, and every remaining kind of failure also remains in `other`. A sample
+    /// isn't enough, since it could miss a failure.
     fn is_as_good_as(&self, other: &Verification) -> bool {
         let remains_in_other = |kind: &str| other.remaining.iter().any(|complaint| complaint.kind == kind);
         self.is_complete && self.remaining.iter().all(|complaint| remains_in_other(&complaint.kind))

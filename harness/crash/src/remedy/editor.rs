@@ -13,23 +13,24 @@ use crate::steps::Action;
 
 /// A sync that the program lacks.
 pub(crate) struct AddedSync {
-    /// Such as `sync the directory logs`.
+    /// A description such as `sync the directory logs`.
     pub(crate) description: String,
     /// The file or directory to sync, such as `the directory logs`.
     pub(crate) target: String,
-    /// The action of the op that it follows.
+    /// The action of the op that this sync should follow.
     pub(crate) follows: Action,
-    /// The position of the op that it follows in the example.
+    /// The index in the recording of the op that this sync should follow.
     pub(crate) after: usize,
-    /// How many similar ops need it, too.
+    /// The number of other, similar ops that also need this sync.
     pub(crate) similar: usize,
-    /// Whether stores into a mapping were first seen after it, and so may have been made before it.
+    /// True if `mmap` stores are recorded between this sync and the next. Stores are observed late, so the
+    /// program may really have made them earlier.
     pub(crate) precedes_stores: bool,
     pub(super) candidate: Candidate,
 }
 
-/// An inferred call site. Ops probably come from the same line of code if they have the same action, and the
-/// same action follows on their files.
+/// An inferred call site. Two ops probably come from the same line of code if they have the same action and
+/// the same next action on their files, such as a write followed by a rename.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) struct Site {
     pub(super) action: Action,
@@ -47,15 +48,15 @@ pub(super) struct Losable {
     path: String,
 }
 
-/// A sync after the ops of a site.
+/// A candidate fix: add a sync after the ops of one call site.
 #[derive(Clone)]
 pub(super) struct Candidate {
     pub(super) site: Site,
     /// The position of the lost op that suggested this sync.
     pub(super) cause: usize,
-    /// Whether it follows each of several consecutive ops, or only the last of them.
+    /// True to sync after each of several consecutive ops, and false to sync only after the last.
     pub(super) follows_each: bool,
-    /// Whether it follows only the ops on the path of its cause.
+    /// True to sync only after ops with the same path as the op at `cause`.
     pub(super) is_for_one_path: bool,
 }
 
@@ -100,7 +101,8 @@ impl<'a> Editor<'a> {
 
     /// Returns the recording with syncs inserted, and the original position of each of its ops.
     pub(super) fn with_syncs(&self, sync_after: impl Fn(usize) -> Option<Op>) -> (Recording, Vec<usize>) {
-        let (mut steps, mut origins) = (Vec::new(), Vec::new());
+        let mut steps = Vec::new();
+        let mut origins = Vec::new();
         for (at, step) in self.recording.steps.iter().enumerate() {
             steps.push(step.clone());
             steps.extend(sync_after(at).map(|sync| step.followed_by(sync)));
@@ -122,7 +124,8 @@ impl<'a> Editor<'a> {
         let sync = Op::Sync(op.synced);
         let Some(next) = self.recording.steps.get(at + 1) else { return Some(sync) };
 
-        // A later sync serves as well, unless the program acknowledges something before it.
+        // Skip this sync if the next op is an equivalent sync, or continues a sequence that is synced at its
+        // end. That is only safe if the program acknowledges nothing in between.
         let is_continued = !candidate.follows_each && self.ops[at + 1] == self.ops[at];
         let data_sync = Op::PartialSync { inode: op.synced, bytes: WHOLE_FILE, is_data_only: true };
         let is_synced = next.op == sync || (next.op == data_sync && op.site.action != Action::Chmod);
@@ -166,7 +169,7 @@ impl<'a> Editor<'a> {
         })
     }
 
-    /// Whether stores into a mapping follow this position before the next sync.
+    /// True if an `mmap` store is recorded between position `at` and the next sync.
     fn is_before_stores(&self, at: usize) -> bool {
         let mut unsynced =
             self.recording.steps[at + 1..].iter().take_while(|step| step.action != Action::Sync);
@@ -176,11 +179,11 @@ impl<'a> Editor<'a> {
 
 fn losable_ops(recording: &Recording) -> Vec<Option<Losable>> {
     let end = recording.replay().until(recording.steps.len()).files;
-    // Going backwards, this holds the site of the following op on each file.
+    // Iterate backwards, and track the call site of the next op on each file.
     let mut following: HashMap<Option<Inode>, Site> = HashMap::new();
     let mut ops = Vec::new();
     for step in recording.steps.iter().rev() {
-        // One line of a program can both append and overwrite.
+        // Treat appends as overwrites, because one line of code can do both.
         let action = if step.action == Action::Append { Action::Overwrite } else { step.action };
         let site = match following.get(&step.subject) {
             Some(next) if next.action == action => *next,

@@ -3,8 +3,8 @@
 //! The first candidate is a sync after the first lost op. It is inserted into the recording there and after
 //! all similar ops, as a code change would do. Then the new recording's states are checked. If one still
 //! fails in the same way, its first lost op gives the next candidate. A sync is suggested only if the failure
-//! is gone, and returns without that sync. We report that no sync helps only if the failure remains with a
-//! sync after every op.
+//! disappears with that sync and recurs without it. We report that no sync helps only if the failure remains
+//! with a sync after every op.
 //!
 //! Each kind of failure has its own search. [`combine`] then merges the results into one list, and verifies
 //! that list.
@@ -30,7 +30,8 @@ const MAX_STATES: usize = 500;
 
 /// The fix for one kind of failure.
 pub(crate) enum Remedy {
-    /// These syncs together. `is_complete` says whether all states were checked with them, or a sample.
+    /// Adding all of `syncs` prevents the failure. `is_complete` is true if that was verified on all states
+    /// rather than a sample.
     Syncs {
         syncs: Vec<AddedSync>,
         is_complete: bool,
@@ -67,7 +68,8 @@ pub(crate) fn find(
     let Some(first_lost) = lost_ops.first() else {
         return Ok(Remedy::NothingLost { has_mappings: !recording.mapped_files.is_empty() });
     };
-    let (kind, max_states) = (&example.complaint.kind, max_states.min(MAX_STATES));
+    let kind = &example.complaint.kind;
+    let max_states = max_states.min(MAX_STATES);
     let search = Search { editor: Editor::new(recording), explorer, kind, max_states };
     if let Some(syncs) = search.few_syncs(position(*first_lost))? {
         return Ok(syncs);
@@ -90,16 +92,20 @@ impl Remedy {
 }
 
 impl Search<'_> {
-    /// Adds candidates until the failure is gone, beginning with the op at this position.
+    /// Adds syncs until the failure disappears, starting with the lost op at position `cause`. Returns `None`
+    /// if the search gives up.
     fn few_syncs(&self, mut cause: usize) -> Result<Option<Remedy>, Refusal> {
         let mut candidates: Vec<Candidate> = Vec::new();
         for _ in 0..MAX_ROUNDS {
-            // If the site already has a sync, the order of its consecutive ops may matter. The order of
-            // stores is unknown.
+            // If this call site already syncs after its last op, try syncing after each op, since their order
+            // may matter. That can't be done for `mmap` stores, whose order is unknown.
             let Some(Losable { site, .. }) = self.editor.ops[cause] else { break };
             match candidates.iter_mut().find(|candidate| candidate.site == site) {
                 Some(candidate) if candidate.follows_each || site.action == Action::Store => break,
-                Some(candidate) => (candidate.follows_each, candidate.cause) = (true, cause),
+                Some(candidate) => {
+                    candidate.follows_each = true;
+                    candidate.cause = cause;
+                }
                 None => {
                     candidates.push(Candidate { site, cause, follows_each: false, is_for_one_path: false });
                 }
@@ -130,18 +136,20 @@ impl Search<'_> {
             |candidates: &mut Vec<Candidate>, fewer: Vec<Candidate>| -> Result<(), Refusal> {
                 let verified = self.explore(&self.editor.with_candidates(&fewer).0)?;
                 if self.failure_in(&verified).is_none() && !self.explorer.checker.is_stopped() {
-                    (*candidates, explored) = (fewer, verified);
+                    *candidates = fewer;
+                    explored = verified;
                 }
                 Ok(())
             };
 
-        // Later candidates may have made earlier ones needless.
+        // Try dropping each earlier candidate, which a later one may have made unnecessary.
         for index in (0..candidates.len() - 1).rev() {
             let mut fewer = candidates.clone();
             fewer.remove(index);
             keep_if_enough(&mut candidates, fewer)?;
         }
-        // A site can include files that the check does not care about.
+        // Try restricting each candidate to one path, because its call site may also write files that the
+        // check ignores.
         for index in 0..candidates.len() {
             let mut fewer = candidates.clone();
             fewer[index].is_for_one_path = true;
@@ -151,7 +159,7 @@ impl Search<'_> {
         }
 
         let syncs = self.editor.describe_all(&candidates);
-        // Without a new sync, the smaller sample has merely missed the failure.
+        // If no sync was added, nothing was fixed: the verification's smaller sample just missed the failure.
         if syncs.is_empty() {
             return Ok(None);
         }

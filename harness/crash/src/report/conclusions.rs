@@ -1,4 +1,4 @@
-//! What a run shows and what it does not: its verdict, coverage and notes.
+//! Derives a run's verdict, its coverage, and the notes about what it didn't test.
 
 use std::fmt;
 
@@ -21,7 +21,7 @@ pub(super) struct Conclusion {
     pub(super) synopsis: Synopsis,
 }
 
-/// Something that a run or its report leaves out.
+/// A note about something that the run didn't test or the report doesn't show.
 pub(crate) struct Note {
     /// `not tested` or `not shown`.
     pub(super) label: &'static str,
@@ -40,8 +40,8 @@ impl Serialize for Note {
     }
 }
 
-/// A confirmed failure is a violation, whatever else went wrong. Without one, any doubt makes the verdict
-/// unknown.
+/// Decides the verdict. A confirmed failure always makes it invalid. Otherwise, a problem such as a flaky
+/// check or an unfinished program makes it unknown.
 pub(super) fn conclude(
     recorded: &Recorded,
     findings: &Findings,
@@ -115,7 +115,7 @@ fn unknown(headline: &str, detail: Option<&str>, hint: Option<&str>) -> Conclusi
     Conclusion { verdict: Verdict::Unknown, reason: Some(parts.join("; ")), synopsis }
 }
 
-/// What was checked, and what the flags have left out.
+/// Returns the numbers of checked crash points and states, and the kinds of state that the flags excluded.
 pub(super) fn coverage(settings: &Settings, explored: &Explored) -> Coverage {
     let mut coverage = Coverage::default();
     if explored.checked == 0 {
@@ -137,7 +137,7 @@ pub(super) fn coverage(settings: &Settings, explored: &Explored) -> Coverage {
     coverage
 }
 
-/// What else the verdict does not cover.
+/// Returns notes about failures that the report omits, and about behavior that wasn't tested.
 pub(super) fn notes(recorded: &Recorded, findings: &Findings, checker: &Checker<'_>) -> Vec<Note> {
     let mut notes = Vec::new();
     if !recorded.has_states() {
@@ -202,10 +202,11 @@ fn unrecorded(recorded: &Recorded) -> Vec<String> {
     untested
 }
 
-/// Says why the check could not notice the loss of an acknowledged write, if it couldn't.
+/// Explains why the check could not have noticed a lost acknowledged write. Returns `None` if there is no
+/// such gap.
 fn untested_durability(recorded: &Recorded, findings: &Findings, checker: &Checker<'_>) -> Option<String> {
-    // Output that is not flushed arrives at the end. The program may print a banner before, and clean up
-    // afterwards.
+    // Detect buffered output: nothing is printed between the first op and the last sync, and several lines
+    // follow. This allows for a startup banner, and for cleanup ops at the end.
     let steps = &recorded.recording.steps;
     let last_sync = steps.iter().rfind(|step| step.op.is_sync()).or(steps.last());
     let [before, until_sync] = [steps.first(), last_sync].map(|step| step.map_or(0, |step| step.printed));

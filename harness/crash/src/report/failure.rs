@@ -17,7 +17,7 @@ use crate::steps::{Action, Step};
 
 #[derive(Serialize)]
 pub(super) struct Failure {
-    /// The main line of the check's output, the end of that output, and how the check ended.
+    /// The most informative line of the check's output.
     pub(super) message: String,
     pub(super) check_output: String,
     pub(super) ending: String,
@@ -26,19 +26,19 @@ pub(super) struct Failure {
     /// The power fails after the op with this number.
     after_op: usize,
     lost_ops: Vec<u64>,
-    /// The lost names and bytes, in words.
+    /// Descriptions of the lost directory changes and byte ranges.
     pub(super) lost: Vec<String>,
-    /// The syncs that prevent it, and a sentence about them or about their absence.
+    /// The syncs that prevent this failure. Empty if none were found.
     missing_syncs: Vec<MissingSync>,
     remedy: Option<String>,
     /// The number of an earlier failure with the same cause. Only the check's message differs.
     pub(super) same_as: Option<usize>,
     pub(super) folder: PathBuf,
     pub(super) check_again: String,
-    /// Counts from 1, as in the name of its directory.
+    /// The failure's 1-based number, as in its directory name `failure-1`.
     #[serde(skip)]
     pub(super) number: usize,
-    /// Such as `the file is damaged (exit 1)`.
+    /// The check's message and exit status, such as `the file is damaged (exit 1)`.
     #[serde(skip)]
     pub(super) title: String,
     #[serde(skip)]
@@ -109,8 +109,8 @@ impl Failure {
         }
     }
 
-    /// A lost write can leave an empty file or one with zeros, for example, and a check may describe those
-    /// differently.
+    /// True if both failures lose the same ops at the same crash point, and need the same syncs. Their
+    /// messages can still differ: a lost write may leave a file either empty or zero-filled.
     fn has_same_cause(&self, other: &Failure) -> bool {
         self.after_op == other.after_op
             && self.lost_ops == other.lost_ops
@@ -118,12 +118,13 @@ impl Failure {
             && self.certain == other.certain
     }
 
-    /// Returns what to change, unless the list of fsyncs says that.
+    /// Returns advice for fixing this failure. Returns `None` if it has missing syncs, which the report lists
+    /// separately.
     pub(super) fn advice(&self) -> Option<&str> {
         if self.missing_syncs.is_empty() { self.remedy.as_deref() } else { None }
     }
 
-    /// Such as `the check fails: the file is damaged`.
+    /// Describes the check's failure, as in `the check fails: the file is damaged`.
     pub(super) fn symptom(&self) -> String {
         if self.message.is_empty() {
             format!("the check fails ({})", self.ending)

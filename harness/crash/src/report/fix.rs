@@ -9,9 +9,9 @@ const STORE_ORDER: &str = "and make the next stores into mappings only after tha
 
 /// The fsyncs to add for all failures together.
 pub(super) struct Fix {
-    /// Such as `add these 2 fsyncs; with them, all states pass`.
+    /// The line above the list, such as `add these 2 fsyncs; with them, the check passes in all states`.
     pub(super) heading: String,
-    /// Such as `fsync log after the write in op 5`.
+    /// One line per fsync, such as `fsync log after the write in op 5`.
     pub(super) calls: Vec<String>,
 }
 
@@ -44,7 +44,7 @@ fn describe_call(sync: &AddedSync) -> String {
     if sync.precedes_stores { format!("{call}, {STORE_ORDER}") } else { call }
 }
 
-/// Such as `op 5 and 2 similar ops`.
+/// Names the ops that a sync should follow, as in `op 5 and 2 similar ops`.
 fn describe_ops(sync: &AddedSync) -> String {
     match sync.similar {
         0 => format!("op {}", sync.after + 1),
@@ -52,7 +52,7 @@ fn describe_ops(sync: &AddedSync) -> String {
     }
 }
 
-/// Describes what prevents one kind of failure. Returns `None` if nobody looked for that.
+/// Describes the fix for one kind of failure. Returns `None` if the search for a fix was skipped.
 pub(super) fn describe_remedy(remedy: &Remedy) -> Option<String> {
     let advice = match remedy {
         Remedy::Syncs { syncs, is_complete } => {

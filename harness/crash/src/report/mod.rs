@@ -1,4 +1,4 @@
-//! The verdict and its evidence, as `--json` prints them, and the run directory.
+//! Builds a run's report, which `--json` prints, and writes the run directory.
 
 mod conclusions;
 mod failure;
@@ -34,23 +34,23 @@ use crate::work::Work;
 #[derive(Default)]
 pub(crate) struct Findings {
     pub(crate) explored: Explored,
-    /// The first kinds of failure.
+    /// One finding per kind of failure, for at most `MAX_KINDS` kinds.
     pub(crate) kinds: Vec<Finding>,
     pub(crate) combined: Option<CombinedSyncs>,
     /// The damage that the check fails to detect. Only set if it passed all states.
     pub(crate) blindness: Option<Blindness>,
-    /// The work that a fixed program must still do.
+    /// How much the program wrote and acknowledged. `recheck` requires a fixed program to do comparable work.
     pub(crate) work: Option<Work>,
-    /// The reason why a run without failures is no evidence of a fix.
+    /// The reason why this passing run doesn't show a fix, such as writing far less than the failed run.
     pub(crate) shortfall: Option<String>,
 }
 
 /// The damage that a check wrongly accepts.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Blindness {
-    /// The loss of all writes, after all output.
+    /// The check passes even if all writes are lost, including acknowledged ones.
     ToLosses,
-    /// Both the loss of all writes and files overwritten with garbage.
+    /// The check passes if all writes are lost, and also if all files are overwritten with garbage.
     ToEverything,
 }
 
@@ -59,12 +59,13 @@ pub(crate) struct Finding {
     pub(crate) example: Example,
     /// The number of states that fail in the same way.
     pub(crate) states: usize,
-    /// False if the check was undecided, or passed when it was repeated.
+    /// True if the check failed again when it was repeated alone. False if it passed, or was killed or
+    /// skipped.
     pub(crate) is_certain: bool,
     pub(crate) remedy: Remedy,
 }
 
-/// The record of a run, and the details that only this engine has.
+/// The results of a run: the common [`RunRecord`], and the details specific to `harness crash`.
 #[derive(Serialize)]
 pub(crate) struct Report {
     #[serde(skip)]
@@ -92,7 +93,7 @@ pub(crate) struct Report {
     pub(crate) work: Option<Work>,
     #[serde(skip)]
     shortfall: Option<String>,
-    /// The ops, for a report without a failure.
+    /// The program's first ops, which the HTML report shows if there is no failure.
     #[serde(skip)]
     trace: Vec<Row>,
 }
@@ -137,7 +138,8 @@ impl Report {
             record.add_finding(finding);
         }
         record.reason = reason;
-        // JSON can't hold a path that isn't UTF-8. `recheck` then uses the saved command.
+        // Serialization fails for a path that isn't UTF-8. The case is then null, and `recheck` falls back to
+        // the saved command.
         record.case = serde_json::to_value(settings.saved_case()).unwrap_or_default();
         record.coverage = coverage(settings, &findings.explored);
         record.folder = Some(folder.to_owned());
@@ -164,7 +166,7 @@ impl Report {
         }
     }
 
-    /// Returns the result in the terms of a recheck.
+    /// Converts the report to the [`Outcome`] that `harness recheck` evaluates.
     pub(crate) fn outcome(&self) -> Outcome {
         let shortfall = self.shortfall.as_ref().map(|why| engine::Finding::new(Kind::Inconclusive, "", why));
         let finding = self.record.problems().next().cloned().or(shortfall);

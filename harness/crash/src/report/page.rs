@@ -18,7 +18,7 @@ use super::{Report, count};
 const MAX_ROWS: usize = 10;
 /// How many rows an expanded trace has.
 pub(super) const MAX_FULL_ROWS: usize = 100;
-/// How many lost names and files are listed for a failure.
+/// The maximum number of lost changes to list for a failure.
 const MAX_LOST: usize = 20;
 /// A headline is cut after this many characters, so that it can't push the trace off the first screen.
 const MAX_HEADLINE: usize = 160;
@@ -32,7 +32,8 @@ impl Report {
         out.push_str(&self.fix_card());
 
         for (place, failure) in self.distinct_failures().into_iter().enumerate() {
-            // The headline and the sentence have introduced the first failure of an invalid run.
+            // The first failure of an invalid run needs no heading, because the top of the report already
+            // describes it.
             if place > 0 || self.record.verdict != Verdict::Invalid {
                 let _ = writeln!(out, "<h2>Failure {}: {}</h2>", failure.number, escaped(&failure.title));
                 let _ = writeln!(out, "<p class=\"facts\">{}</p>", escaped(&failure.explanation));
@@ -125,7 +126,7 @@ impl Report {
         out
     }
 
-    /// Returns the numbers that describe the whole run.
+    /// Renders the card with the run's statistics: failed states, recorded ops and the crash model.
     fn figures(&self) -> String {
         let (mood, failed) = match (self.record.verdict, self.states.failed) {
             (Verdict::Valid, _) => ("good", "None".to_owned()),

@@ -11,7 +11,7 @@ use super::failure::Failure;
 use super::trace::{Mark, Row};
 use super::{Report, count};
 
-/// The rows of a summary that the trace and the list of fsyncs share.
+/// The target number of summary rows for the trace and the list of fsyncs together.
 const SHARED_ROWS: usize = 7;
 const MIN_TRACE_ROWS: usize = 4;
 const MAX_TRACE_ROWS: usize = 6;
@@ -74,7 +74,7 @@ impl Report {
             out.add("");
             self.add_details(&mut out, failure);
         }
-        // The summary of any other verdict has the notes.
+        // Print the notes here only for an invalid run. For other verdicts, the summary includes them.
         if self.record.verdict == Verdict::Invalid {
             self.notes.iter().for_each(|note| out.add(note));
         }
@@ -106,7 +106,7 @@ fn draw(rows: &[Row]) -> Vec<String> {
     let width = cells.iter().map(|(_, label, _)| label.len()).max().unwrap_or(0);
     let line = |(is_cause, label, text): &(bool, String, String)| {
         let arrow = if *is_cause { '→' } else { ' ' };
-        // A file name may contain a newline.
+        // Escape control characters, because a file name may contain a newline.
         format!("{arrow} {label:width$}  {}", printable(text))
     };
     cells.iter().map(line).collect()

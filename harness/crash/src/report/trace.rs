@@ -1,5 +1,4 @@
-//! The operations of the program as a short list, with what it printed in between and what a power failure
-//! lost.
+//! Builds a short trace of the program's ops and output, and marks the ops that a power failure lost.
 //!
 //! A program can make thousands of calls, and a reader needs about five of them. So consecutive writes to one
 //! file become one row, and the rows are ranked. Lost ops come first, then the truncation or rename of the
@@ -24,11 +23,11 @@ const MAX_PRINTED: usize = 100;
 /// How many rows of a trace are kept. No report shows more.
 const MAX_RANKED: usize = 100;
 
-/// A line of the list.
+/// A row of a trace.
 #[derive(Clone)]
 pub(super) enum Row {
     Ops {
-        /// Such as `5`, or `2-31` for merged writes.
+        /// The op numbers, such as `5`, or `2-31` for merged writes.
         numbers: String,
         description: String,
         mark: Mark,
@@ -57,19 +56,19 @@ pub(super) enum Mark {
 
 /// The rows that lead to a failure.
 pub(super) struct Trace {
-    /// The most important row first.
+    /// The rows, in decreasing order of importance.
     ranked: Vec<PlacedRow>,
 }
 
 struct PlacedRow {
-    /// Its place among all rows.
+    /// The row's index in chronological order.
     index: usize,
     /// The positions of its ops. For a row without ops, this is the empty range between its neighbors.
     ops: Range<usize>,
     row: Row,
 }
 
-/// A row whose text has not been written yet. Most rows are never shown.
+/// A row that hasn't been formatted yet. Formatting is deferred because most rows are never shown.
 struct Entry<'a> {
     ops: Range<usize>,
     content: Content<'a>,
@@ -94,8 +93,8 @@ pub(super) fn of_program(recorded: &Recorded, max_rows: usize) -> Vec<Row> {
     rows
 }
 
-/// Returns the position of the op that started the change which is in progress after `end` ops: the last
-/// truncation, rename, removal or creation of the file that the next op changes.
+/// Finds where the change that is in progress after `end` ops began. Returns the position of the last
+/// truncation, rename, removal or creation of the file that the next op touches.
 pub(super) fn start_of_change(steps: &[Step], end: usize) -> Option<usize> {
     let file = steps.get(end)?.subject?;
     let starts_change = |step: &Step| step.action.is_destructive() || step.action == Action::Create;
@@ -118,8 +117,8 @@ impl Trace {
         Trace { ranked: rank(&entries, steps, example).into_iter().map(place).collect() }
     }
 
-    /// Returns the most important rows in their order, with a gap wherever ops are left out. Gaps are not
-    /// counted.
+    /// Returns the `max_rows` most important rows in chronological order, plus a gap row wherever ops are
+    /// omitted.
     pub(super) fn rows(&self, max_rows: usize) -> Vec<Row> {
         let mut rows = Vec::new();
         let mut next = 0;
@@ -133,8 +132,8 @@ impl Trace {
         rows
     }
 
-    /// Returns the most important rows without gaps and missing syncs, for a summary that lists those syncs
-    /// anyway.
+    /// Like [`Trace::rows`], but omits gaps and missing syncs. The terminal summary lists the syncs
+    /// separately.
     pub(super) fn compact_rows(&self, max_rows: usize) -> Vec<Row> {
         let events = self.ranked.iter().filter(|placed| !matches!(placed.row, Row::MissingSync(_)));
         events.take(max_rows).sorted_by_key(|placed| placed.index).map(|placed| placed.row.clone()).collect()
@@ -208,7 +207,8 @@ fn rank(entries: &[Entry<'_>], steps: &[Step], example: &Example) -> Vec<usize> 
     let destructive =
         select(&|entry| steps[entry.ops.clone()].iter().any(|step| step.action.is_destructive()));
 
-    // A lost write does harm if the file was truncated before it, or is renamed over another file after it.
+    // Prioritize truncations, renames and removals of the files that lost ops. They often explain why the
+    // loss matters, as when an unsynced file replaces a good one.
     let lost_files: BTreeSet<_> =
         example.outcome.lost_ops.iter().map(|number| steps[position(*number)].subject).collect();
     let concerns_lost_file = |index: &usize| lost_files.contains(&steps[entries[*index].ops.start].subject);

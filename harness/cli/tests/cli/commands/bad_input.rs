@@ -3,7 +3,7 @@
 use std::io::Write as _;
 use std::process::{Command, Stdio};
 
-use super::{BAD, CORPUS, GOOD, harness, refused};
+use super::{BAD, CORPUS, GOOD, assert_rejected, harness};
 
 const FOREIGN: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../histories/corpus/foreign");
 
@@ -41,8 +41,8 @@ fn empty_file_is_an_empty_history() {
 
 #[test]
 fn incomplete_last_line_leaves_its_op_open() {
-    let folder = tempfile::tempdir().unwrap();
-    let path = folder.path().join("history.jsonl");
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("history.jsonl");
     let good = r#"{"index":0,"time":1,"process":0,"type":"invoke","f":"write","key":"x","value":1}"#;
     std::fs::write(&path, format!("{good}\n{{\"index\":1,\"ti")).unwrap();
     let output = harness(&["check", path.to_str().unwrap()]);
@@ -78,8 +78,8 @@ fn history_is_read_from_standard_input() {
 #[test]
 fn invalid_replay_file_is_refused_with_its_line() {
     let life = include_str!("../../../../sim/tests/replay.json");
-    let folder = tempfile::tempdir().unwrap();
-    let path = folder.path().join("life.json");
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("life.json");
     for (was, is, words) in [
         ("\"seat\": 3", "\"seat\": 6", &["`asks`, op 1 of 1", "`seat` is 6", "the last is 5"][..]),
         ("\"time\": \"472.863251ms\"", "\"time\": \"2s\"", &["op 1 of 1", "`time` is 2s", "473.464256ms"]),
@@ -90,7 +90,7 @@ fn invalid_replay_file_is_refused_with_its_line() {
     ] {
         assert!(life.contains(was), "{was}");
         std::fs::write(&path, life.replace(was, is)).unwrap();
-        refused(&["sim", "--life", path.to_str().unwrap()], words);
+        assert_rejected(&["sim", "--life", path.to_str().unwrap()], words);
     }
     let (head, asks) = life.split_once("\"asks\": [").unwrap();
     let tail = asks.rsplit_once(']').unwrap().1;
@@ -103,8 +103,8 @@ fn invalid_replay_file_is_refused_with_its_line() {
 
 #[test]
 fn every_checked_workload_has_a_model() {
-    let folder = tempfile::tempdir().unwrap();
-    let path = folder.path().join("recorded.jsonl");
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("recorded.jsonl");
     let file = path.to_str().unwrap();
     let history = |ops: &[(&str, &str, &str)]| {
         let lines = ops.iter().enumerate().flat_map(|(place, (f, asked, answered))| {
@@ -135,18 +135,18 @@ fn every_checked_workload_has_a_model() {
         assert_eq!(output.status.code(), Some(code), "{model}: {said}");
         assert!(said.contains(&format!("checked as {model}\n")), "{said}");
     }
-    // Specific ops need no flag.
+    // Only one model has `generate`, so it needs no `--model`. A lone `add` fits several models.
     history(&[("generate", "null", "1")]);
     assert_eq!(harness(&["check", file]).status.code(), Some(0));
     history(&[("add", "3", "3")]);
-    refused(&["check", file], &["`add`", "--model set", "--model counter"]);
+    assert_rejected(&["check", file], &["`add`", "--model set", "--model counter"]);
 }
 
 /// If the ops fit several data types, the run's metadata determines the model.
 #[test]
 fn model_of_an_interrupted_run_comes_from_its_run_json() {
-    let folder = tempfile::tempdir().unwrap();
-    let write = |name: &str, text: &str| std::fs::write(folder.path().join(name), text).unwrap();
+    let dir = tempfile::tempdir().unwrap();
+    let write = |name: &str, text: &str| std::fs::write(dir.path().join(name), text).unwrap();
     let read = |kind: &str, value: &str| {
         let index = u8::from(kind == "ok");
         format!(
@@ -154,13 +154,13 @@ fn model_of_an_interrupted_run_comes_from_its_run_json() {
         )
     };
     write("history.jsonl", &format!("{}\n{}\n", read("invoke", "null"), read("ok", "[10,10,10,10]")));
-    let path = folder.path().to_str().unwrap();
-    refused(&["check", path], &["history.jsonl"]);
+    let path = dir.path().to_str().unwrap();
+    assert_rejected(&["check", path], &["history.jsonl"]);
     write("run.json", r#"{"workload":"bank"}"#);
     let output = harness(&["check", path]);
     let said = String::from_utf8_lossy(&output.stdout);
     assert_eq!(output.status.code(), Some(2), "{said}");
     assert!(said.contains("checked as bank") && said.contains("there is no results.json"), "{said}");
     write("run.json", "{");
-    refused(&["check", path], &["run.json"]);
+    assert_rejected(&["check", path], &["run.json"]);
 }

@@ -1,4 +1,5 @@
-//! `harness bench checker`: its figures, certainly wrong verdicts, and failing peers.
+//! Tests `harness bench checker`: its measurements, its handling of wrong verdicts, and its comparison with
+//! third-party checkers (peers).
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
@@ -17,7 +18,7 @@ fn bench(arguments: &[&str]) -> Output {
     harness(&with_command(arguments))
 }
 
-/// The JSON output; the exit code must be `code`.
+/// Runs the benchmark, asserts that it exits with `code`, and returns its JSON output.
 fn measured(arguments: &[&str], code: i32) -> Value {
     let output = bench(&[arguments, &["--json"]].concat());
     let said = String::from_utf8_lossy(&output.stderr);
@@ -25,8 +26,8 @@ fn measured(arguments: &[&str], code: i32) -> Value {
     serde_json::from_slice(&output.stdout).unwrap()
 }
 
-fn refused(arguments: &[&str], words: &[&str]) {
-    super::refused(&with_command(arguments), words);
+fn assert_rejected(arguments: &[&str], words: &[&str]) {
+    super::assert_rejected(&with_command(arguments), words);
 }
 
 fn row<'a>(table: &'a Value, name: &str) -> &'a Value {
@@ -40,9 +41,9 @@ fn figure(row: &Value, name: &str) -> f64 {
     found.unwrap_or_else(|| panic!("no {name} in {row}"))["value"].as_f64().unwrap()
 }
 
-/// A shell script of one line.
-fn program(folder: &Path, name: &str, line: &str) -> PathBuf {
-    let path = folder.join(name);
+/// Writes an executable shell script that consists of `line`, and returns its path.
+fn program(dir: &Path, name: &str, line: &str) -> PathBuf {
+    let path = dir.join(name);
     fs::write(&path, format!("#!/bin/sh\n{line}\n")).unwrap();
     fs::set_permissions(&path, fs::Permissions::from_mode(0o755)).unwrap();
     path
@@ -91,21 +92,21 @@ fn ablation_measures_every_row_with_every_variant() {
 
 #[test]
 fn recorded_histories_are_compared_with_their_index() {
-    let folder = tempfile::tempdir().unwrap();
-    let bad = folder.path().join("set");
+    let dir = tempfile::tempdir().unwrap();
+    let bad = dir.path().join("set");
     fs::create_dir(&bad).unwrap();
     fs::copy(format!("{CORPUS}/bad/stale-read.jsonl"), bad.join("stale-read.jsonl")).unwrap();
-    let root = folder.path().to_str().unwrap();
+    let root = dir.path().to_str().unwrap();
     let index = |verdict| {
         let line = format!("set/stale-read.jsonl\tjsonl\tregister\t3\t{verdict}\n");
-        fs::write(folder.path().join("INDEX.tsv"), format!("file\tformat\tmodel\tops\texpected\n{line}"))
+        fs::write(dir.path().join("INDEX.tsv"), format!("file\tformat\tmodel\tops\texpected\n{line}"))
             .unwrap();
     };
     index("not-linearizable");
     let table = measured(&["--histories", root, "--only", "set"], 0);
     assert_eq!(row(&table, "set")["verdicts"], serde_json::json!({ "invalid": 1 }));
     assert!(figure(row(&table, "set"), "verdicts that agree") > 0.5);
-    // A certainly wrong verdict is a failure of the harness.
+    // A verdict that contradicts the index counts as a harness failure (exit code 255).
     index("linearizable");
     let table = measured(&["--histories", root, "--only", "set"], 255);
     assert_eq!(row(&table, "set")["wrong"].as_array().unwrap().len(), 1);
@@ -113,46 +114,46 @@ fn recorded_histories_are_compared_with_their_index() {
 
 #[test]
 fn peer_gets_both_files_and_is_compared() {
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     let line =
         r#"[ "$1" = cas-register ] && [ -s "$2" ] && [ -s "$3" ] && echo '{"verdict":"valid","ms":1000}'"#;
-    let peer = against("slow", &program(folder.path(), "peer", line));
+    let peer = against("slow", &program(dir.path(), "peer", line));
     let table = measured(&[&peer, "--only", "cas-1m,no-1k-never"], 0);
     let agreed = row(&table, "cas-1m");
     assert!((999.0..1001.0).contains(&figure(agreed, "slow")));
     assert!(figure(agreed, "it takes, median") > 0.0);
     assert_eq!(agreed["notes"], Value::Array(Vec::new()));
-    // Here the peer is wrong, and the report says so.
+    // The peer calls every history valid, so the report must note a disagreement on this invalid row.
     let differs = row(&table, "no-1k-never")["notes"][0].as_str().unwrap().to_owned();
     assert!(differs.contains("invalid by us, valid by the peer"), "{differs}");
 }
 
 #[test]
 fn failing_peer_is_reported() {
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     let missing = |line: &str| {
-        let peer = against("odd", &program(folder.path(), "peer", line));
+        let peer = against("odd", &program(dir.path(), "peer", line));
         let table = measured(&[&peer, "--only", "cas-1m"], 2);
         table["missing"][0].as_str().unwrap().to_owned()
     };
     assert!(missing("echo maybe").contains("odd printed `maybe`"));
     assert!(missing("exit 3").contains("odd ended with exit status: 3"));
     assert!(missing("kill -9 $$").contains("odd ended with signal: 9"));
-    let peer = against("odd", &program(folder.path(), "peer", "exec sleep 600"));
+    let peer = against("odd", &program(dir.path(), "peer", "exec sleep 600"));
     let table = measured(&[&peer, "--only", "cas-1m", "--time-limit", "5"], 0);
     assert_eq!(row(&table, "cas-1m")["notes"][0], "the history: valid by us, unknown by the peer");
 }
 
 #[test]
 fn invalid_flags_are_refused() {
-    refused(&["--only", "nothing"], &["nothing", "cas-1m", "witnesses"]);
-    refused(&["--threads", "0"], &["--threads"]);
-    refused(&["--against", "porcupine"], &["porcupine", "NAME=BINARY"]);
-    refused(&["--against", "porcupine=/no/such/file"], &["porcupine=/no/such/file"]);
-    refused(&["--histories", "/no/such/folder"], &["/no/such/folder/INDEX.tsv"]);
-    refused(&["--ablation", "--against", "x=/bin/true"], &["--against"]);
-    refused(&["--time-limit", "-1"], &["-1"]);
-    let folder = tempfile::tempdir().unwrap();
-    fs::write(folder.path().join("INDEX.tsv"), "file\tformat\nx\ty\n").unwrap();
-    refused(&["--histories", folder.path().to_str().unwrap()], &["INDEX.tsv", "line 2", "tabs"]);
+    assert_rejected(&["--only", "nothing"], &["nothing", "cas-1m", "witnesses"]);
+    assert_rejected(&["--threads", "0"], &["--threads"]);
+    assert_rejected(&["--against", "porcupine"], &["porcupine", "NAME=BINARY"]);
+    assert_rejected(&["--against", "porcupine=/no/such/file"], &["porcupine=/no/such/file"]);
+    assert_rejected(&["--histories", "/no/such/folder"], &["/no/such/folder/INDEX.tsv"]);
+    assert_rejected(&["--ablation", "--against", "x=/bin/true"], &["--against"]);
+    assert_rejected(&["--time-limit", "-1"], &["-1"]);
+    let dir = tempfile::tempdir().unwrap();
+    fs::write(dir.path().join("INDEX.tsv"), "file\tformat\nx\ty\n").unwrap();
+    assert_rejected(&["--histories", dir.path().to_str().unwrap()], &["INDEX.tsv", "line 2", "tabs"]);
 }

@@ -6,18 +6,15 @@ use std::process::Command;
 
 const RECORDED: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../shared/inputs/queues");
 
-/// The exit code and all output for this history.
+/// Runs `harness check` on this history. Returns the exit code, and stdout, stderr and any `page.html` as one
+/// string.
 pub(super) fn check(history: &[u8], flags: &str) -> (i32, String) {
-    let folder = tempfile::tempdir().unwrap();
-    fs::write(folder.path().join("history"), history).unwrap();
+    let dir = tempfile::tempdir().unwrap();
+    fs::write(dir.path().join("history"), history).unwrap();
     let mut harness = Command::new(env!("CARGO_BIN_EXE_harness"));
-    let output = harness
-        .args(["check", "history"])
-        .args(flags.split_whitespace())
-        .current_dir(&folder)
-        .output()
-        .unwrap();
-    let page = fs::read(folder.path().join("page.html")).unwrap_or_default();
+    let output =
+        harness.args(["check", "history"]).args(flags.split_whitespace()).current_dir(&dir).output().unwrap();
+    let page = fs::read(dir.path().join("page.html")).unwrap_or_default();
     (output.status.code().unwrap(), String::from_utf8([output.stdout, output.stderr, page].concat()).unwrap())
 }
 
@@ -106,7 +103,7 @@ fn sessions_allow_stale_reads_but_not_going_back() {
 }
 
 #[test]
-#[ignore = "needs ../shared; the gate runs it where that exists"]
+#[ignore = "needs ../shared; CI runs this test if that directory exists"]
 fn shared_histories_of_brokers_have_their_verdicts() {
     for (name, code, words) in [
         ("redis-7.0.15-lost.jsonl.gz", 1, "INVALID  lost message"),

@@ -11,10 +11,9 @@ use serde_json::{Value, json};
 use terminal::source::{Model, workloads_without_model};
 use workload::registry::Entry;
 
-use super::{harness, refused, words};
+use super::{assert_rejected, harness, words};
 
-/// A valid history of each model. An op is its process, its name, its key, its argument, and the fields of
-/// its answer.
+/// A valid history for each model. Each op is `[process, function, key, argument, response fields]`.
 const SAMPLES: [(&str, &str); 23] = [
     (
         "register",
@@ -97,7 +96,8 @@ const SAMPLES: [(&str, &str); 23] = [
 
 const POPS: &str = r#"[[0,"enqueue",null,1,{}],[0,"enqueue",null,2,{}],[1,"dequeue",null,null,{"value":1}],[1,"dequeue",null,null,{"value":2}],[0,"dequeue",null,null,{}]]"#;
 
-/// The two lines of each op of a sample. The node is only in the answer, and a modifier in both lines.
+/// Returns the `invoke` and `ok` lines of each op in a sample. Fields that end in `?`, such as `final?`, go
+/// on both lines.
 fn ops_of(sample: &str) -> Vec<[Value; 2]> {
     let ops: Vec<(u64, String, Value, Value, Value)> = serde_json::from_str(sample).unwrap();
     let lines = |(process, f, key, value, answer): (u64, String, Value, Value, Value)| {
@@ -116,7 +116,7 @@ fn ops_of(sample: &str) -> Vec<[Value; 2]> {
     ops.into_iter().map(lines).collect()
 }
 
-/// Changes one number or flag somewhere in a value, if the way that it takes leads to one.
+/// Descends to a random leaf of `value`. A number there is randomized, and a boolean is flipped.
 fn spoil(value: &mut Value, rng: &mut StdRng) {
     match value {
         Value::Number(_) => *value = rng.random_range(0..4).into(),
@@ -133,7 +133,7 @@ fn spoil(value: &mut Value, rng: &mut StdRng) {
     }
 }
 
-/// The sample with one random change, and with times in one of several forms.
+/// Returns the sample as JSON lines, with one random mutation and a random timestamp format.
 fn variant(sample: &str, rng: &mut StdRng) -> String {
     let mut ops = ops_of(sample);
     let [one, other] = [(); 2].map(|()| rng.random_range(0..ops.len()));
@@ -160,7 +160,7 @@ fn variant(sample: &str, rng: &mut StdRng) -> String {
     let lines = ops.into_iter().flatten().zip(1_u32..).map(|(mut line, number)| {
         line["time"] = match form {
             0 => Value::Null,
-            // Seconds or milliseconds.
+            // Fractional times have an ambiguous unit: they could be seconds or milliseconds.
             1 => json!(f64::from(number) * 2.0 + 0.5),
             2 if number % 5 == 0 => Value::Null,
             _ => json!(u64::from(number) * 400_000_000),
@@ -170,7 +170,7 @@ fn variant(sample: &str, rng: &mut StdRng) -> String {
     lines.collect()
 }
 
-/// The verdict on each file, or `refused`.
+/// Returns the verdict of each file, or `refused` if `harness check` rejects the file.
 fn verdicts(model: &str, files: &[String]) -> Vec<String> {
     let flags = ["check", "--json", "--model", model].into_iter();
     let output = harness(&flags.chain(files.iter().map(String::as_str)).collect::<Vec<_>>());
@@ -191,8 +191,8 @@ fn converted(files: &[String], format: &str) -> Vec<String> {
     files.iter().map(convert).collect()
 }
 
-fn write(folder: &Path, name: String, text: &str) -> String {
-    let path = folder.join(name);
+fn write(dir: &Path, name: String, text: &str) -> String {
+    let path = dir.join(name);
     fs::write(&path, text).unwrap();
     path.to_str().unwrap().to_owned()
 }
@@ -201,7 +201,8 @@ fn write(folder: &Path, name: String, text: &str) -> String {
 fn every_model_has_a_sample() {
     let models = Model::value_variants().iter().map(|model| model.name());
     let all: BTreeSet<&str> = models.chain(workloads_without_model().map(Entry::name)).collect();
-    // The verdicts of an application's invariants are lines of the nemesis, and no ops.
+    // `application` needs no sample, because its invariant results are recorded as nemesis lines rather than
+    // ops.
     let sampled = SAMPLES.iter().map(|(model, _)| *model).chain(["auto", "application"]);
     assert_eq!(all, sampled.collect());
 }
@@ -209,12 +210,12 @@ fn every_model_has_a_sample() {
 #[test]
 fn conversion_keeps_the_verdict() {
     let variants = if std::env::var_os("HARNESS_NIGHT").is_some() { 200 } else { 5 };
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     let mut rng = StdRng::seed_from_u64(1);
     let mut seen = BTreeSet::new();
     for (model, sample) in SAMPLES {
         let files: Vec<String> = (0..variants)
-            .map(|number| write(folder.path(), format!("{model}-{number}"), &variant(sample, &mut rng)))
+            .map(|number| write(dir.path(), format!("{model}-{number}"), &variant(sample, &mut rng)))
             .collect();
         let expected = verdicts(model, &files);
         let as_edn = converted(&files, "edn");
@@ -230,16 +231,17 @@ fn conversion_keeps_the_verdict() {
     assert_eq!(seen.len(), 4, "{seen:?}");
 }
 
-/// A file with the ops of a sample, whose lines have these times.
-fn file_with_times(folder: &Path, sample: &str, time: impl Fn(usize) -> Value) -> String {
+/// Writes a sample to a history file, and returns the path. `time` maps a line number to its timestamp.
+fn file_with_times(dir: &Path, sample: &str, time: impl Fn(usize) -> Value) -> String {
     let lines = ops_of(sample).into_iter().flatten().enumerate().map(|(number, mut line)| {
         line["time"] = time(number);
         format!("{line}\n")
     });
-    write(folder, "history".to_owned(), &lines.collect::<String>())
+    write(dir, "history".to_owned(), &lines.collect::<String>())
 }
 
-/// The verdicts on a file, on its copy in EDN, and on the copies of both in JSON.
+/// Returns four verdicts: for the file, for its conversion to EDN, and for both of those converted to JSON
+/// lines.
 fn verdicts_of_copies(model: &str, file: String) -> Vec<String> {
     let mut files = vec![file];
     files.extend(converted(&files, "edn"));
@@ -249,34 +251,37 @@ fn verdicts_of_copies(model: &str, file: String) -> Vec<String> {
 
 #[test]
 fn copy_keeps_a_time_that_decreases() {
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     let time = |line: usize| json!([10, 20, 30, 40, 35, 45][line] * 1_000_000);
     let register = r#"[[0,"write",null,1,{}],[0,"write",null,2,{}],[1,"read",null,null,{"value":1}]]"#;
-    let file = file_with_times(folder.path(), register, time);
-    refused(&["convert", &file, "--to", "porcupine-json"], &["the time at index 4"]);
+    let file = file_with_times(dir.path(), register, time);
+    assert_rejected(&["convert", &file, "--to", "porcupine-json"], &["the time at index 4"]);
     assert_eq!(verdicts_of_copies("register", file), ["refused"; 4]);
 
     let queue =
         r#"[[0,"enqueue",null,1,{}],[0,"enqueue",null,2,{}],[1,"dequeue",null,null,{"value":[1,2]}]]"#;
-    assert_eq!(verdicts_of_copies("queue", file_with_times(folder.path(), queue, time)), ["valid"; 4]);
+    assert_eq!(verdicts_of_copies("queue", file_with_times(dir.path(), queue, time)), ["valid"; 4]);
 }
 
 #[test]
 fn copy_keeps_that_the_first_lines_had_no_time() {
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     let queue = r#"[[0,"enqueue",null,1,{}],[1,"dequeue",null,null,{}],[1,"dequeue",null,null,{}]]"#;
     let time = |line: usize| if line < 4 { Value::Null } else { json!(line as u64 * 10_000_000_000) };
-    assert_eq!(verdicts_of_copies("queue", file_with_times(folder.path(), queue, time)), ["unknown"; 4]);
+    assert_eq!(verdicts_of_copies("queue", file_with_times(dir.path(), queue, time)), ["unknown"; 4]);
 }
 
 #[test]
 fn export_to_porcupine_drops_no_modifier_and_is_not_read_back() {
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     let with = |fields: &str| {
-        file_with_times(folder.path(), &format!(r#"[[1,"read",null,null,{fields}]]"#), |_| Value::Null)
+        file_with_times(dir.path(), &format!(r#"[[1,"read",null,null,{fields}]]"#), |_| Value::Null)
     };
-    refused(&["convert", &with(r#"{"final?":true}"#), "--to", "porcupine-json"], &["`final?` at index 0"]);
-    refused(
+    assert_rejected(
+        &["convert", &with(r#"{"final?":true}"#), "--to", "porcupine-json"],
+        &["`final?` at index 0"],
+    );
+    assert_rejected(
         &["check", &converted(&[with("{}")], "porcupine-json")[0]],
         &["JSON for Porcupine, which is not supported"],
     );
@@ -284,9 +289,9 @@ fn export_to_porcupine_drops_no_modifier_and_is_not_read_back() {
 
 #[test]
 fn edn_has_jepsens_keywords_and_keys() {
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     let sample = r#"[[0,"send",null,[["send","2",7]],{}],[1,"poll",null,[["poll"]],{"value":[["poll",{"1":[],"2":[]}]]}],[1,"read",null,null,{"value":{"0":5}}]]"#;
-    let file = file_with_times(folder.path(), sample, |_| Value::Null);
+    let file = file_with_times(dir.path(), sample, |_| Value::Null);
     let edn = words(&harness(&["convert", &file, "--to", "edn"]));
     for value in [r#"[[:send "2" 7]]"#, "[[:poll]]", r#"[[:poll {1 [], "2" []}]]"#, "{0 5}"] {
         assert!(edn.contains(value), "{value}: {edn}");

@@ -1,4 +1,4 @@
-//! The examples of the manual, as a user without a checkout gets them.
+//! Tests the manual's examples as `harness init` provides them to a user without a checkout.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -7,32 +7,32 @@ use std::{env, fs};
 
 use serde_json::Value;
 
-use super::{harness, refused, words};
+use super::{assert_rejected, harness, words};
 
 const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../..");
 const PROGRAM: &str = env!("CARGO_BIN_EXE_harness");
 
 /// Lists the files under a directory recursively, skipping Python's caches.
-fn files_in(folder: &Path) -> Vec<PathBuf> {
-    let paths = fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path());
+fn files_in(dir: &Path) -> Vec<PathBuf> {
+    let paths = fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path());
     let paths = paths.filter(|path| !path.ends_with("__pycache__") && !path.ends_with(".pytest_cache"));
     paths.flat_map(|path| if path.is_dir() { files_in(&path) } else { vec![path] }).collect()
 }
 
 #[test]
 fn init_has_every_example_and_the_python_package() {
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     let list: Value = serde_json::from_slice(&harness(&["list", "--json"]).stdout).unwrap();
     let systems = runner::system::catalogue::entries().iter().map(runner::system::catalogue::Entry::name);
     let systems: Vec<&str> = systems.collect();
     let examples = list["examples"].as_array().unwrap().iter().map(|row| row["name"].as_str().unwrap());
     for name in examples.chain(systems) {
-        // This also fails if two have the same name.
-        let copy = folder.path().join(name);
+        // `init` never overwrites files, so this also catches an example that has the same name as a system.
+        let copy = dir.path().join(name);
         assert!(harness(&["init", name, copy.to_str().unwrap()]).status.success(), "{name}");
     }
 
-    let copied: BTreeSet<_> = files_in(folder.path()).iter().map(|path| fs::read(path).unwrap()).collect();
+    let copied: BTreeSet<_> = files_in(dir.path()).iter().map(|path| fs::read(path).unwrap()).collect();
     for original in ["docs/examples", "harness/python/distributed_harness"] {
         for path in files_in(&Path::new(ROOT).join(original)) {
             assert!(
@@ -42,17 +42,17 @@ fn init_has_every_example_and_the_python_package() {
             );
         }
     }
-    refused(&["init", "map-modle"], &["did you mean", "map-model"]);
+    assert_rejected(&["init", "map-modle"], &["did you mean", "map-model"]);
 }
 
 #[test]
 fn commands_that_init_prints_reach_their_verdict() {
     let path = format!("{}:{}", Path::new(PROGRAM).parent().unwrap().display(), env::var("PATH").unwrap());
     for (name, verdict) in [("record", "valid"), ("histories", "invalid"), ("map-model", "invalid")] {
-        let folder = tempfile::tempdir().unwrap();
+        let dir = tempfile::tempdir().unwrap();
         let shell = |script: &str| {
             let mut shell = Command::new("sh");
-            shell.args(["-ec", script]).current_dir(&folder).env("PATH", &path).env_remove("CARGO");
+            shell.args(["-ec", script]).current_dir(&dir).env("PATH", &path).env_remove("CARGO");
             words(&shell.output().unwrap())
         };
         let printed = shell(&format!("harness init {name} 'my example'"));
@@ -64,11 +64,11 @@ fn commands_that_init_prints_reach_their_verdict() {
 #[test]
 fn clients_of_the_catalogue_bring_the_python_package() {
     for name in ["mongodb", "zookeeper", "nats", "rabbitmq", "redis-streams"] {
-        let folder = tempfile::tempdir().unwrap();
-        assert!(harness(&["init", name, folder.path().to_str().unwrap()]).status.success());
-        // These flags hide an installed package.
+        let dir = tempfile::tempdir().unwrap();
+        assert!(harness(&["init", name, dir.path().to_str().unwrap()]).status.success());
+        // `-E` and `-S` hide installed packages, so the import must find the copy that `init` wrote.
         let mut python = Command::new("python3");
-        python.args(["-E", "-S", "-c", "from distributed_harness import serve_client"]).current_dir(&folder);
+        python.args(["-E", "-S", "-c", "from distributed_harness import serve_client"]).current_dir(&dir);
         assert!(python.status().unwrap().success(), "{name}");
     }
 }

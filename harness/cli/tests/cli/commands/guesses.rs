@@ -1,9 +1,9 @@
-//! No verdict of `harness check` rests on a field that was dropped, or on a unit that was guessed.
+//! Tests that no verdict of `harness check` depends on an ignored field or a guessed time unit.
 
 use super::brokers::{assert_checks, check};
 
-/// EDN for whole ops, one after the other. Each is `PROCESS F ARGUMENT -> ANSWER`, and perhaps `| FIELDS` for
-/// both lines. `time` makes the time of a line from its number.
+/// Returns an EDN history of sequential ops, each given as `PROCESS F ARGUMENT -> RESULT`. An optional
+/// `| FIELDS` suffix adds fields to both lines of the op. `time` maps a line number to its timestamp.
 fn timed(ops: &[&str], time: impl Fn(u32) -> String) -> Vec<u8> {
     let lines = ops.iter().zip(0..).flat_map(|(op, number)| {
         let (op, fields) = op.split_once(" | ").unwrap_or((op, ""));

@@ -1,7 +1,7 @@
 //! Other programs read our JSON, so released keys must never be removed.
 //!
-//! Each list holds the keys of a release, nested ones after a dot. Keys may be added to the output and to the
-//! lists, and none may be removed.
+//! Each constant lists released keys, separated by spaces. A nested key is written as `parent.child`. Keys
+//! may be added to the output and to the lists, and none may be removed.
 
 use std::process::Command;
 
@@ -31,7 +31,7 @@ const MODEL: &str = "system bounds bugs threads states bad.profile bad.against b
     counterexample.property counterexample.message counterexample.initial_nodes counterexample.steps.command \
     counterexample.steps.effects counterexample.script";
 
-// The keys of 80b3236 that the lists above don't have.
+// Further keys that had been released by commit 80b3236.
 
 const FAILED_RUN: &str = "program.system program.version program.path leaders data commands.check commands.same_faults \
     commands.repeat leader.source roles invariants left leadership faults.nodes faults.text figures.reasons \
@@ -65,7 +65,7 @@ const REDUCTION: &str =
 const SIM_SERIES: &str = "runs ops.fail ops.info faults.runs faults.effective situations.situation situations.runs \
     situations.times bad reason repeat coverage.faults coverage.facts.op coverage.facts.overlap coverage.situations";
 
-// The keys that were added after 80b3236.
+// The keys that were added after commit 80b3236.
 
 const RUN_FINDINGS: &str = "coverage_notes startup_s recovery_s doubts diagnosis.anomalies findings.name \
     findings.kind findings.sentence findings.at_s findings.nodes findings.ops findings.faults \
@@ -79,7 +79,7 @@ const REDUCTION_DETAILS: &str = "before.nodes before.clients after.nodes after.c
 const CASE: &str = "format chosen generated flags checksum environment.variables environment.other_variables \
     environment.programs";
 
-// The keys that were added after 69ed550.
+// The keys that were added after commit 69ed550.
 
 const RECORD: &str = "format engine case.chosen nodes.name nodes.role nodes.index faults.effective \
     faults.targets.nodes faults.targets.links findings.fault_ids";

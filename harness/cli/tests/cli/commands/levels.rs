@@ -21,7 +21,8 @@ fn page() -> String {
     fs::read_to_string(root().join("docs/learning/bugs-raft.md")).unwrap()
 }
 
-/// The results of a method, if there are any.
+/// Loads the stored results of a testing method, such as `sim` or `model`. Returns `None` if its file is
+/// missing.
 fn results_of(name: &str) -> Option<Value> {
     let text = fs::read_to_string(root().join(format!("docs/learning/bugs-raft/{name}.json"))).ok()?;
     Some(serde_json::from_str(&text).unwrap())
@@ -31,14 +32,15 @@ fn names(rows: &Value) -> BTreeSet<String> {
     rows.as_array().unwrap().iter().map(|row| row["bug"].as_str().unwrap().to_owned()).collect()
 }
 
-/// The cells of a bug's row.
+/// Returns the cells of this bug's row in the page's Markdown table.
 fn cells(page: &str, bug: Bug) -> Vec<String> {
     let row = page.lines().find(|line| line.contains(&format!("| `{bug}` |")));
-    let row = row.unwrap_or_else(|| panic!("{bug} does not stand in the table"));
+    let row = row.unwrap_or_else(|| panic!("{bug} is not in the table"));
     row.trim_matches('|').split(" | ").map(|cell| cell.trim().to_owned()).collect()
 }
 
-/// A copy of the page and its data, beside the real sources.
+/// Copies `bugs-raft.md` and its data files to a temporary directory that links to `systems/`. Returns the
+/// directory and the path of the copied page.
 fn copy() -> (tempfile::TempDir, PathBuf) {
     let copy = tempfile::tempdir().unwrap();
     fs::create_dir_all(copy.path().join("docs/learning/bugs-raft")).unwrap();
@@ -74,7 +76,8 @@ fn every_method_has_a_result_for_every_bug() {
     let all: BTreeSet<String> = Bug::ALL.into_iter().map(|bug| bug.name().to_owned()).collect();
     for name in ["model", "sim", "outside", "real"] {
         let results = results_of(name).unwrap();
-        let (tested, beyond) = (names(&results["bugs"]), names(&results["not_in_this_world"]));
+        let tested = names(&results["bugs"]);
+        let beyond = names(&results["not_in_this_world"]);
         let unknown: Vec<&String> = tested.union(&beyond).filter(|bug| !all.contains(*bug)).collect();
         assert!(unknown.is_empty(), "{name}: {unknown:?}");
         let both: Vec<&String> = tested.intersection(&beyond).collect();
@@ -84,7 +87,7 @@ fn every_method_has_a_result_for_every_bug() {
     assert_eq!(names(&model["bugs"]), model::within().iter().map(|bug| bug.name().to_owned()).collect());
 }
 
-/// The well-known bugs, which any simulator of Raft should detect.
+/// True if the row is for one of the well-known bugs that any Raft simulator should detect.
 fn is_famous(row: &Value) -> bool {
     let number = row["number"].as_str().and_then(|number| number.strip_prefix('R')?.parse().ok());
     number.is_some_and(|number: u32| number <= 18 || (29..=36).contains(&number))
@@ -125,7 +128,8 @@ fn control_lasted_twenty_times_the_longest_detection() {
 
 #[test]
 fn real_runs_detect_most_bugs_that_are_not_rare() {
-    let (real, outside) = (results_of("real").unwrap(), results_of("outside").unwrap());
+    let real = results_of("real").unwrap();
+    let outside = results_of("outside").unwrap();
     let tested = real["bugs"].as_array().unwrap();
     let (rare, common): (Vec<&Value>, Vec<&Value>) = tested.iter().partition(|row| row["rare"] == true);
     for row in rare {

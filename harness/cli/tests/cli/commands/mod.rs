@@ -27,19 +27,20 @@ const CORPUS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../histories/corpu
 const BAD: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../histories/corpus/bad/stale-read.jsonl");
 const GOOD: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../histories/corpus/good/two-keys.jsonl");
 
-/// Runs the harness in a temporary directory, because a series writes its HTML report there.
+/// Runs the harness in Cargo's temporary directory, because some commands write reports to their working
+/// directory.
 fn harness(arguments: &[&str]) -> Output {
     let mut harness = Command::new(env!("CARGO_BIN_EXE_harness"));
     harness.args(arguments).current_dir(env!("CARGO_TARGET_TMPDIR")).stdin(Stdio::null()).output().unwrap()
 }
 
 /// Runs the harness, and expects a usage error that contains all of `words`.
-fn refused(arguments: &[&str], words: &[&str]) {
+fn assert_rejected(arguments: &[&str], words: &[&str]) {
     let output = harness(arguments);
     let said = String::from_utf8_lossy(&output.stderr);
     assert_eq!(output.status.code(), Some(254), "{arguments:?}: {said}");
     for word in words {
-        assert!(said.contains(word), "{arguments:?} should speak of `{word}`: {said}");
+        assert!(said.contains(word), "{arguments:?} should mention `{word}`: {said}");
     }
 }
 

@@ -1,4 +1,5 @@
-//! `harness check --online`: its output, and when it comes.
+//! Tests that `harness check --online` gives the usual verdict, and reports a violation without waiting for
+//! the end of the input.
 
 use std::fs;
 use std::io::Write as _;
@@ -38,8 +39,8 @@ fn violation_is_reported_before_the_input_ends() {
 
 #[test]
 fn invalid_line_ends_the_check_with_its_number() {
-    let folder = tempfile::tempdir().unwrap();
-    let path = folder.path().join("torn.jsonl");
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("torn.jsonl");
     let good = fs::read_to_string(GOOD).unwrap();
     let first = good.lines().next().unwrap();
     fs::write(&path, format!("{first}\nnothing\n{first}\n")).unwrap();

@@ -1,5 +1,4 @@
-//! Foreign histories are interpreted as their format defines, ours are converted, and the verdict of a run
-//! counts when its history is checked again.
+//! Tests `harness check` on third-party history formats and on run directories, and tests `harness convert`.
 
 use std::fs;
 use std::path::Path;
@@ -10,14 +9,14 @@ use serde_json::Value;
 
 use super::{CORPUS, harness};
 
-/// The exit code, standard output and standard error.
+/// Runs the harness, and returns its exit code, standard output and standard error.
 fn output(arguments: &[&str]) -> (i32, String, String) {
     let output = harness(arguments);
     let text = |bytes| String::from_utf8(bytes).unwrap();
     (output.status.code().unwrap(), text(output.stdout), text(output.stderr))
 }
 
-/// The result for one file with `--json`.
+/// Runs `harness check --json`, and returns the exit code and the result for the first file.
 fn checked(arguments: &[&str]) -> (i32, Value) {
     let (code, out, err) = output(&[&["check", "--json"], arguments].concat());
     let mut object: Value = serde_json::from_str(&out).unwrap_or_else(|error| panic!("{error}: {out}{err}"));
@@ -26,11 +25,12 @@ fn checked(arguments: &[&str]) -> (i32, Value) {
 
 #[test]
 fn semantics_of_nil_and_failed_cas_can_be_chosen() {
-    let folder = tempfile::tempdir().unwrap();
-    let path = folder.path().join("history.edn");
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("history.edn");
     let path = path.to_str().unwrap();
     let write = "[{:process 0 :type :invoke :f :write :value 1} {:process 0 :type :ok :f :write :value 1}";
-    // A read that may have returned anything leaves nothing to check.
+    // Under Knossos's semantics, a read of `nil` may have returned anything. That leaves nothing to check in
+    // the first history (exit code 2).
     for (doubtful, expected) in [
         (":read :value nil} {:process 0 :type :ok :f :read :value nil", 2),
         (":cas :value [1 2]} {:process 0 :type :fail :f :cas :value [1 2]", 0),
@@ -46,7 +46,8 @@ fn semantics_of_nil_and_failed_cas_can_be_chosen() {
         let (_, text, _) = output(&["check", path, "--semantics", "literal"]);
         assert!(text.contains("4 lines of edn read as literal, checked as cas-register"), "{text}");
     }
-    // Only this interpretation shows the bug in the logs of 2014.
+    // In Jepsen's 2014 logs, a failed CAS means that the register held a different value. Knossos's semantics
+    // ignore failed ops, and so miss this violation.
     let log = format!("{CORPUS}/foreign/cas-should-have-won.log");
     assert_eq!(checked(&[&log]).0, 1);
     assert_eq!(checked(&[&log, "--reading", "knossos"]).0, 0);
@@ -54,8 +55,8 @@ fn semantics_of_nil_and_failed_cas_can_be_chosen() {
 
 #[test]
 fn syntax_error_is_reported_with_format_and_place() {
-    let folder = tempfile::tempdir().unwrap();
-    let path = folder.path().join("history");
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("history");
     let path = path.to_str().unwrap();
     let begun = r#"{"index":0,"time":1,"process":0,"type":"invoke","f":"write","key":"x","value":1}"#;
     for (text, expected) in [
@@ -85,8 +86,8 @@ fn syntax_error_is_reported_with_format_and_place() {
 
 #[test]
 fn transactions_are_checked_for_an_isolation_level() {
-    let folder = tempfile::tempdir().unwrap();
-    let path = folder.path().join("history.edn");
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("history.edn");
     let path = path.to_str().unwrap();
     let txn = "{:type :invoke :value [[:append 8 1]]}\n{:type :ok :value [[:append 8 1]]}\n";
     fs::write(path, txn).unwrap();
@@ -99,7 +100,8 @@ fn transactions_are_checked_for_an_isolation_level() {
     assert!(code == 254 && err.contains("line 2 cannot be understood"), "{err}");
 }
 
-/// The exit code and all output of a command, whose last argument is a file with this content.
+/// Runs a command with a file that holds `content` as its last argument. Returns the exit code and all
+/// output.
 fn with_file(arguments: &str, content: impl AsRef<[u8]>) -> (i32, String) {
     let file = tempfile::NamedTempFile::new().unwrap();
     fs::write(&file, content).unwrap();
@@ -123,7 +125,8 @@ fn files_without_real_time_keep_only_their_sessions() {
         "{:process 0 :type :ok :value [[:w :x 1]]}\n{:process READER :type :ok :value [[:r :x nil]]}\n";
     let steps = "w(1,1,0,1)\nr(1,0,READER,2)\n";
     for text in [completions, steps] {
-        let (other, same) = (text.replace("READER", "1"), text.replace("READER", "0"));
+        let other = text.replace("READER", "1");
+        let same = text.replace("READER", "0");
         assert_says(
             with_file("check --isolation strict-serializable", &other),
             0,
@@ -151,7 +154,8 @@ fn texts_in_transactions_are_shown_as_written() {
 
 #[test]
 fn unit_of_time_is_asked_for_where_it_decides() {
-    // Two writes, and a read that returns `seen`. Each begins and ends at the next of the times.
+    // Builds a history of two writes and a read that returns `seen`. `times` holds the start and end of each
+    // op.
     let history = |times: [&str; 6], seen: u32| {
         let ops = [("write", "1", 1), ("write", "2", 2), ("read", "null", seen)];
         let lines = ops
@@ -213,8 +217,8 @@ fn file_in_utf_32_is_refused_by_name() {
 
 #[test]
 fn history_without_answers_is_unknown() {
-    let folder = tempfile::tempdir().unwrap();
-    let path = folder.path().join("history.edn");
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("history.edn");
     let path = path.to_str().unwrap();
     fs::write(path, "[{:process :nemesis :type :info :f :start}]").unwrap();
     let (code, object) = checked(&[path]);
@@ -228,24 +232,24 @@ fn history_without_answers_is_unknown() {
 }
 
 /// Fills a run directory with these results and a valid history.
-fn run_folder(folder: &Path, results: &str) {
-    fs::copy(format!("{CORPUS}/good/sequential.jsonl"), folder.join("history.jsonl")).unwrap();
-    fs::write(folder.join("results.json"), results).unwrap();
+fn write_run_dir(dir: &Path, results: &str) {
+    fs::copy(format!("{CORPUS}/good/sequential.jsonl"), dir.join("history.jsonl")).unwrap();
+    fs::write(dir.join("results.json"), results).unwrap();
 }
 
 #[test]
 fn unknown_run_stays_unknown_when_checked_again() {
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     let doubt = r#"{"verdict":"unknown","reason":"no fault had an effect","checks":[{"name":"register","verdict":"valid"}]}"#;
-    run_folder(folder.path(), doubt);
-    let run = folder.path().to_str().unwrap();
+    write_run_dir(dir.path(), doubt);
+    let run = dir.path().to_str().unwrap();
     let (code, text, _) = output(&["check", run]);
     assert_eq!(code, 2);
     assert!(text.contains("No fault had an effect.\n  The history alone is valid.\n"), "{text}");
     let (code, object) = checked(&[run]);
     assert_eq!((code, &object["verdict"], &object["history"]), (2, &"unknown".into(), &"valid".into()));
 
-    // For the history itself, the verdict of the run is only a remark.
+    // When only the history file is checked, the run's verdict is mentioned but doesn't affect the result.
     let history = format!("{run}/history.jsonl");
     let (code, text, _) = output(&["check", &history]);
     assert!(
@@ -257,23 +261,23 @@ fn unknown_run_stays_unknown_when_checked_again() {
     let gave_up = "the checker ran out of time";
     let unknown = doubt.replace(r#""valid""#, r#""unknown","why":"out-of-time""#);
     let unknown = unknown.replace("no fault had an effect", gave_up);
-    run_folder(folder.path(), &unknown);
+    write_run_dir(dir.path(), &unknown);
     let (code, text, _) = output(&["check", run]);
     assert!(code == 0 && text.contains(&format!("the run itself was unknown: {gave_up}")), "{text}");
 
-    // Different data on the nodes is not visible in a history, whatever its checker found.
+    // A history doesn't show that replicas diverged, so the run stays invalid although its history is valid.
     let differ = "at revision 7, n1 and n2 hold different stores";
-    run_folder(folder.path(), &unknown.replacen("unknown", "invalid", 1).replace(gave_up, differ));
+    write_run_dir(dir.path(), &unknown.replacen("unknown", "invalid", 1).replace(gave_up, differ));
     let (code, text, _) = output(&["check", run]);
     assert!(code == 1 && text.contains("n1 and n2 hold different stores"), "{text}");
 
-    run_folder(folder.path(), &doubt.replace("unknown", "valid"));
+    write_run_dir(dir.path(), &doubt.replace("unknown", "valid"));
     let (code, text, _) = output(&["check", run]);
     assert!(code == 0 && !text.contains("the run itself"), "{text}");
 
-    fs::remove_file(folder.path().join("results.json")).unwrap();
-    assert_eq!(output(&["check", run]).0, 0, "a folder with a history is not yet a run");
-    fs::write(folder.path().join("run.json"), r#"{"workload":"register"}"#).unwrap();
+    fs::remove_file(dir.path().join("results.json")).unwrap();
+    assert_eq!(output(&["check", run]).0, 0, "a history alone does not make a run directory");
+    fs::write(dir.path().join("run.json"), r#"{"workload":"register"}"#).unwrap();
     let (code, text, _) = output(&["check", run]);
     assert!(code == 2 && text.contains("It was interrupted"), "{text}");
     assert_eq!(output(&["check", &history]).0, 0);
@@ -281,9 +285,9 @@ fn unknown_run_stays_unknown_when_checked_again() {
 
 #[test]
 fn check_of_a_run_names_its_nodes_without_service() {
-    let folder = tempfile::tempdir().unwrap();
-    run_folder(folder.path(), r#"{"verdict":"valid","nodes_without_service":["n2"]}"#);
-    let run = folder.path().to_str().unwrap();
+    let dir = tempfile::tempdir().unwrap();
+    write_run_dir(dir.path(), r#"{"verdict":"valid","nodes_without_service":["n2"]}"#);
+    let run = dir.path().to_str().unwrap();
     for words in [&["check", run][..], &["check", "--online", run]] {
         let (code, text, _) = output(words);
         assert!(code == 0 && text.contains("not tested: the data of n2"), "{words:?}: {text}");
@@ -292,9 +296,11 @@ fn check_of_a_run_names_its_nodes_without_service() {
 
 #[test]
 fn conversion_to_edn_and_back_changes_nothing() {
-    let folder = tempfile::tempdir().unwrap();
-    let (edn, back) = (folder.path().join("history.edn"), folder.path().join("back.jsonl"));
-    let (edn, back) = (edn.to_str().unwrap(), back.to_str().unwrap());
+    let dir = tempfile::tempdir().unwrap();
+    let edn = dir.path().join("history.edn");
+    let back = dir.path().join("back.jsonl");
+    let edn = edn.to_str().unwrap();
+    let back = back.to_str().unwrap();
     let mut files = 0;
     for part in ["good", "bad"] {
         for file in fs::read_dir(format!("{CORPUS}/{part}")).unwrap() {
@@ -320,8 +326,8 @@ fn history_is_converted_to_porcupine_operations() {
 {"index":5,"time":8,"process":0,"type":"info","f":"write","value":1,"error":"no answer"}
 {"index":6,"time":9,"process":"nemesis","type":"info","f":"kill","value":null}
 "#;
-    let folder = tempfile::tempdir().unwrap();
-    let path = folder.path().join("history.jsonl");
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("history.jsonl");
     fs::write(&path, history).unwrap();
     let (code, text, _) = output(&["convert", path.to_str().unwrap(), "--to", "porcupine-json"]);
     assert_eq!(code, 0);
@@ -344,14 +350,14 @@ const WITHOUT_ANSWERS: [&str; 3] =
 /// Real histories from a directory next to the repository must all parse, and get their known verdicts if
 /// they can be checked.
 #[test]
-#[ignore = "needs ../shared; the gate runs it where that exists"]
+#[ignore = "needs ../shared; CI runs this test if that directory exists"]
 fn shared_histories_have_the_expected_verdicts() {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../shared/histories");
-    let index = fs::read_to_string(folder.join("INDEX.tsv")).expect("../shared/histories has an index");
+    let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../shared/histories");
+    let index = fs::read_to_string(dir.join("INDEX.tsv")).expect("../shared/histories has an index");
     let mut wrong = Vec::new();
     for line in index.lines().skip(1) {
         let columns: Vec<&str> = line.split('\t').collect();
-        let path = folder.join(columns[0]);
+        let path = dir.join(columns[0]);
         let path = path.to_str().unwrap();
         let (code, out, err) = output(&["check", path]);
         let expected = match columns[4] {
@@ -364,7 +370,7 @@ fn shared_histories_have_the_expected_verdicts() {
             other => panic!("{other}"),
         };
         if code != expected || !out.contains(", checked as ") {
-            wrong.push(format!("{path}: {code} in place of {expected}: {out}{err}"));
+            wrong.push(format!("{path}: {code} instead of {expected}: {out}{err}"));
         }
     }
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
@@ -372,16 +378,16 @@ fn shared_histories_have_the_expected_verdicts() {
 
 /// For histories recorded at several isolation levels, checks the strongest level that each one satisfies.
 #[test]
-#[ignore = "needs ../shared; the gate runs it where that exists"]
+#[ignore = "needs ../shared; CI runs this test if that directory exists"]
 fn shared_transactions_have_the_expected_anomalies() {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../shared/histories/transactions");
-    let index = fs::read_to_string(folder.join("INDEX.tsv")).expect("../shared/histories has an index");
+    let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../shared/histories/transactions");
+    let index = fs::read_to_string(dir.join("INDEX.tsv")).expect("../shared/histories has an index");
     let unpacked = tempfile::tempdir().unwrap();
     for line in index.lines().skip(1) {
         let columns: Vec<&str> = line.split('\t').collect();
         let path = unpacked.path().join("history.jsonl");
         let file = fs::File::create(&path).unwrap();
-        let zstd = Command::new("zstd").arg("-dc").arg(folder.join(columns[0])).stdout(file).status();
+        let zstd = Command::new("zstd").arg("-dc").arg(dir.join(columns[0])).stdout(file).status();
         assert!(zstd.expect("zstd is installed").success());
         for (level, expected) in
             ["read-committed", "snapshot-isolation", "serializable"].iter().zip(&columns[3..])
@@ -396,17 +402,19 @@ fn shared_transactions_have_the_expected_anomalies() {
     }
 }
 
-/// Runs the recorder of the manual with another read method of its store, and checks the history.
+/// Runs the manual's `record.py` with `read` as the body of its store's read method, and checks the history.
+/// Returns the check's exit code and output, or `None` if Python is missing.
 fn recorded(read: &str) -> Option<(i32, String)> {
     let script =
         fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/examples/record.py"));
-    let (usual, script) = ("return self.values.get(key)", script.unwrap());
+    let usual = "return self.values.get(key)";
+    let script = script.unwrap();
     assert!(script.contains(usual));
     let recorder = Command::new("python3").args(["-c", &script.replace(usual, read)]).output();
     let Ok(recorder) = recorder else { return None };
     assert!(recorder.status.success(), "{}", String::from_utf8_lossy(&recorder.stderr));
-    let folder = tempfile::tempdir().unwrap();
-    let path = folder.path().join("history.jsonl");
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("history.jsonl");
     fs::write(&path, recorder.stdout).unwrap();
     let (code, out, err) = output(&["check", path.to_str().unwrap()]);
     Some((code, out + &err))

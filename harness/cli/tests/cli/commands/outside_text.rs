@@ -1,4 +1,5 @@
-//! Keys, values and errors cannot add lines to the output, send control characters, or make it long.
+//! Tests that strings from input files can't forge output lines, emit control characters, or flood the
+//! output.
 
 use std::fs;
 
@@ -19,13 +20,15 @@ fn verdicts(text: &str) -> Vec<&str> {
     text.lines().filter(|line| line.starts_with("verdict:")).collect()
 }
 
-/// Invalid histories of several models, with this text wherever they can have one.
+/// Returns invalid histories of several models that use `text` in their keys, values and node names.
 fn histories(text: &str) -> Vec<Vec<Vec<Value>>> {
-    let (key, null, ok) = (Some(text), Value::Null, json!({}));
+    let key = Some(text);
+    let null = Value::Null;
+    let ok = json!({});
     let answered = |f, value: Value| op(f, key, &null, &json!({ "value": value }));
     let txn = |asked: Value, answer: Value| op("txn", None, &asked, &json!({ "value": answer }));
-    let (both, events) =
-        (json!([["append", text, 1], ["append", "y", 1]]), json!({ "from": 2, "events": [[2, text, 8]] }));
+    let both = json!([["append", text, 1], ["append", "y", 1]]);
+    let events = json!({ "from": 2, "events": [[2, text, 8]] });
     let mut all = vec![
         vec![op("write", key, &json!(text), &ok), answered("read", json!(format!("{text}2")))],
         vec![op("put", key, &json!(text), &ok), answered("get", json!(""))],
@@ -41,8 +44,8 @@ fn histories(text: &str) -> Vec<Vec<Vec<Value>>> {
 
 #[test]
 fn check_prints_one_verdict_whatever_the_history_says() {
-    let folder = tempfile::tempdir().unwrap();
-    let [junit, summary] = ["junit.xml", "summary.md"].map(|name| folder.path().join(name));
+    let dir = tempfile::tempdir().unwrap();
+    let [junit, summary] = ["junit.xml", "summary.md"].map(|name| dir.path().join(name));
     let flags = ["--junit", junit.to_str().unwrap(), "--summary", summary.to_str().unwrap()];
     for lines in [histories(FORGED), histories(&FORGED.repeat(2000))].concat() {
         let (code, said) = check(&lines, &flags);
@@ -57,8 +60,8 @@ fn check_prints_one_verdict_whatever_the_history_says() {
 
 #[test]
 fn merge_prints_one_verdict_whatever_a_part_says() {
-    let folder = tempfile::tempdir().unwrap();
-    let out = folder.path().to_str().unwrap();
+    let dir = tempfile::tempdir().unwrap();
+    let out = dir.path().to_str().unwrap();
     let search = "sim --time-limit 1 --threads 1 --seeds 0..1 --part 1/1 --out";
     harness(&search.split(' ').chain([out]).collect::<Vec<_>>());
     let part = fs::read_dir(out).unwrap().next().unwrap().unwrap().path().join("part.json");
@@ -73,6 +76,6 @@ fn merge_prints_one_verdict_whatever_a_part_says() {
     assert_eq!(verdicts(&said), ["verdict: invalid"], "{said}");
     assert_harmless(&said);
     for name in ["junit.xml", "report.html"] {
-        assert_harmless(&fs::read_to_string(folder.path().join(name)).unwrap());
+        assert_harmless(&fs::read_to_string(dir.path().join(name)).unwrap());
     }
 }

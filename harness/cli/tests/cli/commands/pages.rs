@@ -8,9 +8,10 @@ use super::{BAD, CORPUS, GOOD, harness};
 
 /// Returns the HTML report of an invalid transaction history, and its graph data.
 fn page_with_graph(history: &Path, isolation: &str) -> (String, Value) {
-    let folder = tempfile::tempdir().unwrap();
-    let page = folder.path().join("page.html");
-    let (history, path) = (history.to_str().unwrap(), page.to_str().unwrap());
+    let dir = tempfile::tempdir().unwrap();
+    let page = dir.path().join("page.html");
+    let history = history.to_str().unwrap();
+    let path = page.to_str().unwrap();
     let output = harness(&["check", history, "--isolation", isolation, "--html", path]);
     assert_eq!(output.status.code(), Some(1), "{output:?}");
     let page = std::fs::read_to_string(page).unwrap();
@@ -28,8 +29,8 @@ fn graph_of(transactions: &[(usize, Value)], isolation: &str) -> Value {
             text.push('\n');
         }
     }
-    let folder = tempfile::tempdir().unwrap();
-    let history = folder.path().join("history.jsonl");
+    let dir = tempfile::tempdir().unwrap();
+    let history = dir.path().join("history.jsonl");
     std::fs::write(&history, text).unwrap();
     page_with_graph(&history, isolation).1["cycle"].take()
 }
@@ -42,12 +43,12 @@ fn arrows(graph: &Value) -> Vec<&str> {
 
 #[test]
 fn page_has_the_verdict_and_the_evidence() {
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     for (history, word, sentence, exit) in [
         (BAD, "invalid", "<p>n1 returned 1 at 0.008 s (index 7), but ", 1),
         (GOOD, "valid", "<h1>No violation in ", 0),
     ] {
-        let page = folder.path().join(format!("{word}.html"));
+        let page = dir.path().join(format!("{word}.html"));
         let output = harness(&["check", history, "--html", page.to_str().unwrap()]);
         assert_eq!(output.status.code(), Some(exit));
         let page = std::fs::read_to_string(page).unwrap();
@@ -139,8 +140,8 @@ fn graph_of_a_proof_by_cases_has_a_cycle_for_each() {
 
 #[test]
 fn page_for_two_histories_is_refused() {
-    let folder = tempfile::tempdir().unwrap();
-    let page = folder.path().join("page.html");
+    let dir = tempfile::tempdir().unwrap();
+    let page = dir.path().join("page.html");
     let output = harness(&["check", BAD, GOOD, "--html", page.to_str().unwrap()]);
     assert_eq!(output.status.code(), Some(254));
     assert!(String::from_utf8_lossy(&output.stderr).contains("--html draws one history, and 2 were given"));

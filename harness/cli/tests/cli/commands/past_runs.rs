@@ -204,11 +204,11 @@ fn clean_deletes_nothing_that_is_in_use_or_belongs_to_the_user() {
     }
     project.write(&format!("{}/reduced/case.json", name(4)), "{}");
     fs::rename(project.path(&name(5)), project.path(&format!("{}-keep", name(5)))).unwrap();
-    // A run of an earlier release holds no lock.
+    // Simulate an active run of an earlier release, which has its history file open but holds no lock.
     let _history = File::create(project.path(&format!("{INTERRUPTED}/history.jsonl"))).unwrap();
     project.write("part-1-of-2/part.json", "{}");
 
-    // Links are deleted with their run, but not their targets.
+    // `clean` must not follow symbolic links into another project.
     let elsewhere = Project::new();
     symlink(elsewhere.path("raft-set-kill"), project.path("linked-group")).unwrap();
     symlink(elsewhere.path(VALID), project.path("raft-set-kill/20260106T100000-6")).unwrap();

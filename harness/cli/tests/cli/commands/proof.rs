@@ -1,4 +1,5 @@
-//! `harness check` says *valid* only with a proof, and says the same with `--online`.
+//! Tests that `harness check` reports *valid* only with enough evidence, and gives the same result with
+//! `--online`.
 
 use std::fs;
 
@@ -6,7 +7,8 @@ use serde_json::{Value, json};
 
 use super::{harness, words};
 
-/// The two lines of an op. `end` has the fields in which the second differs from an `ok` with the same value.
+/// Returns an op's invocation and completion lines. The completion is an `ok` with the same value, overridden
+/// by the fields of `end`.
 pub(super) fn op(f: &str, key: Option<&str>, value: &Value, end: &Value) -> Vec<Value> {
     let invocation = json!({ "process": 0, "type": "invoke", "f": f, "key": key, "value": value });
     let mut last = invocation.clone();
@@ -17,10 +19,10 @@ pub(super) fn op(f: &str, key: Option<&str>, value: &Value, end: &Value) -> Vec<
     vec![invocation, last]
 }
 
-/// The exit code and all output for a file with these lines.
+/// Runs `harness check` on a file with these lines, and returns the exit code and all output.
 pub(super) fn check(lines: &[Vec<Value>], flags: &[&str]) -> (i32, String) {
-    let folder = tempfile::tempdir().unwrap();
-    let path = folder.path().join("ops.jsonl");
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("ops.jsonl");
     fs::write(&path, lines.concat().iter().map(|line| line.to_string() + "\n").collect::<String>()).unwrap();
     let output = harness(&[&["check", path.to_str().unwrap()], flags].concat());
     (output.status.code().unwrap(), words(&output) + &String::from_utf8_lossy(&output.stderr))
@@ -28,7 +30,9 @@ pub(super) fn check(lines: &[Vec<Value>], flags: &[&str]) -> (i32, String) {
 
 #[test]
 fn verdict_and_reason_are_the_same_line_by_line() {
-    let (ok, fail, null) = (json!({}), json!({ "type": "fail" }), Value::Null);
+    let ok = json!({});
+    let fail = json!({ "type": "fail" });
+    let null = Value::Null;
     let txn = |steps: Value, end: &Value| op("txn", None, &steps, end);
     let appended = json!({ "result": { "revision": 0, "position": 1 } });
     let append = |key| op("append", key, &json!({ "expected": "any", "events": [7] }), &appended);

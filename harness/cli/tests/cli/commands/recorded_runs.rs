@@ -1,4 +1,5 @@
-//! Histories that real runs with a bug have recorded. The simulator cannot show these bugs.
+//! Checks histories that were recorded from real runs with a planted bug. The simulator can't expose these
+//! bugs.
 
 use super::{CORPUS, harness, words};
 

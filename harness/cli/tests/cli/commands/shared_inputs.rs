@@ -27,7 +27,7 @@ fn inputs() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../shared/inputs")
 }
 
-/// The exit code of the check, and all that it has printed.
+/// Runs `harness check` on a file, and returns the exit code and all output.
 fn check(path: &Path, flags: &str) -> (Option<i32>, String) {
     let arguments = ["check", path.to_str().unwrap()].into_iter().chain(flags.split_whitespace());
     let output = harness(&arguments.collect::<Vec<_>>());
@@ -35,29 +35,29 @@ fn check(path: &Path, flags: &str) -> (Option<i32>, String) {
 }
 
 #[test]
-#[ignore = "needs ../shared; the gate runs it where that exists"]
+#[ignore = "needs ../shared; CI runs this test if that directory exists"]
 fn shared_inputs_have_the_right_verdicts() {
-    let folder = inputs();
+    let dir = inputs();
     for (line, expected) in EXPECTED {
         let (file, flags) = line.split_once(' ').unwrap_or((line, ""));
-        let (_, said) = check(&folder.join(file), flags);
+        let (_, said) = check(&dir.join(file), flags);
         assert!(said.contains(expected), "{line}: expected `{expected}` in\n{said}");
     }
 }
 
-/// The index has a file, its flags, and a description that begins with the exit code.
+/// Each row of `INDEX.tsv` has a file name, flags, and a description that starts with the expected exit code.
 #[test]
-#[ignore = "needs ../shared; the gate runs it where that exists"]
+#[ignore = "needs ../shared; CI runs this test if that directory exists"]
 fn shared_transactions_end_as_their_index_says() {
-    let folder = inputs().join("transactions");
+    let dir = inputs().join("transactions");
     let mut wrong = Vec::new();
-    for line in fs::read_to_string(folder.join("INDEX.tsv")).unwrap().lines().skip(1) {
+    for line in fs::read_to_string(dir.join("INDEX.tsv")).unwrap().lines().skip(1) {
         let [file, flags, end, ..] = line.split('\t').collect::<Vec<_>>()[..] else { panic!("{line}") };
         let expected: i32 = end.split([' ', ',', ';']).next().unwrap().parse().unwrap();
-        let (code, said) = check(&folder.join(file), flags);
+        let (code, said) = check(&dir.join(file), flags);
         let verdicts = said.lines().filter(|line| line.starts_with("verdict:")).count();
         if code != Some(expected) || verdicts != usize::from(expected != 254) {
-            wrong.push(format!("{file} {flags}: {code:?} in place of {expected}:\n{said}"));
+            wrong.push(format!("{file} {flags}: {code:?} instead of {expected}:\n{said}"));
         }
     }
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));

@@ -37,8 +37,8 @@ fn digest_does_not_depend_on_threads() {
 
 /// Runs a sweep in which leaders serve stale reads.
 fn stale(out: &TempDir, more: &[&str]) -> Output {
-    let folder = out.path().to_str().unwrap();
-    let sweep = ["sim", "--bug", "R13", "--nemesis", "partition,pause", "--seeds", "0..100", "--out", folder];
+    let dir = out.path().to_str().unwrap();
+    let sweep = ["sim", "--bug", "R13", "--nemesis", "partition,pause", "--seeds", "0..100", "--out", dir];
     let sweep = [&sweep[..], &["--time-limit", "10"]].concat();
     harness(&[&sweep[..], more].concat())
 }
@@ -60,10 +60,10 @@ fn folder_of_failure_has_history_trace_and_replay_file() {
     let output = stale(&out, &["--json"]);
     let object: Value = serde_json::from_slice(&output.stdout).unwrap();
     let seed = object["bad"]["seed"].as_u64().unwrap();
-    let folder = Path::new(object["bad"]["folder"].as_str().unwrap());
-    assert!(folder.ends_with(format!("sim-raft-register-partition+pause/{seed}")), "{}", folder.display());
-    assert_eq!(std::fs::canonicalize(out.path().join("latest")).unwrap(), folder);
-    let read = |name: &str| std::fs::read_to_string(folder.join(name)).unwrap();
+    let dir = Path::new(object["bad"]["folder"].as_str().unwrap());
+    assert!(dir.ends_with(format!("sim-raft-register-partition+pause/{seed}")), "{}", dir.display());
+    assert_eq!(std::fs::canonicalize(out.path().join("latest")).unwrap(), dir);
+    let read = |name: &str| std::fs::read_to_string(dir.join(name)).unwrap();
     let results: Value = serde_json::from_str(&read("results.json")).unwrap();
     assert_eq!(results, object, "the file has the printed results");
     assert!(read("trace.txt").contains(" calls "));
@@ -71,12 +71,13 @@ fn folder_of_failure_has_history_trace_and_replay_file() {
 
     for (name, bad) in [("history.jsonl", &object["bad"]), ("small-history.jsonl", &object["bad"]["shrunk"])]
     {
-        let checked = harness(&["check", folder.join(name).to_str().unwrap()]);
+        let checked = harness(&["check", dir.join(name).to_str().unwrap()]);
         let text = words(&checked);
         if bad["sort"] == "history" {
             assert_eq!(checked.status.code(), Some(1), "{name}: {text}");
         } else {
-            // A small run may break an invariant before any client was answered.
+            // A reduced run may violate an invariant before any client gets a response, which leaves nothing
+            // to check.
             let code = if text.contains("Nothing to check") { 2 } else { 0 };
             assert_eq!(checked.status.code(), Some(code), "{name}: {text}");
             let sentence = bad["sentence"].as_str().unwrap();
@@ -86,9 +87,9 @@ fn folder_of_failure_has_history_trace_and_replay_file() {
             );
         }
     }
-    // The second flag and file name are those of earlier releases.
+    // `--life` and `life.json` are the names that earlier releases used, and must still work.
     for (flag, name) in [("--replay", "replay.json"), ("--life", "life.json")] {
-        let again = harness(&["sim", flag, folder.join(name).to_str().unwrap(), "--json"]);
+        let again = harness(&["sim", flag, dir.join(name).to_str().unwrap(), "--json"]);
         assert_eq!(again.status.code(), Some(1));
         let again: Value = serde_json::from_slice(&again.stdout).unwrap();
         assert_eq!(again["sentence"], object["bad"]["shrunk"]["sentence"]);
@@ -99,8 +100,8 @@ fn folder_of_failure_has_history_trace_and_replay_file() {
 
 #[test]
 fn schedule_applies_to_every_run() {
-    let folder = tempfile::tempdir().unwrap();
-    let path = folder.path().join("schedule.toml");
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("schedule.toml");
     std::fs::write(&path, "[[step]]\nat = \"1s\"\nuntil = \"2s\"\nfault = \"kill\"\nnodes = [\"n2\"]\n")
         .unwrap();
     let schedule = path.to_str().unwrap();
@@ -125,7 +126,8 @@ fn trace_is_printed_line_by_line() {
 
 #[test]
 fn run_reports_each_failed_check() {
-    // A lease that ends early breaks a rule of the log, and often lets two clients hold one lock.
+    // A lease that expires early violates an assertion, and often also lets two clients hold one lock. A run
+    // with both failures must report both.
     let out = tempfile::tempdir().unwrap();
     let flags =
         "sim -w lock --nemesis kill --bug ignore-renewal --time-limit 15 --seeds 0..8 --part 1/1 --no-shrink";
@@ -141,11 +143,11 @@ fn run_reports_each_failed_check() {
 
 #[test]
 fn suite_finds_bugs_and_has_no_false_alarm() {
-    let folder = tempfile::tempdir().unwrap();
-    let junit = folder.path().join("junit.xml");
+    let dir = tempfile::tempdir().unwrap();
+    let junit = dir.path().join("junit.xml");
     let search = ["suite", "bugs-raft", "--method", "simulator", "--budget", "3000", "--control", "2"];
     let two = ["--only", "R1", "--only", "skip-read-quorum", "--shrink", "--junit", junit.to_str().unwrap()];
-    let more = ["--json", "--out", folder.path().to_str().unwrap()];
+    let more = ["--json", "--out", dir.path().to_str().unwrap()];
     let results = object(&harness(&[&search[..], &two, &more].concat()));
     assert!(results["verdict"] == "valid" && results["bugs_found"] == 2, "{results}");
     for bug in results["bugs"].as_array().unwrap() {
@@ -162,10 +164,9 @@ fn suite_finds_bugs_and_has_no_false_alarm() {
 #[test]
 #[ignore = "night: a search"]
 fn suite_finds_event_store_bug_and_replay_repeats_it() {
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     let search = ["suite", "bugs-event-store", "--only", "seal-drops-last", "--budget", "1000", "--json"];
-    let output =
-        harness(&[&search[..], &["--control", "1", "--out", folder.path().to_str().unwrap()]].concat());
+    let output = harness(&[&search[..], &["--control", "1", "--out", dir.path().to_str().unwrap()]].concat());
     assert_eq!(output.status.code(), Some(0), "{}", words(&output));
     let object: Value = serde_json::from_slice(&output.stdout).unwrap();
     assert_eq!((&object["suite"], &object["killed"]), (&"bugs-event-store".into(), &1.into()));
@@ -174,8 +175,8 @@ fn suite_finds_event_store_bug_and_replay_repeats_it() {
     assert!(reduced["verdict"] == "invalid" && reduced["bugs"][0] == "seal-drops-last", "{reduced}");
 }
 
-/// Waits until the process handles Ctrl-C. The kernel shows a handler a moment before it works, so this waits
-/// for the handler of SIGTERM, which is installed after it.
+/// Waits until the process is ready to handle Ctrl-C. `/proc` lists a handler slightly before it works, so
+/// this waits for the SIGTERM handler, which is installed after the SIGINT handler.
 pub(super) fn listening(child: &mut Child) {
     let status = format!("/proc/{}/status", child.id());
     let catches = || {
@@ -184,7 +185,7 @@ pub(super) fn listening(child: &mut Child) {
         u64::from_str_radix(mask.trim(), 16).unwrap() & (1 << (Signal::SIGTERM as u64 - 1)) != 0
     };
     while !catches() {
-        assert_eq!(child.try_wait().unwrap(), None, "it has ended already");
+        assert_eq!(child.try_wait().unwrap(), None, "the process has already exited");
         std::thread::sleep(std::time::Duration::from_millis(1));
     }
 }

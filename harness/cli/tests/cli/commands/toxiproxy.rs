@@ -23,8 +23,8 @@ fn toxiproxy(arguments: &[&str]) -> Command {
 
 #[test]
 fn server_opens_the_proxies_of_a_file_and_ends_on_a_signal() {
-    let folder = tempfile::tempdir().unwrap();
-    let config = folder.path().join("proxies.json");
+    let dir = tempfile::tempdir().unwrap();
+    let config = dir.path().join("proxies.json");
     std::fs::write(&config, r#"[{"name":"redis","listen":"127.0.0.1:0","upstream":"127.0.0.1:6379"}]"#)
         .unwrap();
     for signal in [Signal::SIGINT, Signal::SIGTERM] {
@@ -45,8 +45,8 @@ fn server_opens_the_proxies_of_a_file_and_ends_on_a_signal() {
 fn what_cannot_be_served_is_refused_in_one_line() {
     let taken = TcpListener::bind("127.0.0.1:0").unwrap();
     let port = taken.local_addr().unwrap().port().to_string();
-    let folder = tempfile::tempdir().unwrap();
-    let config = folder.path().join("proxies.json");
+    let dir = tempfile::tempdir().unwrap();
+    let config = dir.path().join("proxies.json");
     std::fs::write(&config, r#"{"name":"redis"}"#).unwrap();
     let config = config.to_str().unwrap();
     for (arguments, reason) in [

@@ -53,11 +53,12 @@ fn saved_command_is_used_only_if_the_run_has_no_case() {
 const IS_INTACT: &str = "for f in {data}/db {data}/db.v; do ! test -e $f || grep -q end $f || exit 1; done";
 const COMMIT: &str = "sync new; mv new db; sync .";
 
-/// Returns a directory whose latest run is a finding of this script, which runs in `{data}`.
+/// Runs `harness crash` on a script that fails `check`, and returns the working directory with the saved
+/// finding. The script runs in `{data}`.
 fn with_finding(check: &str, script: &str) -> Place {
     let place = Place::new();
     place.report("invalid", &["--no-shrink"], check, &format!("cd {{data}}; {script}"));
-    // With this failure rate, two passing variations confirm a fix.
+    // Pretend that every run failed, so that `recheck` needs only two passing runs to confirm a fix.
     edit(&place, "finding.json", |finding| finding["rate"] = json!({ "failed": 100, "runs": 100 }));
     place
 }
@@ -86,7 +87,8 @@ fn fix_must_still_write_its_data_to_the_faulty_disk() {
     let far_less = format!("echo end > new; {COMMIT}");
     assert_status(&place, &far_less, "unknown", "wrote far less");
 
-    // Release 0.1.5 didn't record the work.
+    // Release 0.1.5 didn't record how much the failed run wrote, so its findings accept a program that writes
+    // far less.
     edit(&place, "finding.json", |finding| finding["setup"] = json!({ "seed": 1 }));
     assert_status(&place, &far_less, "fixed", "");
 }

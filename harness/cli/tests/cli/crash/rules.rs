@@ -1,4 +1,5 @@
-//! The calls of real programs reach the crash model as what they are.
+//! Tests that the system calls of real programs, such as `msync` and `fdatasync`, have the right effect in
+//! the crash model.
 
 use std::fs;
 
@@ -6,7 +7,7 @@ use serde_json::json;
 
 use super::{FILE_SURVIVES, Place, assert_contains, has_python, of_failures, python, report};
 
-/// Two files of two pages each.
+/// Flags that create `file` and `other`, each two 4 KiB pages long.
 const SETUP: [&str; 2] = ["--setup", "yes old | head -c 8192 | tee {data}/file > {data}/other"];
 const MAP: &str = "view = mmap.mmap(opened('file'), 8192)";
 
@@ -149,12 +150,13 @@ fn check_that_cannot_fail_earns_no_verdict() {
     let hidden = format!("({FILE_SURVIVES}) | tail -1");
     assert_contains(&report("unknown", &[], &hidden, super::WRITE)["reason"], "the check cannot fail");
 
-    // This check finds damage, but no loss.
+    // This check rejects a corrupt file, but accepts a missing one.
     let of_damage = "test -e {output} && { ! test -s {data}/file || grep -q new {data}/file; }";
     let synced = "echo new > {data}/draft; sync {data}/draft; mv {data}/draft {data}/file; echo saved";
     assert_contains(&report("valid", &[], of_damage, synced)["notes"], "also passes if all are lost");
 
-    // This check demands something only while the job is queued.
+    // This check requires the job file only between the outputs `queued` and `taking`. It must not be
+    // mistaken for a check that can't fail.
     let while_queued = "! grep -q queued {output} || grep -q taking {output} || grep -qs new {data}/job";
     let spool = "cd {data}; echo new > job; sync job .; echo queued; sync .; echo taking; rm job; sync .";
     report("valid", &[], while_queued, spool);

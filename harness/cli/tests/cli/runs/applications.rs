@@ -8,8 +8,8 @@ use tempfile::TempDir;
 
 use super::machine::PYTHON_PATH;
 use super::{
-    EXAMPLES, Run, check_again, command, decided, detects, folder, has_fuse, has_namespaces, has_postgres,
-    run,
+    EXAMPLES, Run, check_again, command, decided, detects, has_fuse, has_namespaces, has_postgres, run,
+    test_dir,
 };
 
 /// A counter over HTTP. With the argument `on`, it forgets every fifth addition.
@@ -58,11 +58,11 @@ for step in map(json.loads, sys.stdin):
 
 /// Creates a directory with the counter system, using this rule as its invariant.
 fn counter(rule: &str) -> TempDir {
-    folder(&[("server.py", SERVER), ("model.py", MODEL), ("system.toml", &format!("{SYSTEM}{rule}"))])
+    test_dir(&[("server.py", SERVER), ("model.py", MODEL), ("system.toml", &format!("{SYSTEM}{rule}"))])
 }
 
-fn briefly(folder: &TempDir) -> Run {
-    run(folder, "--system system.toml --time-limit 2")
+fn briefly(dir: &TempDir) -> Run {
+    run(dir, "--system system.toml --time-limit 2")
 }
 
 fn shown_ops(run: &Run) -> &[serde_json::Value] {
@@ -74,21 +74,21 @@ const WITH_MODEL: &str = r#"model = ["python3", "model.py"]"#;
 #[test]
 #[ignore = "night: real run"]
 fn model_accepts_a_correct_service() {
-    let folder = counter(WITH_MODEL);
-    let run = decided(&folder, "--system system.toml --time-limit 2");
+    let dir = counter(WITH_MODEL);
+    let run = decided(&dir, "--system system.toml --time-limit 2");
     run.assert_verdict("valid");
     assert!(run.report["figures"]["by_f"]["add"]["fail"].as_u64() > Some(0), "{run}");
-    assert!(check_again(&folder, 0).contains("\"it adds up\" holds"));
+    assert!(check_again(&dir, 0).contains("\"it adds up\" holds"));
 }
 
 #[test]
 fn model_finds_the_lost_addition_of_a_service() {
-    let folder = counter(WITH_MODEL);
-    let run = detects(&folder, "--system system.toml --time-limit 2 --set forgets=on");
+    let dir = counter(WITH_MODEL);
+    let run = detects(&dir, "--system system.toml --time-limit 2 --set forgets=on");
     assert!(run.reason().starts_with("\"it adds up\": ") && !shown_ops(&run).is_empty(), "{run}");
     let adds = &run.report["figures"]["by_f"]["add"];
     assert!(adds["ok"].as_u64() >= Some(5) && adds["fail"].as_u64() > Some(0), "{run}");
-    check_again(&folder, 1);
+    check_again(&dir, 1);
 }
 
 #[test]
@@ -102,7 +102,7 @@ fn program_gets_the_history() {
 #[ignore = "night: real run"]
 fn application_without_invariants_is_unknown() {
     let system = SYSTEM.split("[[invariant]]").next().unwrap();
-    let run = briefly(&folder(&[("server.py", SERVER), ("system.toml", system)]));
+    let run = briefly(&test_dir(&[("server.py", SERVER), ("system.toml", system)]));
     run.assert_verdict("unknown");
     assert_eq!(run.reason(), "no invariant was evaluated");
 }
@@ -159,7 +159,7 @@ command = ["python3", "once.py", "add", "total"]
 
 fn counter_with_keys() -> TempDir {
     let once = fs::read_to_string(Path::new(EXAMPLES).join("services/once.py")).unwrap();
-    folder(&[
+    test_dir(&[
         ("server.py", SERVER_WITH_KEYS),
         ("model.py", MODEL),
         ("once.py", &once),
@@ -175,8 +175,8 @@ fn ignored_idempotency_key_is_caught_without_faults() {
 
 #[test]
 fn honored_idempotency_key_satisfies_a_rule_a_model_and_a_program() {
-    let folder = counter_with_keys();
-    let run = decided(&folder, "--system system.toml --time-limit 2");
+    let dir = counter_with_keys();
+    let run = decided(&dir, "--system system.toml --time-limit 2");
     run.assert_verdict("valid");
     let writes = run.report["invariants"][0]["writes"]["acknowledged"].as_u64().unwrap();
     let attempts = run.report["figures"]["by_f"]["add"]["ok"].as_u64().unwrap();
@@ -242,8 +242,8 @@ steps = [
 
 #[test]
 fn clients_log_in_again_and_no_secret_is_recorded() {
-    let folder = folder(&[("server.py", SERVER_WITH_LOGIN), ("system.toml", SYSTEM_WITH_LOGIN)]);
-    let mut harness = command(folder.path(), "--system system.toml --time-limit 3 --seed 1");
+    let dir = test_dir(&[("server.py", SERVER_WITH_LOGIN), ("system.toml", SYSTEM_WITH_LOGIN)]);
+    let mut harness = command(dir.path(), "--system system.toml --time-limit 3 --seed 1");
     harness.args(["--set", "password=hush &password"]);
     assert!(Run::of(harness.env_remove("TENANT")).stderr.contains("variable TENANT is not set"));
 
@@ -254,11 +254,11 @@ fn clients_log_in_again_and_no_secret_is_recorded() {
     assert_eq!(run.report["invariants"][0]["verdict"], "valid", "it must see the real values: {run}");
 
     assert!(!run.to_string().contains("hush"), "{run}");
-    for file in fs::read_dir(folder.path().join("latest")).unwrap().map(|entry| entry.unwrap().path()) {
+    for file in fs::read_dir(dir.path().join("latest")).unwrap().map(|entry| entry.unwrap().path()) {
         assert!(!fs::read_to_string(&file).unwrap_or_default().contains("hush"), "{}", file.display());
     }
-    assert!(fs::read_to_string(folder.path().join("latest/nodes.log")).unwrap().contains("id=secret-"));
-    assert_eq!(super::record(&folder, "case.json")["chosen"]["set"][0], "password=env:SECRET_PASSWORD");
+    assert!(fs::read_to_string(dir.path().join("latest/nodes.log")).unwrap().contains("id=secret-"));
+    assert_eq!(super::record(&dir, "case.json")["chosen"]["set"][0], "password=env:SECRET_PASSWORD");
 }
 
 /// The worker exits after each step, and only takes its last step once the invariant has been evaluated.
@@ -284,8 +284,8 @@ fn supervised_worker_without_a_port_finishes_in_time() {
         supervised = true
         start = ["sh", "-c", "test -e asked && touch done; exit 0"]"#;
     let done = r#"test -e done && verdict=valid; touch "$1"; echo "{\"verdict\":\"${verdict:-invalid}\"}""#;
-    let folder = folder(&[("server.py", SERVER), ("done.sh", done), ("system.toml", system)]);
-    let run = run(&folder, "--system system.toml --time-limit 1");
+    let dir = test_dir(&[("server.py", SERVER), ("done.sh", done), ("system.toml", system)]);
+    let run = run(&dir, "--system system.toml --time-limit 1");
     let verdicts = run.report["invariants"].as_array().unwrap().iter().map(|finding| &finding["verdict"]);
     assert_eq!(verdicts.collect::<Vec<_>>(), ["valid", "valid"], "{run}");
     assert!(run.report["notes"].to_string().contains("after it had ended, last with exit 0"), "{run}");
@@ -304,7 +304,7 @@ fn worker_that_keeps_failing_is_not_valid() {
         role.worker = { nodes = 1, port = false, supervised = true, start = ["false"] }
         op.add = { request = "POST /total", arguments.n.one-of = [1] }
         invariant = [{ name = "anything", command = ["echo", '{"verdict":"valid"}'] }]"#;
-    let run = briefly(&folder(&[("server.py", SERVER), ("system.toml", system)]));
+    let run = briefly(&test_dir(&[("server.py", SERVER), ("system.toml", system)]));
     run.assert_verdict("unknown");
     assert!(run.reason().contains("n2 keeps failing"), "{run}");
 }
@@ -345,8 +345,8 @@ fn queries_name_their_ops() {
         return;
     }
     let with = |sql: &str, flags: &str| {
-        let folder = folder(&[("system.toml", &format!("{DATABASE}sql = {sql:?}"))]);
-        run(&folder, &format!("--system system.toml {flags}"))
+        let dir = test_dir(&[("system.toml", &format!("{DATABASE}sql = {sql:?}"))]);
+        run(&dir, &format!("--system system.toml {flags}"))
     };
     with("SELECT id FROM notes WHERE id < 0 -- never", "--time-limit 3").assert_verdict("valid");
 
@@ -371,8 +371,8 @@ fn query_of_an_invariant_cannot_write() {
     if !has_namespaces() || !has_postgres() {
         return;
     }
-    let folder = folder(&[("system.toml", &format!("{DATABASE}sql = 'SELECT id FROM notes FOR UPDATE'"))]);
-    let run = run(&folder, "--system system.toml --time-limit 1 --start-timeout 600");
+    let dir = test_dir(&[("system.toml", &format!("{DATABASE}sql = 'SELECT id FROM notes FOR UPDATE'"))]);
+    let run = run(&dir, "--system system.toml --time-limit 1 --start-timeout 600");
     assert!(run.code == Some(254) && format!("{run}").contains("read-only transaction"), "{run}");
 }
 
@@ -385,9 +385,10 @@ fn query_finds_lost_and_duplicate_writes() {
     let with = |sql: &str| {
         let rule = format!("acknowledged = 'note.id'\nexactly-once = true\nappears-in.sql = {sql:?}");
         let system = DATABASE.replace("every = \"100ms\"", &rule);
-        run(&folder(&[("system.toml", &system)]), "--system system.toml --time-limit 3")
+        run(&test_dir(&[("system.toml", &system)]), "--system system.toml --time-limit 3")
     };
-    // The limit for the rows of other queries must not apply.
+    // Put 300 extra rows first, to show that `appears-in` isn't subject to the row limit of ordinary
+    // invariant queries.
     with("SELECT -n AS id FROM generate_series(1, 300) AS n UNION ALL SELECT id FROM notes")
         .assert_verdict("valid");
 
@@ -401,21 +402,21 @@ fn query_finds_lost_and_duplicate_writes() {
 
 #[test]
 fn model_program_checks_a_recorded_history() {
-    let folder = folder(&[]);
+    let dir = test_dir(&[]);
     let check = |read: &str, model: &str| {
         let line = |kind: &str, f: &str, value: &str| {
             format!("{{\"process\":0,\"type\":\"{kind}\",\"f\":\"{f}\",\"key\":\"k\",\"value\":{value}}}\n")
         };
         let put = line("invoke", "put", "\"a\"") + &line("ok", "put", "\"a\"");
         fs::write(
-            folder.path().join("h.jsonl"),
+            dir.path().join("h.jsonl"),
             put + &line("invoke", "get", "null") + &line("ok", "get", read),
         )
         .unwrap();
         let mut harness = Command::new(env!("CARGO_BIN_EXE_harness"));
         harness
             .args(["check", "h.jsonl", "--model-program", model])
-            .current_dir(&folder)
+            .current_dir(&dir)
             .output()
             .unwrap()
             .status

@@ -15,13 +15,14 @@ fn bench(arguments: &[&str]) -> Command {
 
 /// Runs a benchmark, and retries if it fails, since a busy machine can spoil a measurement.
 fn measured(arguments: &[&str]) -> Value {
-    let folder = tempfile::tempdir().unwrap();
-    let run = repeat_until(bench(arguments).current_dir(&folder), |run| run.code == Some(0));
+    let dir = tempfile::tempdir().unwrap();
+    let run = repeat_until(bench(arguments).current_dir(&dir), |run| run.code == Some(0));
     assert_eq!(run.code, Some(0), "{arguments:?}: {run}");
     run.report
 }
 
-/// A short measurement of a few keys. In each turn a command must be answered, also on a busy machine.
+/// Flags for a short benchmark. Each measurement (`--turn`) must be long enough to complete a command, even
+/// on a busy machine.
 const SHORT: [&str; 8] = ["--turn", "1", "--rounds", "1", "--keys", "500", "--clients", "4"];
 
 /// Asserts that there are `commands` rows, each with a throughput for the cache, and for Redis if it is
@@ -70,7 +71,7 @@ fn memory_grows_with_the_keys() {
     }
     let memory = measured(&["--memory", "--keys", "50000"]);
     for system in memory["systems"].as_array().unwrap() {
-        // A key and its value have 24 bytes.
+        // A key and its value take 24 bytes before any overhead.
         assert!(system["bytes_per_key"].as_f64().unwrap() > 24.0, "{memory}");
     }
 }

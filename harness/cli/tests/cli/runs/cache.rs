@@ -1,7 +1,7 @@
 //! Runs with `cache-server`.
 
 use super::raft_node::{ISOLATE_LEADER, assert_no_false_alarm};
-use super::{folder, survives};
+use super::{survives, test_dir};
 
 #[test]
 #[ignore = "night: real run"]
@@ -19,7 +19,7 @@ fn cached_reads_survive_an_isolated_primary() {
 fn transfers_survive_faults() {
     let faults = "--nemesis partition,kill --interval 1,1 --time-limit 10 --rate 150 --seed 1";
     let flags = format!("--system cache --workload cache-transactions {faults}");
-    survives(&folder(&[]), &flags, &["partition", "kill"]);
+    survives(&test_dir(&[]), &flags, &["partition", "kill"]);
 }
 
 #[test]
@@ -28,7 +28,7 @@ fn lists_and_sets_survive_faults() {
     let faults = "--nemesis partition,kill --interval 1,1 --time-limit 10 --rate 150 --seed 1";
     for workload in ["set", "list-append", "list-queue", "set-queue"] {
         survives(
-            &folder(&[]),
+            &test_dir(&[]),
             &format!("--system cache --workload {workload} {faults}"),
             &["partition", "kill"],
         );
@@ -39,7 +39,7 @@ fn lists_and_sets_survive_faults() {
 #[ignore = "night: real run"]
 fn lock_with_fencing_survives_pauses() {
     let faults = "--nemesis pause --interval 1,1 --time-limit 5 --seed 1";
-    survives(&folder(&[]), &format!("--system cache --workload lock --fencing {faults}"), &["pause"]);
+    survives(&test_dir(&[]), &format!("--system cache --workload lock --fencing {faults}"), &["pause"]);
 }
 
 #[test]

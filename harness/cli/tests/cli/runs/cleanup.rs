@@ -23,7 +23,7 @@ fn signal(pid: u32, signal: Signal) {
 /// A run in progress.
 struct Run {
     harness: Child,
-    /// All of its processes, the nodes first.
+    /// The PIDs of the harness's children: first the nodes, then the cleanup helper.
     nodes: Vec<u32>,
     stderr: Option<BufReader<ChildStderr>>,
     out: TempDir,
@@ -38,7 +38,7 @@ impl Run {
         assert!(becomes_true(busy), "clients work");
         let (nodes, others): (Vec<u32>, Vec<u32>) =
             children(run.harness.id()).into_iter().partition(|child| is_node(*child));
-        assert_eq!((nodes.len(), others.len()), (3, 1), "three nodes, and what ends their children");
+        assert_eq!((nodes.len(), others.len()), (3, 1), "expected three nodes and the cleanup helper");
         run.nodes = nodes.into_iter().chain(others).collect();
         assert!(run.nodes.iter().all(|node| runs(*node)));
         run
@@ -66,7 +66,7 @@ impl Run {
     /// Waits until the harness announces this phase.
     fn await_phase(&mut self, phase: &str) {
         let mut lines = self.stderr.as_mut().unwrap().lines().map_while(Result::ok);
-        assert!(lines.any(|line| line == phase), "it never came to {phase}");
+        assert!(lines.any(|line| line == phase), "the run never reached the phase {phase}");
     }
 
     /// Waits for the harness to exit, and returns its exit code and output.
@@ -81,7 +81,7 @@ impl Run {
     }
 }
 
-/// A failing test leaves no processes either.
+/// Kills the harness, so that a failing test leaves no processes behind.
 impl Drop for Run {
     fn drop(&mut self) {
         let _ = self.harness.kill().and_then(|()| self.harness.wait());
@@ -91,7 +91,8 @@ impl Drop for Run {
 #[test]
 fn killed_harness_leaves_no_nodes_and_a_valid_history() {
     let mut run = Run::begin();
-    // Other runs assert that all of their listeners are local, which an empty list would satisfy.
+    // Verify that `listeners` finds ports. Other tests assert that all listeners are local, which an empty
+    // list would satisfy.
     assert!(!is_installed("ss") || listeners(run.harness.id()).len() >= 6, "each node has two ports");
     signal(run.harness.id(), Signal::SIGKILL);
     assert_eq!(run.end().0, None);
@@ -109,13 +110,13 @@ fn interrupted_harness_cleans_up_and_prints_a_verdict() {
     assert!(printed.contains("interrupted") && printed.ends_with("verdict: unknown\n"), "{printed}");
     assert!(!run.node_runs(), "a node outlived its harness");
 
-    let folder = run.out.path().join("latest");
-    assert!(folder.join("results.json").exists());
+    let dir = run.out.path().join("latest");
+    assert!(dir.join("results.json").exists());
     for node in ["n1", "n2", "n3"] {
-        assert!(folder.join("nodes").join(node).join("data").exists(), "it is not known to be valid");
+        assert!(dir.join("nodes").join(node).join("data").exists(), "it is not known to be valid");
     }
     assert_eq!(temporary_files(run.out.path()), [""; 0]);
-    assert_eq!(temporary_files(&folder), [""; 0]);
+    assert_eq!(temporary_files(&dir), [""; 0]);
 }
 
 #[test]
@@ -142,9 +143,9 @@ fn run_continues_after_standard_error_was_closed() {
     assert!(printed.ends_with("verdict: valid\n"), "{printed}");
 }
 
-/// The names of temporary files.
-fn temporary_files(folder: &Path) -> Vec<String> {
-    let names = fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().file_name());
+/// Returns the names of the harness's temporary files in this directory.
+fn temporary_files(dir: &Path) -> Vec<String> {
+    let names = fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().file_name());
     let names = names.map(|name| name.to_string_lossy().into_owned());
     names.filter(|name| name.starts_with("latest.") || name.contains(".new")).collect()
 }

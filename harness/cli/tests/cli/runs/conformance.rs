@@ -9,7 +9,8 @@ use super::machine::PYTHON_PATH;
 use super::virtual_clusters::{REDIS, is_skipped, one_node};
 use super::{is_installed, run};
 
-/// Calling `sync` would flush all disks of the machine. The test of power failures covers it instead.
+/// The emulated system calls that have no probe. `sync` would flush all disks of the machine, so the power
+/// failure test covers it instead.
 const NOT_PROBED: [&str; 1] = ["sync"];
 
 /// Returns the system calls that have a handler in one of the tracer's tables.
@@ -45,13 +46,14 @@ fn every_emulated_call_behaves_as_on_linux() {
     let missing: Vec<_> = emulated.iter().filter(|name| !probed.contains(name.as_str())).collect();
     assert!(missing.is_empty(), "these calls need a probe: {missing:?}");
 
-    // The copy is in the node's working directory, which stays visible even if the checkout is in `/tmp`.
-    let folder = one_node(&format!("python3 main.py {{host}} && {REDIS} --logfile /dev/null"));
+    // Copy the probes to the node's working directory. The node has a private `/tmp`, which could hide the
+    // checkout.
+    let dir = one_node(&format!("python3 main.py {{host}} && {REDIS} --logfile /dev/null"));
     for probes in fs::read_dir(main.parent().unwrap()).unwrap().map(Result::unwrap) {
-        fs::copy(probes.path(), folder.path().join(probes.file_name())).unwrap();
+        fs::copy(probes.path(), dir.path().join(probes.file_name())).unwrap();
     }
-    let run = run(&folder, "--virtual-time --system system.toml --time-limit 1 --start-timeout 120 --seed 1");
+    let run = run(&dir, "--virtual-time --system system.toml --time-limit 1 --start-timeout 120 --seed 1");
     run.assert_verdict("valid");
-    let traced = fs::read_to_string(folder.path().join("latest/nodes/n1/stdout")).unwrap();
+    let traced = fs::read_to_string(dir.path().join("latest/nodes/n1/stdout")).unwrap();
     assert_eq!(results(&traced), results(&native));
 }

@@ -13,7 +13,7 @@ use serde_json::Value;
 use tempfile::TempDir;
 
 use super::machine::has_containers;
-use super::{command, folder, record, survives};
+use super::{command, record, survives, test_dir};
 
 mod comparison;
 mod databases;
@@ -78,8 +78,8 @@ fn etcd_service(image: &str, name: &str, members: &str) -> String {
     )
 }
 
-/// A step that waits for the cluster instead of the clock, because the engine can be very slow on a busy
-/// machine. The run ends soon after its last step.
+/// Returns a schedule step that injects `fault` once the cluster serves, and heals it after a failover. It
+/// avoids fixed times, because the container engine can be very slow on a busy machine.
 fn step_until_failover(fault: &str) -> String {
     let target = if fault == "partition" { "shape = 'isolate-leader'" } else { "nodes = 'leader'" };
     format!(
@@ -107,7 +107,7 @@ volumes:
   live: {{ external: true, name: {name} }}"
     );
     let directory =
-        folder(&[("compose.yaml", &compose), (".env", &format!("PASSWORD={SECRET}")), ("single", "kept")]);
+        test_dir(&[("compose.yaml", &compose), (".env", &format!("PASSWORD={SECRET}")), ("single", "kept")]);
     fs::create_dir(directory.path().join("files")).unwrap();
     fs::write(directory.path().join("files/file"), "kept").unwrap();
     let in_volume =
@@ -136,7 +136,7 @@ volumes:
 fn containers_are_removed_after_sigkill_during_a_pause() {
     let Some(image) = TestImage::import() else { return };
     let service = etcd_service(&image.0, "a", "a=http://a:2380");
-    let directory = folder(&[
+    let directory = test_dir(&[
         (
             "compose.yaml",
             &format!("services:{service}\n    volumes: ['data:/data']\nvolumes: {{ data: {{}} }}"),
@@ -175,7 +175,7 @@ fn failed_startup_names_the_service_and_the_unreachable_host() {
         etcd_service(&image.0, "a", "a=http://a:2380"),
         image.0
     );
-    let directory = folder(&[("compose.yaml", &compose)]);
+    let directory = test_dir(&[("compose.yaml", &compose)]);
     let error = error_of(&command(directory.path(), "--system compose.yaml").output().unwrap());
     assert!(
         error.contains("the one-shot service fetch failed (exit 3)") && error.contains("offline"),
@@ -192,12 +192,13 @@ fn error_of(output: &Output) -> String {
     error
 }
 
-/// Runs the harness without an engine, and with a Compose that only prints its file.
+/// Runs the harness without a container engine, and with a fake `docker-compose` that only prints the Compose
+/// file.
 fn without_engine(directory: &TempDir, arguments: &str) -> Output {
     let compose = directory.path().join("docker-compose");
     if !compose.exists() {
-        // Another test could inherit a file that this process has open for writing, and then it can't be
-        // executed.
+        // Let a shell write the script. If this process wrote it, another test's child could inherit the open
+        // file, and executing the script would fail with `ETXTBSY`.
         shell(&format!("printf '#!/bin/sh\\nexec /bin/cat \"$2\"\\n' >'{}'", compose.display()));
         fs::set_permissions(&compose, fs::Permissions::from_mode(0o755)).unwrap();
     }
@@ -211,7 +212,7 @@ fn without_engine(directory: &TempDir, arguments: &str) -> Output {
 
 #[test]
 fn what_containers_cannot_do_is_explained() {
-    let directory = folder(&[("db.yml", "services: { db: { image: postgres } }")]);
+    let directory = test_dir(&[("db.yml", "services: { db: { image: postgres } }")]);
     for (flags, expected) in [
         ("--nemesis kill", "cannot reach a container engine at /nonexistent/engine.sock"),
         ("--nemesis power", "fault `power` is not supported: the container engine mounts the volumes"),
@@ -228,7 +229,7 @@ fn what_containers_cannot_do_is_explained() {
 #[test]
 fn application_gets_a_draft_instead_of_a_verdict() {
     let compose = "services: { db: { image: postgres }, shop: { image: shop, ports: ['80:8000'] } }";
-    let directory = folder(&[("compose.yaml", compose)]);
+    let directory = test_dir(&[("compose.yaml", compose)]);
     let error = error_of(&without_engine(&directory, "run --system compose.yaml"));
     assert!(
         error.contains("`shop` is not a well-known database") && error.contains("init compose.yaml"),

@@ -12,29 +12,23 @@ use tempfile::TempDir;
 
 use super::machine::PYTHON_PATH;
 use super::virtual_time::is_skipped;
-use super::{Run, folder, is_long_night, is_night};
+use super::{Run, is_long_night, is_night, test_dir};
 
 const HARNESS: &str = env!("CARGO_BIN_EXE_harness");
 const SECOND: u64 = 1_000_000_000;
 
 /// The seed that exposes each mistake in CI, with Python 3.11 and 3.12.
 const SEED: u64 = 0;
-/// The seeds of a search, which ends at the first that fails.
+/// The flag that searches many seeds. The search stops at the first failure.
 const SEARCH: &str = "--seeds 0..500";
 
 /// Creates the course directory that a student gets.
 fn course() -> TempDir {
-    let folder = folder(&[]);
+    let dir = test_dir(&[]);
     assert!(
-        Command::new(HARNESS)
-            .args(["init", "course"])
-            .current_dir(&folder)
-            .output()
-            .unwrap()
-            .status
-            .success()
+        Command::new(HARNESS).args(["init", "course"]).current_dir(&dir).output().unwrap().status.success()
     );
-    folder
+    dir
 }
 
 fn grade(course: &TempDir, words: &str) -> Run {
@@ -53,7 +47,7 @@ fn assert_breaks(run: &Run, rules: &[&str]) {
     );
 }
 
-/// Grades a program with a mistake, which the run must show.
+/// Grades a program that has a deliberate mistake, and asserts that it doesn't pass.
 #[track_caller]
 fn grade_mistake(course: &TempDir, step: &str, program: &str, flags: &str) -> Run {
     let words = format!("{step} --bin solutions/{program}.py");
@@ -61,7 +55,7 @@ fn grade_mistake(course: &TempDir, step: &str, program: &str, flags: &str) -> Ru
     assert_ne!(
         run.code,
         Some(0),
-        "`{flags}` no longer shows the mistake. In the folder of `harness init course`, this finds a new case:\n\
+        "`{flags}` no longer shows the mistake. In the directory of `harness init course`, this finds a new case:\n\
          harness course {words} {SEARCH}"
     );
     run
@@ -153,7 +147,8 @@ fn log_must_survive_a_late_append() {
 
 #[test]
 fn commit_needs_the_election_restriction() {
-    // The skeleton asserts that no committed entry is removed, unless a client notices first.
+    // Either rule can fire first: the course's Raft skeleton crashes if a committed entry is removed, and a
+    // client may observe the loss.
     assert_raft_step("commit", &["crash", "linearizability"], 8, &isolations(500, 8));
 }
 
@@ -202,7 +197,8 @@ fn only_a_passed_step_names_the_next_one() {
     assert!(!failed.contains("next:"), "{failed}");
 }
 
-/// Grades a program that builds on the solutions, in one run in which `n0` is cut off.
+/// Asserts that `code`, a program that cheats on this course step, violates `rule`. Except in the step
+/// `copies`, `n0` is partitioned for the whole run.
 fn assert_shortcut_breaks(step: &str, code: &str, rule: &str) {
     if is_skipped() {
         return;
@@ -210,7 +206,7 @@ fn assert_shortcut_breaks(step: &str, code: &str, rule: &str) {
     let course = course();
     write_program(&course, code);
     let partition = json!({ "kind": "partition", "blocks": [["n0"], ["n1", "n2"]] });
-    // Step 4 can't tolerate losing its primary.
+    // Inject no fault in the step `copies`, which can't tolerate losing its primary.
     let faults = if step == "copies" {
         json!([])
     } else {
@@ -248,14 +244,14 @@ fn read_may_not_use_an_earlier_confirmation() {
         return;
     }
     let course = with_planted_bugs();
-    // Late confirmations arrive when further reads wait.
+    // Delay messages, so that the leadership confirmations for one read arrive while later reads are waiting.
     let late = json!({ "kind": "late", "percent": 100, "max_delay": SECOND / 8 });
     write_case(&course, "lin-kv", 5, &json!([{ "from": 0, "until": 5 * SECOND, "fault": late }]));
     let run = grade(&course, "reads --bin solutions/planted.py EarlyConfirmation --replay case.json");
     assert_breaks(&run, &["read-unconfirmed"]);
 }
 
-/// The course, with a Raft whose argument names a bug.
+/// Creates the course directory and adds `planted.py`, a Raft implementation whose argument selects a bug.
 fn with_planted_bugs() -> TempDir {
     let course = course();
     let planted = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/cli/runs/planted.py");
@@ -311,7 +307,8 @@ fn majority_must_serve_once_it_has_done_without_the_other_node() {
         Run::of(harness.current_dir(course.path().join("course")))
     };
 
-    // For all that this run shows, n0 may be a fixed primary.
+    // One outage without n0 is valid, because n0 could be a fixed primary. In the second run, the majority
+    // has already served without n0, so it must do so again.
     run(json!([cut_off_n0(6, 10)])).assert_verdict("valid");
     assert_breaks(&run(json!([cut_off_n0(1, 4), cut_off_n0(6, 10)])), &["no-commit"]);
 }

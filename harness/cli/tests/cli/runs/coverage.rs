@@ -1,9 +1,9 @@
-//! Systems that would pass by doing nothing. The rules have tests with recorded outcomes in the crate
-//! `runner`.
+//! Tests that a system can't pass by doing nothing. The `runner` crate tests the individual coverage rules on
+//! recorded outcomes.
 
 use tempfile::TempDir;
 
-use super::{decided, folder, has_postgres, run};
+use super::{decided, has_postgres, run, test_dir};
 
 const SYSTEM: &str = r#"
 protocol = "command"
@@ -16,12 +16,12 @@ invariant = [{ name = "holds", command = ["echo", '{"verdict":"valid"}'] }]
 fault.idle = { begin = ["true"], heal = ["true"] }
 "#;
 
-/// A system whose first op succeeds. Its later ops get these answers in turn.
+/// Creates a system whose first op succeeds. Later ops cycle through the responses in `answers`.
 fn answering(answers: &[&str]) -> TempDir {
     let later: Vec<String> = answers.iter().map(|answer| format!("echo '{answer}'")).collect();
     let first = r#"test -e started || { read op; touch started; echo '{"type":"ok"}'; }"#;
     let client = format!("{first}\nwhile read op; do {}; done\n", later.join("; read op; "));
-    folder(&[("system.toml", SYSTEM), ("client.sh", &client)])
+    test_dir(&[("system.toml", SYSTEM), ("client.sh", &client)])
 }
 
 const SHORT_RUN: &str = "--system system.toml --time-limit 1";
@@ -56,8 +56,8 @@ fn check_in_a_client_decides_the_verdict() {
 #[test]
 #[ignore = "night: real run"]
 fn errors_that_come_anyway_are_no_effect_of_a_fault() {
-    let folder = answering(&[r#"{"type":"ok"}"#, r#"{"type":"info"}"#]);
-    let run = run(&folder, "--system system.toml --nemesis idle --interval 1,1 --time-limit 4");
+    let dir = answering(&[r#"{"type":"ok"}"#, r#"{"type":"info"}"#]);
+    let run = run(&dir, "--system system.toml --nemesis idle --interval 1,1 --time-limit 4");
     assert!(run.reason().contains("none had an effect"), "{run}");
 }
 
@@ -76,7 +76,7 @@ fn invariant_that_a_policy_would_blind_is_refused() {
             GRANT SELECT ON accounts TO clerk; ALTER TABLE accounts ENABLE ROW LEVEL SECURITY"""]
     "#;
     if has_postgres() {
-        let run = run(&folder(&[("system.toml", GUARDED)]), SHORT_RUN);
+        let run = run(&test_dir(&[("system.toml", GUARDED)]), SHORT_RUN);
         assert!(run.code == Some(254) && run.stderr.contains("row-level security"), "{run}");
     }
 }

@@ -1,15 +1,15 @@
 //! Real runs that must be invalid: a stale read, lost writes, diverged replicas, and a transaction anomaly.
 //!
-//! A detection ends at the first violation. Its fault begins once clients have made progress, and repeats
-//! until a limit that only a broken harness reaches, so a slow machine only needs longer. Other bugs are
-//! found by seeds of the simulator, in recorded histories, and by the [searches](super::searches).
+//! Most runs stop at the first violation. Their fault starts once clients have made progress, and repeats up
+//! to a generous time limit, so a slow machine only takes longer. Other bugs are found by seeds of the
+//! simulator, in recorded histories, and by the [searches](super::searches).
 
 use serde_json::Value;
 use tempfile::TempDir;
 
 use super::{
-    Run, check_again, decided, detects, folder, folder_with_step, has_namespaces, is_installed, is_night,
-    record, survives,
+    Run, check_again, decided, detects, has_namespaces, is_installed, is_night, record, survives, test_dir,
+    test_dir_with_step,
 };
 
 /// The leader is cut off for long enough that another one is elected and takes writes.
@@ -18,26 +18,26 @@ const ISOLATE_LEADER: &str =
 const KILL_ALL: &str = "after = 100\nevery = '4s'\nlasting = '200ms'\nfault = 'kill'\nnodes = 'all'";
 
 /// Runs until the first violation.
-fn search(folder: &TempDir, flags: &str) -> Run {
-    decided(folder, &format!("--fail-fast --time-limit 40 --seed 1 {flags}"))
+fn search(dir: &TempDir, flags: &str) -> Run {
+    decided(dir, &format!("--fail-fast --time-limit 40 --seed 1 {flags}"))
 }
 
 /// Asserts that a run with this fault is invalid, and that checking its directory agrees. `--bug` must be the
 /// last flag.
 #[track_caller]
 fn detected(step: &str, flags: &str) -> Run {
-    let folder = folder_with_step(step);
-    let run = search(&folder, &format!("--schedule schedule.toml {flags}"));
+    let dir = test_dir_with_step(step);
+    let run = search(&dir, &format!("--schedule schedule.toml {flags}"));
     run.assert_verdict("invalid");
     assert_eq!(run.report["checks"][0]["verdict"], "invalid", "the history shows it: {run}");
-    check_again(&folder, 1);
+    check_again(&dir, 1);
 
-    // The bug is the cause: a short run without it finds nothing.
+    // In nightly CI, confirm that the bug is the cause: a short run without `--bug` must be valid.
     if is_night()
         && let Some((flags, _)) = flags.split_once(" --bug ")
     {
         let control = format!("--schedule schedule.toml --time-limit 8 {flags}");
-        survives(&folder_with_step(step), &control, &[run.faults()[0]["fault"].as_str().unwrap()]);
+        survives(&test_dir_with_step(step), &control, &[run.faults()[0]["fault"].as_str().unwrap()]);
     }
     run
 }
@@ -46,8 +46,8 @@ fn detected(step: &str, flags: &str) -> Run {
 fn stale_read_of_a_deposed_leader_is_detected() {
     let run = detected(ISOLATE_LEADER, "--concurrency 96 --rate 400 --bug skip-read-quorum");
 
-    // This bug loses nothing. On a busy machine, the missed write may be overwritten before any read can show
-    // that.
+    // The bug causes stale reads, and loses no writes. Accept `missed write` too: on a busy machine, the
+    // write may be overwritten before any read proves that it survived.
     let anomaly = run.report["diagnosis"]["anomaly"].as_str();
     assert!(matches!(anomaly, Some("stale read" | "missed write")), "{run}");
     assert_eq!(run.report["writes"]["lost"], Value::Null, "{run}");
@@ -76,14 +76,14 @@ fn lost_write_of_the_cache_is_detected() {
     detected(ISOLATE_LEADER, "--system cache --concurrency 24 --rate 400 --bug answer-writes-at-once");
 }
 
-/// No fault is needed: a run of events ends with a kill of all nodes, and reads again after it.
+/// Needs no fault schedule, because the events workload always ends by killing all nodes and reading again.
 #[test]
 fn lost_event_is_detected() {
-    let folder = folder(&[]);
+    let dir = test_dir(&[]);
     let lossy = "--system event-store --nodes 1 --disk lossy --rate 200 --time-limit 2";
-    let run = detects(&folder, &format!("{lossy} --bug skip-sync"));
+    let run = detects(&dir, &format!("{lossy} --bug skip-sync"));
     assert_eq!(run.report["checks"][0]["verdict"], "invalid", "the history shows it: {run}");
-    assert_eq!(record(&folder, "run.json")["disk"], "lossy");
+    assert_eq!(record(&dir, "run.json")["disk"], "lossy");
     assert!(run.report["notes"].to_string().contains("unsynced bytes lost in kills"), "{run}");
 }
 
@@ -103,18 +103,20 @@ fn lost_write_is_detected_through_a_client_program() {
     }
 }
 
-/// No history shows this, so the run cannot end early. But a single script is enough, and no fault is needed.
+/// The history doesn't show diverged replicas, so the run can't stop early with `--fail-fast`. No fault is
+/// needed, because one script execution triggers the bug.
 #[test]
 fn copies_with_different_data_are_detected() {
     let flags = "--system cache --workload cache-transactions --time-limit 3 --rate 100 --bug repeat-script";
-    let run = detects(&folder(&[]), flags);
+    let run = detects(&test_dir(&[]), flags);
     assert!(run.reason().contains("hold different data"), "{run}");
 }
 
-/// PostgreSQL does not promise more at this level, so any overlap of transactions will do.
+/// PostgreSQL's read committed level isn't serializable, so concurrent transactions cause an anomaly without
+/// any fault.
 #[test]
 fn anomaly_of_a_weak_isolation_level_is_detected() {
-    let run = search(&folder(&[]), "--system postgres --isolation read-committed --expect serializable");
+    let run = search(&test_dir(&[]), "--system postgres --isolation read-committed --expect serializable");
     if run.is_skipped() {
         return;
     }

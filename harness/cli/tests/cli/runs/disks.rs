@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use super::{evidence, folder, is_night, survives};
+use super::{evidence, is_night, survives, test_dir};
 
 /// Stalls the leader's disk, then fills the next leader's disk, and then fails a sync.
 const SCHEDULE: &str = r#"
@@ -26,24 +26,22 @@ fault = "failed-sync"
 nodes = "leader"
 "#;
 
-/// The system must keep its guarantees, and the evidence must show what each fault did.
+/// Asserts that the system is valid under the disk faults of [`SCHEDULE`], and that the history records the
+/// effect of each fault.
 fn survives_sick_disks(system: &str, flags: &str) {
-    let folder = folder(&[("schedule.toml", SCHEDULE)]);
+    let dir = test_dir(&[("schedule.toml", SCHEDULE)]);
     let plan = "--schedule schedule.toml --time-limit 12 --rate 100";
-    survives(
-        &folder,
-        &format!("--system {system} {plan} {flags}"),
-        &["slow-disk", "full-disk", "failed-sync"],
-    );
+    survives(&dir, &format!("--system {system} {plan} {flags}"), &["slow-disk", "full-disk", "failed-sync"]);
 
-    let evidence = |heal: &str| evidence(&folder, heal).swap_remove(0);
+    let evidence = |heal: &str| evidence(&dir, heal).swap_remove(0);
     let only = |evidence: &Value| evidence["disks"].as_object().unwrap().values().next().unwrap().clone();
     let stuck = evidence("heal-slow-disk");
     assert!(only(&stuck)["slowed"].as_u64() > Some(0) && stuck["births"].is_null(), "{stuck}");
     for heal in ["heal-full-disk", "heal-failed-sync"] {
         let halted = evidence(heal);
         assert!(only(&halted)["errors"].as_u64() > Some(0), "{halted}");
-        // A slow node may not have exited yet when the disk is healed.
+        // Only nightly CI asserts the restart, because a slow node may not have exited yet when its disk is
+        // healed.
         if is_night() {
             assert_eq!(halted["births"].as_array().map(Vec::len), Some(1), "the node had halted: {halted}");
         }

@@ -20,7 +20,7 @@ use super::{has_fuse, is_night};
 /// A faulty disk mounted over the `data` directory.
 struct Machine {
     disk: Disk,
-    folder: TempDir,
+    dir: TempDir,
 }
 
 impl Machine {
@@ -30,17 +30,18 @@ impl Machine {
     }
 
     fn with(change: impl FnOnce(&mut Settings)) -> Option<Machine> {
-        let folder = has_fuse().then(|| tempfile::tempdir().unwrap())?;
-        fs::create_dir(folder.path().join("data")).unwrap();
+        let dir = has_fuse().then(|| tempfile::tempdir().unwrap())?;
+        fs::create_dir(dir.path().join("data")).unwrap();
         let mut settings = Settings::default();
-        (settings.sync_delay, settings.writes_back) = (Duration::ZERO, false);
+        settings.sync_delay = Duration::ZERO;
+        settings.writes_back = false;
         change(&mut settings);
-        let disk = Disk::open(&folder.path().join("data"), &folder.path().join("socket"), settings).unwrap();
-        Some(Machine { disk, folder })
+        let disk = Disk::open(&dir.path().join("data"), &dir.path().join("socket"), settings).unwrap();
+        Some(Machine { disk, dir })
     }
 
     fn data(&self) -> PathBuf {
-        self.folder.path().join("data")
+        self.dir.path().join("data")
     }
 
     /// Starts a Python script that enters the data directory before the disk is mounted on it.
@@ -86,14 +87,16 @@ fn await_line(child: &mut Child) {
 #[test]
 fn random_calls_have_the_results_of_a_plain_folder() {
     let Some(machine) = Machine::new() else { return };
-    let plain = machine.folder.path().join("plain");
+    let plain = machine.dir.path().join("plain");
     fs::create_dir(&plain).unwrap();
     let count = if is_night() { "1000000" } else { "20000" };
     let arguments = [".", plain.to_str().unwrap(), count];
     assert!(machine.start(include_str!("random_calls.py"), &arguments).wait().unwrap().success());
 
-    // The data in the kernel's cache has reached the disk too.
-    let (ours, theirs) = (machine.disk.image(), Image::load(&plain, u64::MAX).unwrap());
+    // Compare the disk's image with the plain directory, to show that no data stayed behind in the kernel's
+    // cache.
+    let ours = machine.disk.image();
+    let theirs = Image::load(&plain, u64::MAX).unwrap();
     let files =
         |image: &Image| image.paths().map(|path| (path.to_owned(), image.read(path))).collect::<Vec<_>>();
     assert!(files(&ours) == files(&theirs));

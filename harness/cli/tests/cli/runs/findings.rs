@@ -7,7 +7,7 @@ use serde_json::Value;
 use tempfile::TempDir;
 
 use super::machine::PYTHON_PATH;
-use super::{Run, folder, has_namespaces, record, run};
+use super::{Run, has_namespaces, record, run, test_dir};
 
 const SYSTEM: &str = r#"
 protocol = "http"
@@ -40,19 +40,20 @@ const NAMES: [&str; 5] = [
 
 fn system() -> Option<TempDir> {
     let is_skipped = super::virtual_time::is_skipped() || !has_namespaces();
-    (!is_skipped).then(|| folder(&[("system.toml", SYSTEM), ("five_bugs.py", include_str!("five_bugs.py"))]))
+    (!is_skipped)
+        .then(|| test_dir(&[("system.toml", SYSTEM), ("five_bugs.py", include_str!("five_bugs.py"))]))
 }
 
-fn harness(folder: &TempDir) -> Command {
+fn harness(dir: &TempDir) -> Command {
     let mut harness = Command::new(env!("CARGO_BIN_EXE_harness"));
-    harness.current_dir(folder).env("PATH", &*PYTHON_PATH).stdin(Stdio::null());
+    harness.current_dir(dir).env("PATH", &*PYTHON_PATH).stdin(Stdio::null());
     harness
 }
 
 /// Returns the findings of a search by their names.
-fn search(folder: &TempDir, more: &[&str]) -> BTreeMap<String, Value> {
+fn search(dir: &TempDir, more: &[&str]) -> BTreeMap<String, Value> {
     let words = format!("search --json --out . --seeds 0..16 {FLAGS}");
-    let search = Run::of(harness(folder).args(words.split(' ')).args(more));
+    let search = Run::of(harness(dir).args(words.split(' ')).args(more));
     search.assert_verdict("invalid");
     let findings = search.report["findings"].as_array().unwrap().iter();
     findings.map(|finding| (finding["name"].as_str().unwrap().to_owned(), finding.clone())).collect()
@@ -69,24 +70,24 @@ fn names(run: &Run) -> Vec<&str> {
 
 #[test]
 fn failed_restart_makes_a_run_invalid_only_on_request() {
-    let Some(folder) = system() else { return };
-    let plain = run(&folder, &format!("{FLAGS} --set bug-at=restart --seed 1"));
+    let Some(dir) = system() else { return };
+    let plain = run(&dir, &format!("{FLAGS} --set bug-at=restart --seed 1"));
     plain.assert_verdict("unknown");
     assert_eq!(names(&plain), [NAMES[2]], "{plain}");
     assert_eq!(plain.report["findings"][0]["kind"], "restart");
-    assert_eq!(record(&folder, "case.json")["chosen"]["set"][0], "bug-at=restart");
+    assert_eq!(record(&dir, "case.json")["chosen"]["set"][0], "bug-at=restart");
 
-    run(&folder, "--virtual-time --replay latest --fail-on-crash").assert_verdict("invalid");
+    run(&dir, "--virtual-time --replay latest --fail-on-crash").assert_verdict("invalid");
 }
 
 #[test]
 #[cfg(target_arch = "x86_64")]
 fn check_names_the_call_that_virtual_time_lacks() {
-    let Some(folder) = system() else { return };
+    let Some(dir) = system() else { return };
     let server = "import ctypes; raise SystemExit(ctypes.CDLL(None).syscall(206, 0, 0))";
-    std::fs::write(folder.path().join("five_bugs.py"), server).unwrap();
+    std::fs::write(dir.path().join("five_bugs.py"), server).unwrap();
     let words = "run --system system.toml --virtual-time --check --out .";
-    let output = harness(&folder).args(words.split(' ')).output().unwrap();
+    let output = harness(&dir).args(words.split(' ')).output().unwrap();
     let printed = String::from_utf8_lossy(&output.stdout);
     assert!(printed.contains("cannot be tested") && printed.contains("io_setup"), "{output:?}");
 }
@@ -94,11 +95,11 @@ fn check_names_the_call_that_virtual_time_lacks() {
 #[test]
 #[ignore = "night: takes long"]
 fn five_bugs_are_five_findings_and_each_reduced_case_shows_its_own() {
-    let Some(folder) = system() else { return };
-    let findings = search(&folder, &["--reduce-for", "60m"]);
+    let Some(dir) = system() else { return };
+    let findings = search(&dir, &["--reduce-for", "60m"]);
     assert_eq!(findings.keys().collect::<Vec<_>>(), NAMES);
 
-    let elsewhere = super::folder(&[]);
+    let elsewhere = super::test_dir(&[]);
     for (name, finding) in &findings {
         let words = shlex::split(finding["repeat"].as_str().unwrap()).unwrap();
         let repeat =
@@ -111,9 +112,9 @@ fn five_bugs_are_five_findings_and_each_reduced_case_shows_its_own() {
 #[test]
 #[ignore = "night: takes long"]
 fn ignoring_one_finding_leaves_the_other_four() {
-    let Some(folder) = system() else { return };
+    let Some(dir) = system() else { return };
     for ignored in NAMES {
-        let findings = search(&folder, &["--no-shrink", "--ignore", ignored]);
+        let findings = search(&dir, &["--no-shrink", "--ignore", ignored]);
         let expected: Vec<&str> = NAMES.into_iter().filter(|name| *name != ignored).collect();
         assert_eq!(findings.keys().collect::<Vec<_>>(), expected);
     }

@@ -8,7 +8,7 @@ use std::process::{Child, Stdio};
 use tempfile::TempDir;
 
 use super::processes::{await_clients, becomes_true, family, listeners, runs};
-use super::{command, folder, has_namespaces, has_postgres, is_installed};
+use super::{command, has_namespaces, has_postgres, is_installed, test_dir};
 
 /// A run whose clients have begun. It is killed when it is dropped.
 struct LongRun {
@@ -16,10 +16,10 @@ struct LongRun {
 }
 
 impl LongRun {
-    fn begin(folder: &TempDir, flags: &str) -> LongRun {
-        let mut command = command(folder.path(), &format!("{flags} --time-limit 600 --rate 50"));
+    fn begin(dir: &TempDir, flags: &str) -> LongRun {
+        let mut command = command(dir.path(), &format!("{flags} --time-limit 600 --rate 50"));
         let run = LongRun { harness: command.stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap() };
-        assert!(await_clients(run.harness.id(), folder.path()), "{flags}");
+        assert!(await_clients(run.harness.id(), dir.path()), "{flags}");
         run
     }
 
@@ -42,8 +42,8 @@ fn assert_only_loopback(variants: &[&str]) {
         return;
     }
     for flags in variants {
-        let folder = folder(&[]);
-        let listeners = LongRun::begin(&folder, flags).listeners();
+        let dir = test_dir(&[]);
+        let listeners = LongRun::begin(&dir, flags).listeners();
         let is_local = |address: &String| address.parse().is_ok_and(|at: SocketAddr| at.ip().is_loopback());
         assert!(!listeners.is_empty() && listeners.iter().all(is_local), "{flags}: {listeners:?}");
     }
@@ -100,8 +100,8 @@ fn example_server_listens_only_on_loopback() {
 #[ignore = "night: real run"]
 fn private_network_opens_no_port_of_the_machine() {
     if is_installed("ss") && is_installed("redis-server") && has_namespaces() {
-        let folder = folder(&[]);
-        let run = LongRun::begin(&folder, "--system examples/redis-sentinel/system.toml");
+        let dir = test_dir(&[]);
+        let run = LongRun::begin(&dir, "--system examples/redis-sentinel/system.toml");
         assert_eq!(run.listeners(), [""; 0]);
     }
 }
@@ -112,9 +112,9 @@ fn postgres_of_a_killed_harness_leaves_no_shared_memory() {
     if !has_postgres() || !has_namespaces() {
         return;
     }
-    let folder = folder(&[]);
-    let run = LongRun::begin(&folder, "--system postgres");
-    let lock_file = fs::read_to_string(folder.path().join("latest/nodes/n1/data/postmaster.pid")).unwrap();
+    let dir = test_dir(&[]);
+    let run = LongRun::begin(&dir, "--system postgres");
+    let lock_file = fs::read_to_string(dir.path().join("latest/nodes/n1/data/postmaster.pid")).unwrap();
     let server = lock_file.lines().next().unwrap();
     let maps = fs::read_to_string(format!("/proc/{server}/maps")).unwrap();
     drop(run);

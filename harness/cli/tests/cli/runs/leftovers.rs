@@ -14,7 +14,7 @@ use tempfile::TempDir;
 
 use super::processes::{becomes_true, family, runs};
 use super::running::heal;
-use super::{Run, command, folder, has_fuse, has_namespaces, run};
+use super::{Run, command, has_fuse, has_namespaces, run, test_dir};
 
 /// An HTTP server that creates a socket in its data directory. A test adds its own code at `EXTRA`.
 const NODE: &str = r"
@@ -39,7 +39,7 @@ fault.mark = { begin = ["sh", "hold.sh"], heal = ["rm", "-f", "marked"] }
 
 const HOLD: &str = ": >marked; until [ -e released ]; do sleep 0.05; done";
 
-/// The time limit only has to last until the faults begin, which is at the start of the run.
+/// Flags for a run with faults. The faults begin immediately, so a short time limit is enough.
 const WITH_FAULTS: &str = "--system system.toml --schedule schedule.toml --time-limit 12";
 const WITHOUT_FAULTS: &str = "--system system.toml --time-limit 1";
 const PAUSE: &str = "fault = 'pause'";
@@ -48,7 +48,7 @@ const MARK: &str = "fault = 'mark'";
 /// Returns a project with additional code for the node, additional keys for the system file, and a schedule.
 fn project(code: &str, keys: &str, faults: &[&str]) -> TempDir {
     let step = |fault| format!("[[step]]\nat = '0s'\nlasting = '600s'\nnodes = 'all'\n{fault}");
-    folder(&[
+    test_dir(&[
         ("node.py", &NODE.replace("EXTRA", code)),
         ("system.toml", &format!("{SYSTEM}{keys}")),
         ("schedule.toml", &itertools::join(faults.iter().map(step), "\n")),
@@ -142,7 +142,7 @@ fn terminated_run_heals_its_fault_and_stops_a_paused_node() {
 fn second_signal_ends_a_hanging_run_whose_fault_can_still_be_healed() {
     let project = project("", "", &[PAUSE, MARK]);
     let run = HeldRun::start(&project, WITH_FAULTS);
-    // Two signals of the same kind could be delivered as one.
+    // Send two different signals, because the kernel could merge two identical ones.
     run.interrupt(Signal::SIGINT);
     run.signal(Signal::SIGTERM);
 
@@ -203,7 +203,8 @@ with open('key', 'w') as file: file.write(str(key))";
 
 #[test]
 fn run_that_is_killed_during_a_stuck_sync_leaves_only_a_fault_that_can_be_healed() {
-    // The disk is stuck before the mark appears, so the node's only sync never returns.
+    // The node waits for the file `marked`, which is created after the disk gets stuck. Its `fsync` therefore
+    // never returns.
     const SYNC: &str = "
 import threading, time
 def sync(file):

@@ -7,11 +7,11 @@ use std::process::{Child, Command, Stdio};
 use nemesis_net::Port;
 use serde_json::Value;
 
-use super::{Run, command, folder, has_namespaces, is_installed, run, survives};
+use super::{Run, command, has_namespaces, is_installed, run, survives, test_dir};
 use crate::commands::json_keys::assert_keys_of_a_run;
 use crate::http_client::get;
 
-/// Everything that can happen to the links of the leader.
+/// A schedule that injects each kind of link fault on the leader's links.
 const SCHEDULE: &str = r#"
 [[step]]
 at = "1s"
@@ -81,7 +81,7 @@ impl Drop for Toxiproxy {
 
 fn survives_bad_links(flags: &str) -> Run {
     let steps = ["packets", "partition", "partition", "packets", "packets"];
-    survives(&folder(&[("schedule.toml", SCHEDULE)]), &format!("{PLAN} {flags}"), &steps)
+    survives(&test_dir(&[("schedule.toml", SCHEDULE)]), &format!("{PLAN} {flags}"), &steps)
 }
 
 #[test]
@@ -119,10 +119,10 @@ fn toxiproxy_server_works_for_etcd() {
 #[ignore = "night: real run"]
 fn run_is_unknown_if_its_toxiproxy_server_ends() {
     let step = "[[step]]\nat = '1s'\nlasting = '10s'\nfault = 'partition'\nblocks = [['n1'], ['n2', 'n3']]";
-    let folder = folder(&[("schedule.toml", step)]);
+    let dir = test_dir(&[("schedule.toml", step)]);
     let mut server = Toxiproxy::start();
     let flags = format!("--schedule schedule.toml --time-limit 12 --rate 50 --toxiproxy {}", server.url);
-    let mut harness = command(folder.path(), &flags);
+    let mut harness = command(dir.path(), &flags);
     let mut running = harness.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
     let mut lines = BufReader::new(running.stderr.take().unwrap()).lines().map(Result::unwrap);
     lines.find(|line| line.contains(" partition n")).unwrap();
@@ -142,7 +142,7 @@ fn run_is_unknown_if_its_toxiproxy_server_ends() {
 fn failed_run_leaves_no_proxies() {
     let server = Toxiproxy::start();
     let flags = format!("--toxiproxy {} --set election-timeout=wrong --time-limit 1", server.url);
-    let run = run(&folder(&[]), &flags);
+    let run = run(&test_dir(&[]), &flags);
     assert!(run.report["error"].to_string().contains("exited during startup"), "{run}");
     let proxies = get(&server.url, "/proxies");
     assert_eq!((proxies.status, proxies.body()), (200, "{}"));
@@ -150,10 +150,10 @@ fn failed_run_leaves_no_proxies() {
 
 #[test]
 fn missing_toxiproxy_server_is_wrong_input() {
-    // A reserved port refuses connections, and no other test can get it.
+    // Nothing listens on a reserved port, and no other test can take it.
     let closed = Port::reserve().unwrap();
     let url = format!("http://{}", closed.address());
-    let run = run(&folder(&[]), &format!("--toxiproxy {url}"));
+    let run = run(&test_dir(&[]), &format!("--toxiproxy {url}"));
     assert_eq!(run.code, Some(254), "{run}");
     let expected = format!("--toxiproxy: no Toxiproxy server responds at {url}");
     assert!(run.report["error"].to_string().contains(&expected), "{run}");

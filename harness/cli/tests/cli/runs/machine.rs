@@ -42,7 +42,7 @@ pub(crate) fn has_fuse() -> bool {
 /// Whether a program is installed. If not, the test is skipped with a message.
 pub(crate) fn is_installed(program: &str) -> bool {
     let folders = env::var_os("PATH").unwrap_or_default();
-    let installed = env::split_paths(&folders).any(|folder| folder.join(program).is_file());
+    let installed = env::split_paths(&folders).any(|dir| dir.join(program).is_file());
     if !installed {
         println!("skipped: {program} is not installed");
     }

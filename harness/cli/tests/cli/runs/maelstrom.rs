@@ -1,5 +1,5 @@
-//! Node programs for Maelstrom. The rules are tested in virtual time, where a busy machine cannot change a
-//! run, and the pipes in real time. Faults and timeouts are tested in `maelstrom-core`.
+//! Tests `harness maelstrom` with real node programs. Most tests use virtual time, so machine load can't
+//! affect them, and a few cover process I/O in real time. Faults and timeouts are tested in `maelstrom-core`.
 
 use std::fs;
 use std::io::{BufRead as _, BufReader};
@@ -8,7 +8,7 @@ use std::process::{Command, Stdio};
 
 use super::attempts::repeat_until;
 use super::machine::PYTHON_PATH;
-use super::{Run, folder, is_night};
+use super::{Run, is_night, test_dir};
 use crate::commands::json_keys::assert_keys;
 use crate::http_client::Request;
 
@@ -17,34 +17,31 @@ const NODE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../maelstrom/tests/node
 const SHORT: &str =
     "--node-count 2 --concurrency 2n --rate 100 --time-limit 1 --settle 0.01 --seed 1 --no-shrink";
 
-/// `harness maelstrom test` of the test node. `node` is its workload, and perhaps a bug.
-fn command(folder: &Path, node: &str, flags: &str) -> Command {
+/// Returns a `harness maelstrom test` command for `node.py`. `node` is a workload and an optional bug, such
+/// as `echo shouts`.
+fn command(dir: &Path, node: &str, flags: &str) -> Command {
     let workload = node.split(' ').next().unwrap();
     let words = format!("maelstrom test --json -w {workload} {SHORT} {flags} {node}");
     let mut harness = Command::new(HARNESS);
-    harness
-        .args(words.split_whitespace())
-        .args(["--bin", NODE])
-        .current_dir(folder)
-        .env("PATH", &*PYTHON_PATH);
+    harness.args(words.split_whitespace()).args(["--bin", NODE]).current_dir(dir).env("PATH", &*PYTHON_PATH);
     harness
 }
 
-fn test_in(folder: &Path, node: &str, flags: &str) -> Run {
-    Run::of(&mut command(folder, node, flags))
+fn test_in(dir: &Path, node: &str, flags: &str) -> Run {
+    Run::of(&mut command(dir, node, flags))
 }
 
 fn test(node: &str, flags: &str) -> Run {
-    test_in(folder(&[]).path(), node, flags)
+    test_in(test_dir(&[]).path(), node, flags)
 }
 
 /// Runs the test node, and returns the harness's text output and exit code.
 fn printed(node: &str, flags: &str) -> (String, Option<i32>) {
-    let folder = folder(&[]);
+    let dir = test_dir(&[]);
     let workload = node.split(' ').next().unwrap();
     let words = format!("maelstrom test -w {workload} {flags} --bin");
     let mut command = Command::new(HARNESS);
-    command.args(words.split_whitespace()).arg(NODE).args(node.split(' ')).current_dir(&folder);
+    command.args(words.split_whitespace()).arg(NODE).args(node.split(' ')).current_dir(&dir);
     let output = command.env("PATH", &*PYTHON_PATH).output().unwrap();
     (String::from_utf8(output.stdout).unwrap(), output.status.code())
 }
@@ -65,13 +62,13 @@ fn correct_node_passes_every_workload() {
     let workloads =
         "echo unique-ids broadcast g-set g-counter pn-counter lin-kv kafka txn-list-append txn-rw-register";
     for workload in workloads.split(' ') {
-        let folder = folder(&[]);
+        let dir = test_dir(&[]);
         for seed in 1..=seeds {
-            test_in(folder.path(), workload, &format!("--strict --seed {seed}")).assert_verdict("valid");
+            test_in(dir.path(), workload, &format!("--strict --seed {seed}")).assert_verdict("valid");
         }
         if workload != "echo" {
             let checked =
-                Run::of(Command::new(HARNESS).args(["check", "--json", "store/latest"]).current_dir(&folder));
+                Run::of(Command::new(HARNESS).args(["check", "--json", "store/latest"]).current_dir(&dir));
             checked.assert_verdict("valid");
         }
     }
@@ -123,7 +120,8 @@ fn stall_is_reported_before_a_rare_mistake() {
 
 #[test]
 fn summary_warns_of_a_wrong_program_that_maelstrom_passes() {
-    // n0 shows no value, but the last read asks n1.
+    // With the bug `blind`, reads on n0 return no values. Maelstrom's rules still pass the run, because the
+    // last read goes to n1.
     for flags in [SHORT.to_owned(), SHORT.replace("--seed 1", "--seeds 1..3")] {
         let (text, code) = printed("broadcast blind", &flags);
         assert!(code == Some(0) && text.contains("the program is wrong"), "{text}");
@@ -208,21 +206,21 @@ fn storm_ends_at_its_limit_and_names_its_type() {
 
 #[test]
 fn paused_and_killed_nodes_come_back() {
-    let folder = folder(&[]);
-    // Each op is one swap of the whole state, so a kill loses nothing.
+    let dir = test_dir(&[]);
+    // The test node updates its whole state with one compare-and-set per op, so a kill loses nothing.
     let flags = "--nemesis pause,kill --nemesis-interval 0.2 --time-limit 2 --concurrency 20 --settle 2";
-    let mut harness = command(folder.path(), "g-set", &format!("{flags} --real-time --no-mix"));
-    // On a busy machine, every add may be cut short by a kill.
+    let mut harness = command(dir.path(), "g-set", &format!("{flags} --real-time --no-mix"));
+    // Retry if no add succeeded, since kills can interrupt every add on a busy machine.
     repeat_until(&mut harness, |run| run.report["rule"] != "no-success").assert_verdict("valid");
     let log =
-        |node| fs::read_to_string(folder.path().join(format!("store/latest/node-logs/{node}.log"))).unwrap();
+        |node| fs::read_to_string(dir.path().join(format!("store/latest/node-logs/{node}.log"))).unwrap();
     assert!((log("n0") + &log("n1")).matches("I am").count() > 2, "a node was initialized again");
 }
 
 #[test]
 fn under_its_name_it_leaves_what_scripts_expect() {
-    let folder = folder(&[]);
-    let maelstrom = folder.path().join("maelstrom");
+    let dir = test_dir(&[]);
+    let maelstrom = dir.path().join("maelstrom");
     std::os::unix::fs::symlink(HARNESS, &maelstrom).unwrap();
     let mut command = Command::new(&maelstrom);
     command
@@ -230,11 +228,11 @@ fn under_its_name_it_leaves_what_scripts_expect() {
         .args(SHORT.split(' '))
         // The first op of this seed is a broadcast, so the run has a verdict however few ops follow.
         .args(["--seed", "2", "--real-time"])
-        .current_dir(&folder);
+        .current_dir(&dir);
     let printed = String::from_utf8(command.output().unwrap().stdout).unwrap();
     assert!(printed.contains(":msgs-per-op ") && printed.ends_with("Everything looks good!\n"), "{printed}");
 
-    let read = |name: &str| fs::read_to_string(folder.path().join("store/latest").join(name)).unwrap();
+    let read = |name: &str| fs::read_to_string(dir.path().join("store/latest").join(name)).unwrap();
     let results = read("results.edn");
     assert!(history::Edn::read_all(&results).is_ok() && results.ends_with(":valid? true}\n"), "{results}");
     assert!(
@@ -245,11 +243,11 @@ fn under_its_name_it_leaves_what_scripts_expect() {
     assert_eq!(read("node-logs/n1.log"), "I am </script>n1\n");
     assert!(read("report.html").contains(r"I am \u003c/script>n1"), "a log stays text");
 
-    let files = folder.path().join("store/latest/node-files");
+    let files = dir.path().join("store/latest/node-files");
     fs::create_dir(&files).and_then(|()| fs::write(files.join("report.html"), "<script>")).unwrap();
     let mut server = Command::new(&maelstrom)
         .args(["serve", "-p", "0"])
-        .current_dir(&folder)
+        .current_dir(&dir)
         .stdout(Stdio::piped())
         .spawn()
         .unwrap();
@@ -273,7 +271,7 @@ fn under_its_name_it_leaves_what_scripts_expect() {
 
 #[test]
 fn wrong_arguments_are_refused_with_a_remedy() {
-    let folder = folder(&[("node.py", "print()")]);
+    let dir = test_dir(&[("node.py", "print()")]);
     for (words, remedy) in [
         ("maelstrom test -w echo", "--bin is missing"),
         ("maelstrom test --bin node.py", "chmod +x node.py"),
@@ -282,7 +280,7 @@ fn wrong_arguments_are_refused_with_a_remedy() {
         ("maelstrom test --bin node.py --nodes n1,c1", "not a client's name"),
         ("challenge 7 --bin node.py", "known: 1, 2, 3a"),
     ] {
-        let run = Run::of(Command::new(HARNESS).args(words.split(' ')).current_dir(&folder));
+        let run = Run::of(Command::new(HARNESS).args(words.split(' ')).current_dir(&dir));
         assert!(run.code == Some(254) && run.stderr.contains(remedy), "{words}: {}", run.stderr);
     }
 }
@@ -292,10 +290,10 @@ fn recheck_accepts_a_fixed_node_but_not_one_that_rejects_requests() {
     if super::virtual_time::is_skipped() {
         return;
     }
-    let folder = folder(&[]);
-    test_in(folder.path(), "echo shouts", "--rate 10").assert_verdict("invalid");
-    // With this failure rate, two passing variations confirm a fix.
-    let path = folder.path().join("store/latest/finding.json");
+    let dir = test_dir(&[]);
+    test_in(dir.path(), "echo shouts", "--rate 10").assert_verdict("invalid");
+    // Pretend that every run failed, so that `recheck` needs only two passing runs to confirm a fix.
+    let path = dir.path().join("store/latest/finding.json");
     let mut finding: serde_json::Value = serde_json::from_slice(&fs::read(&path).unwrap()).unwrap();
     finding["rate"] = serde_json::json!({ "failed": 100, "runs": 100 });
     fs::write(path, finding.to_string()).unwrap();
@@ -303,7 +301,7 @@ fn recheck_accepts_a_fixed_node_but_not_one_that_rejects_requests() {
     for (node, status) in [("", "still-fails"), ("-- echo refuses", "other-bug"), ("-- echo", "fixed")] {
         let mut harness = Command::new(HARNESS);
         harness.args(["recheck", "--json", "store/latest"]).args(node.split_whitespace());
-        let recheck = Run::of(harness.current_dir(&folder).env("PATH", &*PYTHON_PATH));
+        let recheck = Run::of(harness.current_dir(&dir).env("PATH", &*PYTHON_PATH));
         assert_eq!(recheck.report["findings"][0]["status"], status, "{recheck}");
     }
 }

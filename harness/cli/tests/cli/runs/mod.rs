@@ -68,7 +68,7 @@ mod virtual_time;
 
 const EXAMPLES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/examples");
 
-/// Whether `.ci/nightly` runs the tests. Then they try more cases, and may assert what depends on timing.
+/// True under `.ci/nightly`, where tests try more cases and may make timing-dependent assertions.
 fn is_night() -> bool {
     env::var_os("HARNESS_NIGHT").is_some()
 }
@@ -78,43 +78,43 @@ fn is_long_night() -> bool {
     env::var_os("HARNESS_NIGHT").is_some_and(|value| value == "long")
 }
 
-/// `harness run --json` with flags that are separated by spaces. It works in `folder`, and writes its files
-/// there.
-fn command(folder: &Path, flags: &str) -> Command {
+/// Returns a `harness run --json` command with these space-separated flags. `dir` is both its working
+/// directory and its output directory.
+fn command(dir: &Path, flags: &str) -> Command {
     let mut harness = Command::new(env!("CARGO_BIN_EXE_harness"));
     harness.args(["run", "--json", "--out", "."]).args(flags.split_whitespace());
-    harness.current_dir(folder).env("PATH", &*machine::PYTHON_PATH).stdin(Stdio::null());
+    harness.current_dir(dir).env("PATH", &*machine::PYTHON_PATH).stdin(Stdio::null());
     harness
 }
 
 /// Creates a working directory with these files, and an `examples` link to the manual's examples.
-fn folder(files: &[(&str, &str)]) -> TempDir {
-    let folder = tempfile::tempdir().unwrap();
-    std::os::unix::fs::symlink(EXAMPLES, folder.path().join("examples")).unwrap();
+fn test_dir(files: &[(&str, &str)]) -> TempDir {
+    let dir = tempfile::tempdir().unwrap();
+    std::os::unix::fs::symlink(EXAMPLES, dir.path().join("examples")).unwrap();
     for (name, content) in files {
-        fs::write(folder.path().join(name), content).unwrap();
+        fs::write(dir.path().join(name), content).unwrap();
     }
-    folder
+    dir
 }
 
 /// Creates a working directory with a one-step `schedule.toml`.
-fn folder_with_step(step: &str) -> TempDir {
-    folder(&[("schedule.toml", &format!("[[step]]\n{step}\n"))])
+fn test_dir_with_step(step: &str) -> TempDir {
+    test_dir(&[("schedule.toml", &format!("[[step]]\n{step}\n"))])
 }
 
 /// Executes a run without retrying.
-fn run(folder: &TempDir, flags: &str) -> Run {
-    Run::of(&mut command(folder.path(), flags))
+fn run(dir: &TempDir, flags: &str) -> Run {
+    Run::of(&mut command(dir.path(), flags))
 }
 
 /// Reads a JSON file, such as `run.json`, from the latest run in this directory.
-fn record(folder: &TempDir, name: &str) -> Value {
-    serde_json::from_slice(&fs::read(folder.path().join("latest").join(name)).unwrap()).unwrap()
+fn record(dir: &TempDir, name: &str) -> Value {
+    serde_json::from_slice(&fs::read(dir.path().join("latest").join(name)).unwrap()).unwrap()
 }
 
 /// Returns the evidence in the latest run's history for faults with this name, such as `heal-kill`.
-fn evidence(folder: &TempDir, f: &str) -> Vec<Value> {
-    let history = fs::read_to_string(folder.path().join("latest/history.jsonl")).unwrap();
+fn evidence(dir: &TempDir, f: &str) -> Vec<Value> {
+    let history = fs::read_to_string(dir.path().join("latest/history.jsonl")).unwrap();
     let lines = history.lines().map(|line| serde_json::from_str::<Value>(line).unwrap());
     let halves = lines.filter(|line| line["f"] == f && line["value"]["evidence"].is_object());
     halves.map(|line| line["value"]["evidence"].clone()).collect()
@@ -122,9 +122,9 @@ fn evidence(folder: &TempDir, f: &str) -> Vec<Value> {
 
 /// Runs `harness check` on the latest run directory, asserts its exit code, and returns its output.
 #[track_caller]
-fn check_again(folder: &TempDir, code: i32) -> String {
+fn check_again(dir: &TempDir, code: i32) -> String {
     let mut harness = Command::new(env!("CARGO_BIN_EXE_harness"));
-    let output = harness.arg("check").arg(folder.path().join("latest")).output().unwrap();
+    let output = harness.arg("check").arg(dir.path().join("latest")).output().unwrap();
     let printed = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
     assert_eq!(output.status.code(), Some(code), "{printed}");
     printed

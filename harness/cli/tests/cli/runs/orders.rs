@@ -22,7 +22,7 @@ const RUN_WITH_ALL_FAULTS: &str =
 
 #[derive(Clone, Copy)]
 pub(super) struct Mistake {
-    /// The constant in `mistakes.py`.
+    /// The name of the constant in `mistakes.py` that enables this mistake.
     switch: &'static str,
     schedule: &'static str,
     invariant: &'static str,
@@ -107,7 +107,7 @@ impl Project {
         Run::of(self.command(words).arg("--json"))
     }
 
-    /// Makes a search that consists of one run with this schedule.
+    /// Runs `harness search` for one seed with this schedule, and with the known findings in `known/`.
     fn search(&self, schedule: &str) -> Run {
         let flags = schedule_flags(schedule);
         self.harness(&format!(
@@ -193,7 +193,7 @@ fn reordered_roles_still_fail() {
     let table = |header: &str| system.split_inclusive("\n\n").find(|text| text.starts_with(header)).unwrap();
     let worker = table("[role.worker]");
     let provider = table("[role.provider]");
-    // Another role gets the node number that the paused provider had.
+    // Swap the two roles, so that the node number of the paused provider now refers to a different role.
     project.edit("system.toml", &format!("{worker}{provider}"), &format!("{provider}{worker}"));
     project.assert_recheck(1, "still-fails");
 }
@@ -215,7 +215,8 @@ fn known_outbox_bug_does_not_hide_the_worker_bug() {
 
     project.fix(NO_OUTBOX);
     project.introduce(DONE_BEFORE_WORK);
-    // The run has every fault of the known bug. They come last, so that the worker still gets a job to lose.
+    // Include all faults of the known outbox bug, so that the faults alone can't distinguish the bugs. Delay
+    // them, so that the worker still gets a job to lose.
     project.edit(NO_OUTBOX.schedule, "at = \"1s\"", "at = \"2.6s\"");
     project.edit(NO_OUTBOX.schedule, "at = \"2.5s\"", "at = \"4.1s\"");
     let both = project.read(DONE_BEFORE_WORK.schedule) + &project.read(NO_OUTBOX.schedule);
@@ -240,7 +241,8 @@ fn correct_service_is_valid_in_five_runs() {
     let project = Project::correct();
     for seed in 0..5 {
         let run = project.harness(&format!("{RUN_WITH_ALL_FAULTS} --strict --seed {seed}"));
-        // An inconclusive run isn't bad luck here: it would block a correct change.
+        // Avoid `assert_verdict`, which lets nightly CI retry an inconclusive run. For a user, an
+        // inconclusive run would block a correct change.
         assert_eq!(run.report["verdict"], "valid", "{run}");
         assert_partitioned_and_killed(&run, &["api", "worker", "provider", "db", "broker"]);
     }
@@ -266,7 +268,8 @@ fn ignored_client_key_is_caught_without_faults() {
     assert_only_violates(&project.harness(run), "each accepted order exists once");
 }
 
-/// Finds a mistake with these faults at requests, and reduces it to one reliable step in `known/`.
+/// Returns a project with this mistake, and with its bug report in `known/`. Asserts that the
+/// request-triggered faults in `nemesis` find the mistake, and reduce to one fault that always reproduces it.
 #[track_caller]
 fn project_with_named_step(mistake: Mistake, nemesis: &str) -> Project {
     let project = Project::correct();
@@ -337,8 +340,8 @@ fn disabling_client_retries_is_not_a_fix() {
     assert!(recheck.report["findings"][0]["reason"].as_str().unwrap().contains("`idempotent`"), "{recheck}");
 }
 
-/// Surrounds the schedule of a mistake with seven other faults. The report must put the `responsible` one
-/// first.
+/// Runs a mistake's schedule among seven unrelated faults. Asserts that the HTML report names the fault
+/// `responsible` as the likeliest cause.
 #[track_caller]
 fn assert_story_names(mistake: Mistake, responsible: &str) {
     let project = Project::correct();

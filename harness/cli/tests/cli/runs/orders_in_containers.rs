@@ -104,7 +104,8 @@ fn bug_is_found_and_fixed_without_harming_a_running_copy() {
     let before = copy.shell(SNAPSHOT);
 
     let search = project.harness("search --system containers.toml --fail-fast");
-    // Check this first, because nightly CI retries a search that has missed the bug.
+    // Check that the running stack is unharmed before checking the verdict. Nightly CI retries a search that
+    // missed the bug, which would hide the damage.
     assert_eq!(copy.shell(SNAPSHOT), before);
     search.assert_invalid_with_luck();
     assert_only_violates(&search, UNPAID);

@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use super::{folder, is_installed, run, survives};
+use super::{is_installed, run, survives, test_dir};
 
 #[test]
 #[ignore = "night: real run"]
@@ -12,15 +12,15 @@ fn redis_that_syncs_survives_kills() {
     }
     let kill = "--system redis --nemesis kill --interval 1,1 --time-limit 4 --rate 200 --seed 1";
     for workload in ["register", "cas-register", "set", "counter", "bank", "cache-transactions"] {
-        let run = survives(&folder(&[]), &format!("{kill} --workload {workload}"), &["kill"]);
+        let run = survives(&test_dir(&[]), &format!("{kill} --workload {workload}"), &["kill"]);
         assert_eq!(run.report["program"]["system"], "redis");
     }
 }
 
 #[test]
 fn system_that_cannot_start_is_reported() {
-    let folder = folder(&[]);
-    let file = folder.path().join("system.toml");
+    let dir = test_dir(&[]);
+    let file = dir.path().join("system.toml");
     for (text, expected) in [
         (None, "system.toml: No such file or directory"),
         (
@@ -39,7 +39,7 @@ fn system_that_cannot_start_is_reported() {
         if let Some(text) = text {
             fs::write(&file, text).unwrap();
         }
-        let run = run(&folder, "--system system.toml --nodes 1");
+        let run = run(&dir, "--system system.toml --nodes 1");
         assert!(run.stderr.contains(expected), "{run}");
         assert!(matches!(run.code, Some(254 | 255)), "{run}");
     }

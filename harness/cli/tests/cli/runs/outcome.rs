@@ -35,8 +35,7 @@ impl Run {
         command.output().unwrap().into()
     }
 
-    /// Reads the results of a command that printed text. It has stored the same object that `--json` would
-    /// print.
+    /// Loads `report` from the latest `results.json` if the command didn't print JSON.
     pub(super) fn load_report(&mut self, runs: &Path) {
         if self.report.is_null()
             && let Ok(stored) = fs::read(runs.join("latest/results.json"))
@@ -45,10 +44,10 @@ impl Run {
         }
     }
 
-    /// Asserts the verdict, and the exit code that belongs to it.
+    /// Asserts the verdict and the corresponding exit code.
     #[track_caller]
     pub(super) fn assert_verdict(&self, verdict: &str) {
-        assert!(self.report["verdict"].is_string(), "crash: of the harness: {self}");
+        assert!(self.report["verdict"].is_string(), "the harness printed no verdict: {self}");
         assert!(verdict == "invalid" || self.report["verdict"] != "invalid", "false alarm: {self}");
         assert!(
             verdict == "unknown" || !self.is_inconclusive(),
@@ -73,17 +72,17 @@ impl Run {
         self.is_unknown() && is_only_reason && self.report["findings"] == json!([])
     }
 
-    /// Asserts that nothing went wrong that load could not explain: no violation, no crash, and recovery in
-    /// the end.
+    /// Asserts that there was no violation, no crash, and no node that failed to recover. An inconclusive run
+    /// passes, since machine load can cause that.
     #[track_caller]
     pub(super) fn assert_harmless(&self) {
-        assert!(self.report["verdict"].is_string(), "crash: of the harness: {self}");
-        assert!(self.report["failings"]["ended"] == json!([]), "crash: of a node: {self}");
+        assert!(self.report["verdict"].is_string(), "the harness printed no verdict: {self}");
+        assert!(self.report["failings"]["ended"] == json!([]), "a node crashed: {self}");
         assert!(self.report["verdict"] != "invalid" && !self.checks_disagree(), "false alarm: {self}");
         assert_eq!(self.report["failings"]["stuck"], json!([]), "{self}");
     }
 
-    /// Whether a node has crashed, or the two checks of the history disagree.
+    /// True if a node crashed, or the online and final checks of the history disagree.
     pub(super) fn has_trouble(&self) -> bool {
         let has_crashed =
             |run: &Value| run["failings"]["ended"].as_array().is_some_and(|nodes| !nodes.is_empty());
@@ -124,7 +123,7 @@ impl Run {
         self.report["reason"].as_str().unwrap_or_default()
     }
 
-    /// Whether the system under test is missing. Then the test is skipped with a message.
+    /// True if the system under test isn't installed. Also prints that the test is skipped.
     #[expect(clippy::print_stdout, reason = "a test that is skipped says why")]
     pub(super) fn is_skipped(&self) -> bool {
         let is_missing = self.stderr.contains("is not installed");

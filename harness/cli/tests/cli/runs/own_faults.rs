@@ -9,9 +9,10 @@ use tempfile::TempDir;
 
 use super::processes::becomes_true;
 use super::running::heal;
-use super::{check_again, command, decide, folder, has_namespaces, is_installed, run, survives};
+use super::{check_again, command, decide, has_namespaces, is_installed, run, survives, test_dir};
 
-/// A fault is a file with the name of the node. It cannot be healed while the file `stuck` exists.
+/// Custom faults. `mark` creates a file named after the node, and can't be healed while the file `stuck`
+/// exists. The other two have no effect.
 const FAULTS: &str = r#"
 [fault.mark]
 begin = ["touch", "{node}"]
@@ -37,24 +38,24 @@ fn system(files: &[&str], step: &str) -> Option<TempDir> {
     let step = format!("[[step]]\nafter = 30\n{step}\n");
     let mut all = vec![("system.toml", system.as_str()), ("schedule.toml", &step)];
     all.extend(files.iter().map(|name| (*name, "")));
-    is_installed("redis-server").then(|| folder(&all))
+    is_installed("redis-server").then(|| test_dir(&all))
 }
 
 const WITH_SCHEDULE: &str = "--system system.toml --schedule schedule.toml";
 
-fn is_marked(folder: &TempDir) -> bool {
-    folder.path().join("n1").exists()
+fn is_marked(dir: &TempDir) -> bool {
+    dir.path().join("n1").exists()
 }
 
 /// Starts a long run and waits until its fault is active.
-fn begin(folder: &TempDir) -> Child {
-    let mut harness = command(folder.path(), &format!("{WITH_SCHEDULE} --time-limit 30"));
+fn begin(dir: &TempDir) -> Child {
+    let mut harness = command(dir.path(), &format!("{WITH_SCHEDULE} --time-limit 30"));
     let harness = harness.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
-    assert!(becomes_true(|| is_marked(folder)));
+    assert!(becomes_true(|| is_marked(dir)));
     harness
 }
 
-/// Returns the exit code and the last line on standard error.
+/// Signals the harness and waits for it to exit. Returns the exit code and the last line of standard error.
 fn end(harness: Child, signal: Signal) -> (Option<i32>, String) {
     kill(Pid::from_raw(harness.id().cast_signed()), signal).unwrap();
     let output = harness.wait_with_output().unwrap();
@@ -66,34 +67,33 @@ fn end(harness: Child, signal: Signal) -> (Option<i32>, String) {
 
 #[test]
 fn fault_counts_only_with_evidence() {
-    let Some(folder) = system(&[], "") else { return };
+    let Some(dir) = system(&[], "") else { return };
     let flags = "--system system.toml --nemesis mark,pretend --interval 0.5,0.5 --time-limit 4.5";
     // Without `--strict`, one kind of fault is enough for a verdict.
-    let run = decide(&mut command(folder.path(), flags));
+    let run = decide(&mut command(dir.path(), flags));
     run.assert_verdict("valid");
     let texts: Vec<&str> = run.faults().iter().map(|fault| fault["text"].as_str().unwrap()).collect();
     assert!(texts.iter().any(|text| text.ends_with("mark n1; took effect: `effect` says: n1")), "{run}");
     assert_eq!(run.report["untested"][0]["fault"], "pretend", "{run}");
-    assert!(!run.to_string().contains("transfer") && !is_marked(&folder), "{run}");
-    assert!(!folder.path().join("latest/cleanup.json").exists());
-    check_again(&folder, 0);
+    assert!(!run.to_string().contains("transfer") && !is_marked(&dir), "{run}");
+    assert!(!dir.path().join("latest/cleanup.json").exists());
+    check_again(&dir, 0);
 }
 
 #[test]
 #[ignore = "night: real run"]
 fn fault_is_repeated_by_name() {
-    let Some(folder) = system(&[], "") else { return };
-    survives(&folder, "--system system.toml --nemesis mark --interval 0.5,0.5 --time-limit 3", &["mark"]);
-    fs::copy(folder.path().join("latest/schedule.toml"), folder.path().join("schedule.toml")).unwrap();
-    survives(&folder, &format!("{WITH_SCHEDULE} --time-limit 3"), &["mark"]);
+    let Some(dir) = system(&[], "") else { return };
+    survives(&dir, "--system system.toml --nemesis mark --interval 0.5,0.5 --time-limit 3", &["mark"]);
+    fs::copy(dir.path().join("latest/schedule.toml"), dir.path().join("schedule.toml")).unwrap();
+    survives(&dir, &format!("{WITH_SCHEDULE} --time-limit 3"), &["mark"]);
 }
 
 #[test]
 #[ignore = "night: real run"]
 fn faults_that_do_nothing_make_the_run_unknown() {
-    let Some(folder) = system(&[], "") else { return };
-    let idle =
-        run(&folder, "--system system.toml --nemesis pretend,nothing --interval 0.5,0.5 --time-limit 4");
+    let Some(dir) = system(&[], "") else { return };
+    let idle = run(&dir, "--system system.toml --nemesis pretend,nothing --interval 0.5,0.5 --time-limit 4");
     idle.assert_verdict("unknown");
     assert!(idle.faults().len() >= 2 && idle.reason().contains("none had an effect"), "{idle}");
 }
@@ -102,14 +102,14 @@ const ENDLESS_MARK: &str = "lasting = '500s'\nfault = 'mark'";
 
 #[test]
 fn last_line_says_what_could_not_be_healed() {
-    let Some(folder) = system(&["stuck"], ENDLESS_MARK) else { return };
-    let (code, last) = end(begin(&folder), Signal::SIGTERM);
+    let Some(dir) = system(&["stuck"], ENDLESS_MARK) else { return };
+    let (code, last) = end(begin(&dir), Signal::SIGTERM);
     assert!(code == Some(255) && last.contains("could not heal or remove: the fault `mark n1`"), "{last}");
     assert!(last.contains(" heal /"), "{last}");
 
-    assert_eq!(heal(&folder.path().join("latest"), "").code, Some(255));
-    fs::remove_file(folder.path().join("stuck")).unwrap();
-    assert_eq!((heal(&folder.path().join("latest"), "").code, is_marked(&folder)), (Some(0), false));
+    assert_eq!(heal(&dir.path().join("latest"), "").code, Some(255));
+    fs::remove_file(dir.path().join("stuck")).unwrap();
+    assert_eq!((heal(&dir.path().join("latest"), "").code, is_marked(&dir)), (Some(0), false));
 }
 
 #[test]
@@ -122,12 +122,13 @@ fn fault_that_cannot_work_is_refused() {
         ("[fault.other]\nbegin = ['true']\nheal = ['true']", "the system file adds other"),
     ] {
         let text = format!("{}\n{table}", NODE.replace("redis-server", "true"));
-        let run = run(&folder(&[("system.toml", &text)]), "--system system.toml --nemesis cut");
+        let run = run(&test_dir(&[("system.toml", &text)]), "--system system.toml --nemesis cut");
         assert!(run.code == Some(254) && run.stderr.contains(why), "{table}: {run}");
     }
 }
 
-/// Interrupts a run while the primary is cut off, and prints what is left. Then it runs to a verdict.
+/// A script that interrupts a run while the primary is isolated, and prints any leftover routes and keys. It
+/// then executes a complete run.
 const IN_CLUSTER: &str = r#"set -e
 run() { exec "$HARNESS" run --json --out . --system examples/running-redis/system.toml --nemesis isolate "$@"; }
 routes() { for node in n1 n2 n3; do ip -n $node route; done | grep blackhole; }
@@ -145,9 +146,9 @@ fn redis_in_namespaces_is_healed_and_loses_writes() {
     if !is_installed("redis-server") || !has_namespaces() {
         return;
     }
-    let folder = folder(&[("test.sh", IN_CLUSTER)]);
+    let dir = test_dir(&[("test.sh", IN_CLUSTER)]);
     let mut cluster = Command::new("sh");
-    cluster.args(["examples/running-redis/cluster.sh", "sh", "test.sh"]).current_dir(&folder);
+    cluster.args(["examples/running-redis/cluster.sh", "sh", "test.sh"]).current_dir(&dir);
     let run = decide(cluster.env("HARNESS", env!("CARGO_BIN_EXE_harness")));
     assert!(run.stderr.contains("\nleft: .\n"), "{run}");
     run.assert_invalid_with_luck();

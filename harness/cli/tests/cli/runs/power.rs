@@ -6,15 +6,16 @@ use std::process::Command;
 use tempfile::TempDir;
 
 use super::{
-    Run, decided, detects, evidence, folder, folder_with_step, has_fuse, has_namespaces, has_postgres,
-    is_installed, run, survives,
+    Run, decided, detects, evidence, has_fuse, has_namespaces, has_postgres, is_installed, run, survives,
+    test_dir, test_dir_with_step,
 };
 
 /// The manual's example server syncs its file and renames it, but doesn't sync the directory.
 const OWN_SYSTEM: &str = "--system examples/own-system/system.toml --schedule schedule.toml --rate 100";
 const POWER_FAILS: &str = "after = 50\nlasting = '200ms'\nfault = 'power'\nnodes = 'all'";
 
-/// The same server, started by a script that runs `before` first.
+/// Creates a directory with a one-step schedule, and a system file that runs the shell command `before` and
+/// then starts the manual's example server.
 fn wrapped(before: &str, step: &str) -> TempDir {
     let system = format!(
         r#"protocol = "command"
@@ -23,19 +24,19 @@ client = ["python3", "examples/own-system/client.py", "{{host}}", "{{port}}"]
 nodes = 1
 "#
     );
-    folder(&[("system.toml", &system), ("schedule.toml", &format!("[[step]]\n{step}\n"))])
+    test_dir(&[("system.toml", &system), ("schedule.toml", &format!("[[step]]\n{step}\n"))])
 }
 
 const WRAPPED: &str = "--system system.toml --schedule schedule.toml --rate 100 --time-limit 8";
 
-/// The power of all nodes fails while one of them syncs, so that there is something to lose. Clients back off
-/// after the sync has stalled them, so the failure must last until they try again.
+/// A schedule step that cuts the power of all nodes during a sync, when there is unsynced data to lose. The
+/// stalled sync makes clients back off, so the outage must last until they retry.
 const POWER_AT_A_SYNC: &str =
     "after = 100\non = { sync = '*' }\nlasting = '2s'\nfault = 'power'\nnodes = 'all'";
 
 fn survives_a_power_failure(flags: &str) {
-    let folder = folder_with_step(POWER_AT_A_SYNC);
-    survives(&folder, &format!("--schedule schedule.toml --rate 100 --time-limit 7 {flags}"), &["power"]);
+    let dir = test_dir_with_step(POWER_AT_A_SYNC);
+    survives(&dir, &format!("--schedule schedule.toml --rate 100 --time-limit 7 {flags}"), &["power"]);
 }
 
 #[test]
@@ -58,7 +59,7 @@ fn projections_survive_a_power_failure() {
 fn event_store_survives_random_power_failures() {
     if has_fuse() {
         let flags = "--system event-store --nemesis power --interval 1,2 --rate 200 --time-limit 10";
-        survives(&folder(&[]), flags, &["power"]);
+        survives(&test_dir(&[]), flags, &["power"]);
     }
 }
 
@@ -76,7 +77,7 @@ fn etcd_survives_sick_disks() {
     if has_fuse() && is_installed("etcd") {
         let faults = "--nemesis slow-disk,full-disk,failed-sync --interval 1,2 --seed 1";
         let flags = format!("--system etcd {faults} --rate 200 --time-limit 10");
-        survives(&folder(&[]), &flags, &["slow-disk", "full-disk", "failed-sync"]);
+        survives(&test_dir(&[]), &flags, &["slow-disk", "full-disk", "failed-sync"]);
     }
 }
 
@@ -84,27 +85,28 @@ fn etcd_survives_sick_disks() {
 #[ignore = "night: real run"]
 fn missing_sync_is_detected() {
     if has_fuse() {
-        let folder = folder_with_step(&format!("every = '4s'\n{POWER_FAILS}"));
+        let dir = test_dir_with_step(&format!("every = '4s'\n{POWER_FAILS}"));
         let flags =
             "--schedule schedule.toml --rate 200 --fail-fast --time-limit 40 --nodes 1 --bug skip-sync";
-        decided(&folder, flags).assert_verdict("invalid");
+        decided(&dir, flags).assert_verdict("invalid");
     }
 }
 
-/// At this moment, the rename of the last acknowledged write is certain to be unsynced. The loss shows only
-/// if a read comes before the next write, so there is one client, and the power fails often.
+/// While the server syncs its next `*.new` file, the rename for the last acknowledged write is still
+/// unsynced. Losing that rename is only visible if a read precedes the next write, so the test uses one
+/// client and frequent power failures.
 #[test]
 fn power_failure_at_a_sync_reveals_a_lost_rename() {
     if !has_fuse() {
         return;
     }
-    let folder =
-        folder_with_step(&format!("on = {{ sync = '*.new', nth = 5 }}\nevery = '1500ms'\n{POWER_FAILS}"));
-    let run = detects(&folder, &format!("{OWN_SYSTEM} --concurrency 1 --fail-fast --time-limit 40"));
+    let dir =
+        test_dir_with_step(&format!("on = {{ sync = '*.new', nth = 5 }}\nevery = '1500ms'\n{POWER_FAILS}"));
+    let run = detects(&dir, &format!("{OWN_SYSTEM} --concurrency 1 --fail-fast --time-limit 40"));
     assert!(run.stderr.contains("n1 is held at `sync values.json.new`"), "{run}");
     assert!(run.report["notes"].to_string().contains("`rename values.json.new to values.json`"), "{run}");
 
-    let latest = folder.path().join("latest");
+    let latest = dir.path().join("latest");
     assert!(latest.join("nodes/n1/after-power/1/values.json").exists());
     let recorded = fs::read_to_string(latest.join("schedule.toml")).unwrap();
     assert!(recorded.contains(r#"on = { sync = "*.new", nth = 5 }"#), "{recorded}");
@@ -117,8 +119,8 @@ fn step_begins_at_a_line_or_says_that_none_came() {
         format!("on = {{ output = '{line}', nth = 2 }}\nlasting = '200ms'\nfault = 'kill'\nnodes = 'all'")
     };
     let ticks = "(while sleep 0.2; do echo a tick here; done) & true";
-    let folder = wrapped(ticks, &format!("{}\n[[step]]\n{}", kill_at("tick"), kill_at("tock")));
-    let run = run(&folder, WRAPPED);
+    let dir = wrapped(ticks, &format!("{}\n[[step]]\n{}", kill_at("tick"), kill_at("tock")));
+    let run = run(&dir, WRAPPED);
     assert_eq!(run.faults().len(), 1, "{run}");
     assert!(run.report["skipped"].to_string().contains("step 2 waited for line 2 with `tock`"), "{run}");
     assert!(!run.report["skipped"].to_string().contains("its end time had already passed"), "{run}");
@@ -132,10 +134,10 @@ fn node_that_hangs_after_power_is_shown_with_its_output() {
         return;
     }
     let hangs = r#"if ! mkdir "$HARNESS_DATA/lock"; then echo waiting for the lock >&2; sleep 600; fi"#;
-    let folder = wrapped(hangs, &POWER_FAILS.replace("after = 50", "at = '0s'"));
-    let system = folder.path().join("system.toml");
+    let dir = wrapped(hangs, &POWER_FAILS.replace("after = 50", "at = '0s'"));
+    let system = dir.path().join("system.toml");
     fs::write(&system, fs::read_to_string(&system).unwrap() + "timeouts = { start = '10s' }\n").unwrap();
-    let run = run(&folder, &WRAPPED.replace("limit 8", "limit 2"));
+    let run = run(&dir, &WRAPPED.replace("limit 8", "limit 2"));
     run.assert_verdict("unknown");
     assert!(run.report["notes"].to_string().contains("output of n1: waiting for the lock"), "{run}");
 }
@@ -160,11 +162,11 @@ fn file_that_is_hidden_from_its_node_is_unknown() {
     if !has_fuse() {
         return;
     }
-    let folder = wrapped("true", POWER_FAILS);
-    fs::write(folder.path().join("setup.sh"), r#"echo x > "$HARNESS_DATA/settings""#).unwrap();
-    let system = folder.path().join("system.toml");
+    let dir = wrapped("true", POWER_FAILS);
+    fs::write(dir.path().join("setup.sh"), r#"echo x > "$HARNESS_DATA/settings""#).unwrap();
+    let system = dir.path().join("system.toml");
     fs::write(&system, fs::read_to_string(&system).unwrap() + "setup = ['sh', 'setup.sh']\n").unwrap();
-    let run = run(&folder, "--system system.toml --disk faulty --nemesis none --rate 100 --time-limit 1");
+    let run = run(&dir, "--system system.toml --disk faulty --nemesis none --rate 100 --time-limit 1");
     run.assert_verdict("unknown");
     assert!(run.reason().contains("`settings` in the data directory of n1 was changed"), "{run}");
 }
@@ -203,13 +205,14 @@ fn node_may_refuse_to_start_with_a_flipped_bit() {
     if !has_fuse() {
         return;
     }
-    // The server saves its values elsewhere, so the bit is in the file that the script checks.
+    // Make the server save its values outside the faulty disk, so that the bit flip must hit the file that
+    // the script verifies.
     let checks =
         r#"f="$HARNESS_DATA/f"; [ -e "$f" ] || echo intact >"$f"; echo intact | cmp - "$f" >&2 || exit 3"#;
     let step = "after = 20\nlasting = '1s'\nfault = 'bit-flip'\nnodes = 'all'";
-    let folder = wrapped(&format!("{checks}; HARNESS_DATA=."), step);
-    let run = survives(&folder, &WRAPPED.replace("limit 8", "limit 5"), &["bit-flip"]);
-    let refusal = &evidence(&folder, "heal-bit-flip")[0]["refusals"][0];
+    let dir = wrapped(&format!("{checks}; HARNESS_DATA=."), step);
+    let run = survives(&dir, &WRAPPED.replace("limit 8", "limit 5"), &["bit-flip"]);
+    let refusal = &evidence(&dir, "heal-bit-flip")[0]["refusals"][0];
     assert!(refusal["words"].as_str().is_some_and(|words| words.contains("differ")), "{run}");
 }
 
@@ -222,11 +225,11 @@ fn node_can_be_paused_and_killed_during_a_stuck_sync() {
     let steps = "at = '0s'\nuntil = '7s'\nfault = 'slow-disk'\nnodes = 'all'\npace = 'stuck'\n\
                  [[step]]\nat = '1s'\nlasting = '500ms'\nfault = 'pause'\nnodes = 'all'\n\
                  [[step]]\nat = '3s'\nlasting = '500ms'\nfault = 'kill'\nnodes = 'all'";
-    let folder = folder_with_step(steps);
-    survives(&folder, &format!("{OWN_SYSTEM} --time-limit 9"), &["slow-disk", "pause", "kill"]);
+    let dir = test_dir_with_step(steps);
+    survives(&dir, &format!("{OWN_SYSTEM} --time-limit 9"), &["slow-disk", "pause", "kill"]);
 }
 
-/// The device is denied only in a mount namespace of the test.
+/// Blocks `/dev/fuse` inside a private mount namespace, so that the rest of the machine is unaffected.
 #[test]
 fn machine_without_fuse_gets_the_remedy() {
     if !has_fuse() || !has_namespaces() {
@@ -246,7 +249,7 @@ fn machine_without_fuse_gets_the_remedy() {
 #[test]
 fn command_that_needs_the_data_folder_is_refused() {
     let system = "protocol = 'redis'\nstart = ['true']\nready = ['test', '-e', '{data}/up']\n";
-    let run = run(&folder(&[("system.toml", system)]), "--system system.toml --nemesis power");
+    let run = run(&test_dir(&[("system.toml", system)]), "--system system.toml --nemesis power");
     assert_eq!(run.code, Some(254), "{run}");
     assert!(format!("{run}").contains("`ready` uses the data directory"), "{run}");
 }

@@ -8,22 +8,22 @@ use tempfile::TempDir;
 use super::attempts::assert_survives_until;
 use super::processes::becomes_true;
 use super::{
-    EXAMPLES, Run, assert_survives, command, decided, evidence, folder, has_namespaces, is_installed, run,
-    survives,
+    EXAMPLES, Run, assert_survives, command, decided, evidence, has_namespaces, is_installed, run, survives,
+    test_dir,
 };
 
 /// Returns a command that runs the harness under the shell command `wrapper`.
-fn command_in(wrapper: &str, folder: &TempDir, flags: &str) -> Command {
+fn command_in(wrapper: &str, dir: &TempDir, flags: &str) -> Command {
     let script = format!("exec {wrapper} \"$0\" run --json --out . --strict --rate 300 {flags}");
     let mut shell = Command::new("sh");
-    shell.args(["-c", &script, env!("CARGO_BIN_EXE_harness")]).current_dir(folder);
+    shell.args(["-c", &script, env!("CARGO_BIN_EXE_harness")]).current_dir(dir);
     shell
 }
 
-/// A system file for Redis in a private network, which this script starts.
+/// Creates a directory with a system file whose nodes run `script` to start Redis in a private network.
 fn redis(script: &str) -> TempDir {
     let file = format!("protocol = 'redis'\nnetwork = 'private'\nstart = ['sh', '-c', 'cd /tmp; {script}']");
-    folder(&[("system.toml", &file)])
+    test_dir(&[("system.toml", &file)])
 }
 
 #[test]
@@ -34,7 +34,7 @@ fn ordinary_user_gets_bad_packets_partitions_and_a_capture() {
     let bad_packets = fs::read_to_string(format!("{EXAMPLES}/bad-packets.toml")).unwrap();
     let cut_clients =
         "at = '3s'\nlasting = '3s'\nfault = 'partition'\nblocks = [['clients'], ['n1', 'n2', 'n3']]";
-    let out = folder(&[("schedule.toml", &format!("{bad_packets}[[step]]\n{cut_clients}"))]);
+    let out = test_dir(&[("schedule.toml", &format!("{bad_packets}[[step]]\n{cut_clients}"))]);
     let flags = "--schedule schedule.toml --time-limit 7 --capture";
     let mut as_user = command_in("unshare --map-user=1000 --map-group=1000", &out, flags);
     let fates = [("lost", "dropped: lost"), ("duplicated", "duplicate\0"), ("overtaken", "reordered")];
@@ -45,7 +45,8 @@ fn ordinary_user_gets_bad_packets_partitions_and_a_capture() {
     let has_all_fates = || fates.iter().all(|(fate, _)| packets(fate) > 0);
     assert_survives_until(&mut as_user, &["packets", "partition"], has_all_fates);
 
-    // Each of the six clients can have had one reply in flight when the partition began.
+    // At most six ops may succeed during the partition, because each of the six clients may have had one
+    // reply in flight.
     let history = fs::read_to_string(out.path().join("latest/history.jsonl")).unwrap();
     let is_cut = |line: &&str| line.contains("\"f\":\"partition\"") && line.contains("evidence");
     let during = history.lines().skip_while(|line| !is_cut(line)).skip(1);
@@ -90,7 +91,8 @@ fn wrong_address_and_missing_program_are_named() {
     assert_eq!(run(&out, "--capture --bin ./none").report["error"], "--bin ./none: there is no such program");
 }
 
-/// The limit holds only within the namespace of `unshare`.
+/// A command prefix that forbids new user namespaces. The limit applies only inside the namespace that
+/// `unshare` creates.
 const FORBID_NAMESPACES: &str =
     "unshare --map-root-user sh -c 'echo 0 >/proc/sys/user/max_user_namespaces; exec \"$@\"' -";
 const REMEDY: &str = "sysctl user.max_user_namespaces=";
@@ -98,7 +100,7 @@ const REMEDY: &str = "sysctl user.max_user_namespaces=";
 #[test]
 fn without_namespaces_a_capture_is_refused() {
     if has_namespaces() {
-        let said = Run::of(&mut command_in(FORBID_NAMESPACES, &folder(&[]), "--capture")).stderr;
+        let said = Run::of(&mut command_in(FORBID_NAMESPACES, &test_dir(&[]), "--capture")).stderr;
         assert!(said.contains("--capture needs a private network") && said.contains(REMEDY), "{said}");
         assert_eq!(said.lines().count(), 1);
     }
@@ -108,7 +110,7 @@ fn without_namespaces_a_capture_is_refused() {
 #[cfg(target_arch = "x86_64")]
 fn without_namespaces_virtual_time_names_the_setting() {
     if has_namespaces() {
-        let error = Run::of(&mut command_in(FORBID_NAMESPACES, &folder(&[]), "--virtual-time")).stderr;
+        let error = Run::of(&mut command_in(FORBID_NAMESPACES, &test_dir(&[]), "--virtual-time")).stderr;
         assert!(error.contains("cannot create namespaces") && error.contains(REMEDY), "{error}");
     }
 }
@@ -118,7 +120,7 @@ fn without_namespaces_virtual_time_names_the_setting() {
 fn without_namespaces_proxies_serve_where_they_can() {
     if has_namespaces() {
         let flags = "--nemesis packets --interval 2,1 --time-limit 5";
-        let run = assert_survives(&mut command_in(FORBID_NAMESPACES, &folder(&[]), flags), &["packets"]);
+        let run = assert_survives(&mut command_in(FORBID_NAMESPACES, &test_dir(&[]), flags), &["packets"]);
         assert!(
             run.stderr.starts_with("note: using proxies instead") && run.stderr.contains(REMEDY),
             "{run}"
@@ -134,7 +136,8 @@ fn daemon_does_not_delay_a_shutdown() {
     }
     let out = redis("setsid --fork sleep 600; redis-server --protected-mode no");
     let flags = "--system system.toml --nodes 1 --nemesis restart --interval 1,1 --time-limit 4 --rate 300";
-    // Redis saves its data after the shell has ended. Had the harness killed it, writes would be lost.
+    // Redis saves its data after its parent shell has exited. If the harness killed Redis at that point, the
+    // run would lose writes.
     survives(&out, flags, &["restart"]);
 }
 

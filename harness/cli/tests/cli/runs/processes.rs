@@ -6,7 +6,7 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 use std::{fs, thread};
 
-/// Only a hang takes longer.
+/// The timeout of [`becomes_true`], long enough that only a hang reaches it.
 const DEADLINE: Duration = Duration::from_mins(1);
 
 pub(super) fn becomes_true(what: impl Fn() -> bool) -> bool {
@@ -20,14 +20,14 @@ pub(super) fn becomes_true(what: impl Fn() -> bool) -> bool {
     true
 }
 
-/// The state of a process and its parent, if the process exists.
+/// Returns a process's state letter and its parent's PID, or `None` if the process doesn't exist.
 fn process_state(pid: u32) -> Option<(char, u32)> {
     let stat = fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
     let mut fields = stat.rsplit(") ").next()?.split(' ');
     Some((fields.next()?.chars().next()?, fields.next()?.parse().ok()?))
 }
 
-/// Whether a process runs. A zombie does not.
+/// True if the process exists and isn't a zombie.
 pub(super) fn runs(pid: u32) -> bool {
     process_state(pid).is_some_and(|(state, _)| !matches!(state, 'Z' | 'X'))
 }
@@ -50,13 +50,14 @@ pub(super) fn family(ancestor: u32) -> BTreeSet<u32> {
 }
 
 /// Waits until an op succeeds in this directory's latest run. Returns false if the harness exits first.
-pub(super) fn await_clients(harness: u32, folder: &Path) -> bool {
-    let history = folder.join("latest/history.jsonl");
+pub(super) fn await_clients(harness: u32, dir: &Path) -> bool {
+    let history = dir.join("latest/history.jsonl");
     let has_begun = || fs::read_to_string(&history).is_ok_and(|history| history.contains("\"ok\""));
     becomes_true(|| has_begun() || !runs(harness)) && has_begun()
 }
 
-/// The addresses of the machine at which a process and its descendants accept TCP or UDP. Empty without `ss`.
+/// Returns the TCP and UDP addresses on which a process and its descendants listen. Empty if `ss` isn't
+/// installed.
 pub(super) fn listeners(ancestor: u32) -> Vec<String> {
     let owners: Vec<String> = family(ancestor).iter().map(|pid| format!("pid={pid},")).collect();
     let mut ss = Command::new("ss");

@@ -3,9 +3,10 @@
 //! These runs use virtual time, so their timeouts cost nothing and don't depend on the machine's load.
 
 use super::virtual_clusters::{REDIS, is_skipped};
-use super::{folder, is_installed, run};
+use super::{is_installed, run, test_dir};
 
-/// Shell quoting changes the spelling of this password.
+/// A system file whose password contains a quote, so that redaction must also recognize its shell-quoted
+/// form.
 const SYSTEM: &str = r#"
 protocol = "command"
 nodes = 1
@@ -28,8 +29,8 @@ fn assert_redacted(keys: &str) {
     if is_skipped() || !is_installed("redis-server") {
         return;
     }
-    let folder = folder(&[("system.toml", &format!("{SYSTEM}{keys}"))]);
-    let output = run(&folder, "--system system.toml --virtual-time --seed 1 --time-limit 3").to_string();
+    let dir = test_dir(&[("system.toml", &format!("{SYSTEM}{keys}"))]);
+    let output = run(&dir, "--system system.toml --virtual-time --seed 1 --time-limit 3").to_string();
     assert!(output.contains("wrong password secret-"), "{keys}: {output}");
     assert!(!output.contains("hush"), "{keys}: {output}");
 }

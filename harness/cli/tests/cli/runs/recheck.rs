@@ -9,7 +9,7 @@ use std::process::{Command, Stdio};
 use tempfile::TempDir;
 
 use super::virtual_clusters::is_skipped;
-use super::{Run, folder, is_installed};
+use super::{Run, is_installed, test_dir};
 use crate::commands::json_keys::assert_keys;
 
 const SYSTEM: &str = r#"
@@ -33,13 +33,13 @@ fn project() -> Option<TempDir> {
     if is_skipped() || !is_installed("redis-server") {
         return None;
     }
-    let project = folder(&[("system.toml", SYSTEM), ("server.conf", CONFIG), ("schedule.toml", SCHEDULE)]);
+    let project = test_dir(&[("system.toml", SYSTEM), ("server.conf", CONFIG), ("schedule.toml", SCHEDULE)]);
     Run::of(&mut harness(project.path(), RUN)).assert_verdict("invalid");
     // The reducer's time is too short for any run, so the saved case doesn't depend on the machine's speed.
     Run::of(&mut harness(project.path(), "reduce histories/runs/latest --for 1ms --threads 1"))
         .assert_verdict("invalid");
-    // The run directory around the report has a `system.toml` too, but only the project's file can start a
-    // node.
+    // `recheck` must use the project's `system.toml`. The run directory has a copy, but that copy can't start
+    // a node.
     Run::of(&mut harness(project.path(), "recheck latest")).assert_verdict("invalid");
     fs::create_dir(project.path().join("known")).unwrap();
     let report = project.path().join("histories/runs/latest/reduced");
@@ -78,8 +78,8 @@ fn assert_only_the_real_fix_passes(project: &TempDir) {
     assert_eq!(replay.report["virtual_time"]["is_recorded_run"], false, "{replay}");
     assert!(replay.report["recheck"].as_str().unwrap().ends_with("recheck known/lost"), "{replay}");
 
-    // A server that rejects all writes, or doesn't start, loses none. The report's copy of the file would
-    // pass.
+    // A server that rejects all writes or doesn't start loses no writes, but must not count as fixed. This
+    // also shows that `recheck` reads the project's `server.conf`, since the report's copy would pass.
     for setting in ["min-replicas-to-write 1", "no-such-setting yes"] {
         fs::write(project.path().join("server.conf"), format!("{CONFIG}{setting}\n")).unwrap();
         assert_recheck(project, FIX, 2, "unknown");
@@ -140,7 +140,7 @@ role.worker = { nodes = 1, port = false, start = ["sleep", "600"] }
     if is_skipped() || !is_installed("redis-server") {
         return;
     }
-    let project = folder(&[("system.toml", APPLICATION), ("schedule.toml", SCHEDULE)]);
+    let project = test_dir(&[("system.toml", APPLICATION), ("schedule.toml", SCHEDULE)]);
     let run = "run --system system.toml --schedule schedule.toml --time-limit 3";
     Run::of(&mut harness(project.path(), run)).assert_verdict("invalid");
 

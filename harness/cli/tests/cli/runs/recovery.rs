@@ -5,11 +5,12 @@ use std::fs;
 
 use tempfile::TempDir;
 
-use super::{Run, folder, has_fuse, run};
+use super::{Run, has_fuse, run, test_dir};
 
 const SERVER: &str = include_str!("recovery_server.py");
 
-/// A server with one quirk, and a schedule with one fault.
+/// Creates a directory with a one-fault schedule and the test server. `quirk` selects how the server
+/// misbehaves.
 fn server(quirk: &str, fault: &str) -> TempDir {
     let system = format!(
         r#"
@@ -23,7 +24,7 @@ invariant = [{{ name = "holds", command = ["echo", '{{"verdict":"valid"}}'] }}]
 "#
     );
     let schedule = format!("[[step]]\nafter = 100\nlasting = '300ms'\nfault = '{fault}'\nnodes = 'all'\n");
-    folder(&[("system.toml", &system), ("server.py", SERVER), ("schedule.toml", &schedule)])
+    test_dir(&[("system.toml", &system), ("server.py", SERVER), ("schedule.toml", &schedule)])
 }
 
 fn run_with(directory: &TempDir, flags: &str) -> Run {

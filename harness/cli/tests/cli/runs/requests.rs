@@ -1,12 +1,13 @@
-//! Faults at the requests between two roles.
+//! Tests faults that are triggered by a request from one role to another, such as losing its response.
 
 use std::fs;
 
 use tempfile::TempDir;
 
-use super::{Run, decided, folder, has_namespaces, run};
+use super::{Run, decided, has_namespaces, run, test_dir};
 
-/// The API makes one request to the store at a time. Both append the progress of each request to one file.
+/// A program that acts as either the API or the store. The API sends the store one request at a time, and
+/// both log each request's progress to the file `$EVENTS`.
 const APP: &str = r#"
 import http.client, http.server, os, socketserver, sys
 
@@ -55,19 +56,19 @@ const FLAGS: &str = "--system system.toml --schedule step.toml --time-limit 3";
 fn application(fault: &str, pattern: &str) -> TempDir {
     let on = format!("on = {{ response = '{pattern}', peer = 'store', nth = 3 }}");
     let step = format!("[[step]]\nfault = '{fault}'\nnodes = 'api'\nlasting = '300ms'\n{on}");
-    let folder = folder(&[("app.py", APP), ("step.toml", &step)]);
-    let system = SYSTEM.replace("DIRECTORY", folder.path().to_str().unwrap());
-    fs::write(folder.path().join("system.toml"), system).unwrap();
-    folder
+    let dir = test_dir(&[("app.py", APP), ("step.toml", &step)]);
+    let system = SYSTEM.replace("DIRECTORY", dir.path().to_str().unwrap());
+    fs::write(dir.path().join("system.toml"), system).unwrap();
+    dir
 }
 
 /// Injects the fault at one response, and returns the run with the events of its nodes.
 fn inject(fault: &str) -> (Run, String) {
-    let folder = application(fault, "POST /charges/?");
-    let run = decided(&folder, FLAGS);
+    let dir = application(fault, "POST /charges/?");
+    let run = decided(&dir, FLAGS);
     run.assert_verdict("valid");
     assert_eq!(run.report["requests"][0]["faults"][fault], 1, "{run}");
-    (run, fs::read_to_string(folder.path().join("events")).unwrap())
+    (run, fs::read_to_string(dir.path().join("events")).unwrap())
 }
 
 #[test]

@@ -2,7 +2,7 @@
 
 use tempfile::TempDir;
 
-use super::{check_again, decided, folder, has_namespaces, run, survives};
+use super::{check_again, decided, has_namespaces, run, survives, test_dir};
 
 /// The API forwards each request to the store, and the worker polls the store.
 const APP: &str = r#"
@@ -44,14 +44,14 @@ op.add.request = "POST /"
 "#;
 
 fn application(more: &str) -> Option<TempDir> {
-    has_namespaces().then(|| folder(&[("app.py", APP), ("system.toml", &format!("{SYSTEM}{more}"))]))
+    has_namespaces().then(|| test_dir(&[("app.py", APP), ("system.toml", &format!("{SYSTEM}{more}"))]))
 }
 
 #[test]
 fn pause_of_a_worker_counts_although_no_client_notices() {
-    let Some(folder) = application("") else { return };
+    let Some(dir) = application("") else { return };
     let flags = "--system system.toml --nemesis pause:worker --interval 1,1 --time-limit 4";
-    let run = survives(&folder, flags, &["pause"]);
+    let run = survives(&dir, flags, &["pause"]);
 
     let pauses = &run.report["coverage"]["faults_by_role"]["pause"];
     assert!(pauses["worker"].as_u64() > Some(0) && pauses["store"] == 0, "{run}");
@@ -59,22 +59,22 @@ fn pause_of_a_worker_counts_although_no_client_notices() {
 
 #[test]
 fn service_may_stop_while_it_is_cut_off_from_its_store() {
-    let Some(folder) = application("") else { return };
+    let Some(dir) = application("") else { return };
     let step = "[[step]]\nat = '1.5s'\nuntil = '4s'\nfault = 'partition'\nlinks = ['api->store']";
-    std::fs::write(folder.path().join("cut.toml"), step).unwrap();
-    let run = decided(&folder, "--system system.toml --schedule cut.toml --time-limit 5");
+    std::fs::write(dir.path().join("cut.toml"), step).unwrap();
+    let run = decided(&dir, "--system system.toml --schedule cut.toml --time-limit 5");
 
     run.assert_verdict("valid");
     assert_eq!(run.report["coverage"]["faults_by_role"]["partition"]["worker"], 0, "{run}");
-    check_again(&folder, 0);
+    check_again(&dir, 0);
 }
 
 #[test]
 #[ignore = "night: real run"]
 fn faults_on_a_bystander_have_no_effect() {
-    let Some(folder) = application("") else { return };
+    let Some(dir) = application("") else { return };
     let faults = "--nemesis pause:idle,partition:idle --interval 1,1";
-    let run = run(&folder, &format!("--system system.toml {faults} --time-limit 9"));
+    let run = run(&dir, &format!("--system system.toml {faults} --time-limit 9"));
     assert!(run.reason().contains("none had an effect"), "{run}");
 }
 
@@ -82,9 +82,9 @@ fn faults_on_a_bystander_have_no_effect() {
 #[ignore = "night: real run"]
 fn trial_fails_if_an_op_can_never_run() {
     let op = r#"op.show = { request = "GET /{id}", arguments.id.earlier = "add.id" }"#;
-    let Some(folder) = application(op) else { return };
+    let Some(dir) = application(op) else { return };
     let mut harness = std::process::Command::new(env!("CARGO_BIN_EXE_harness"));
-    harness.args(["run", "--system", "system.toml", "--check"]).current_dir(folder.path());
+    harness.args(["run", "--system", "system.toml", "--check"]).current_dir(dir.path());
     let output = harness.output().unwrap();
 
     assert_eq!(output.status.code(), Some(254), "{output:?}");

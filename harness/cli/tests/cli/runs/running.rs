@@ -11,14 +11,16 @@ use nemesis_net::{Launch, Port, Process, Supervisor};
 use tempfile::TempDir;
 
 use super::processes::becomes_true;
-use super::{Run, assert_survives, command, decide, folder, has_namespaces, has_postgres, is_installed, run};
+use super::{
+    Run, assert_survives, command, decide, has_namespaces, has_postgres, is_installed, run, test_dir,
+};
 
 /// A password with characters that need escaping in a URL, a shell or `.pgpass`.
 const PASSWORD: &str = "s3cr/et:p@ss";
 const IN_URL: &str = "s3cr%2Fet%3Ap%40ss";
 const SHORT: &str = "--time-limit 1.5 --rate 200";
-/// Logins with TLS and SCRAM are slow without optimization, and count towards the timeout of a client's first
-/// op.
+/// Limits the number of clients. TLS and SCRAM logins are slow in a debug build, and count towards the
+/// timeout of a client's first op.
 const FEW_LOGINS: &str = "--concurrency 2";
 
 /// Creates a CA named `ca`, a `localhost` certificate signed by it, and the self-signed certificate `other`.
@@ -33,25 +35,25 @@ new server -CA ca.pem -CAkey ca.key -addext subjectAltName=DNS:localhost -addext
 struct Server {
     process: Process,
     ports: [Port; 2],
-    folder: TempDir,
+    dir: TempDir,
 }
 
 impl Server {
-    /// Starts it, and waits until the script `ready` succeeds.
+    /// Starts a server with the shell script `script`, and waits until the script `ready` succeeds.
     fn start(script: &str, ready: &str) -> Server {
-        let (folder, ports) = (folder(&[]), [Port::reserve().unwrap(), Port::reserve().unwrap()]);
+        let dir = test_dir(&[]);
+        let ports = [Port::reserve().unwrap(), Port::reserve().unwrap()];
         let launch = Launch {
             program: "sh".into(),
             arguments: vec!["-c".into(), format!("{CERTIFICATES}{script}").into()],
-            folder: Some(folder.path().to_owned()),
+            folder: Some(dir.path().to_owned()),
             environment: variables(&ports).map(|(name, value)| (name.into(), Some(value.into()))).into(),
-            stdout: folder.path().join("log"),
-            stderr: folder.path().join("log"),
+            stdout: dir.path().join("log"),
+            stderr: dir.path().join("log"),
             refuses_root: true,
             ..Launch::default()
         };
-        let mut server =
-            Server { process: Supervisor::start().unwrap().spawn(launch).unwrap(), ports, folder };
+        let mut server = Server { process: Supervisor::start().unwrap().spawn(launch).unwrap(), ports, dir };
         let deadline = Instant::now() + Duration::from_mins(2);
         while TcpStream::connect(server.ports[0].address()).is_err() || server.try_shell(ready).is_err() {
             let is_starting = server.process.ended().unwrap().is_none() && Instant::now() < deadline;
@@ -63,12 +65,8 @@ impl Server {
 
     fn try_shell(&self, script: &str) -> Result<String, String> {
         let mut shell = Command::new("sh");
-        let output = shell
-            .args(["-ec", script])
-            .current_dir(&self.folder)
-            .envs(variables(&self.ports))
-            .output()
-            .unwrap();
+        let output =
+            shell.args(["-ec", script]).current_dir(&self.dir).envs(variables(&self.ports)).output().unwrap();
         let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
         if output.status.success() { Ok(text(&output.stdout)) } else { Err(text(&output.stderr)) }
     }
@@ -93,8 +91,8 @@ impl Server {
     }
 
     fn command(&self, flags: &str) -> Command {
-        let mut harness = command(self.folder.path(), &self.fill(flags));
-        harness.env("HOME", self.folder.path());
+        let mut harness = command(self.dir.path(), &self.fill(flags));
+        harness.env("HOME", self.dir.path());
         harness
     }
 
@@ -105,9 +103,10 @@ impl Server {
         run
     }
 
-    /// Asserts that each workload that a SQL client serves, other than transactions, is valid.
+    /// Asserts that the SQL database at `url` passes six workloads, from `cas-register` to `lock`.
     fn assert_sql_workloads(&self, url: &str) {
-        // On a busy machine, a login can outlast the default timeout, and the client would then start over.
+        // Raise the op timeout. On a busy machine, a login can exceed the default, and the client would then
+        // start over.
         let limits = "--op-timeout 10 --time-limit 2 --rate 100";
         for workload in ["cas-register", "set", "counter", "unique-ids", "bank", "lock"] {
             self.run(&format!("--system {url} --workload {workload} {FEW_LOGINS} {limits}"))
@@ -159,7 +158,7 @@ fn postgres_is_left_as_it_was_found() {
         return;
     }
     let server = Server::start(POSTGRES, &format!("{PSQL} -c 'CREATE TABLE lists AS SELECT 7 AS id'"));
-    // Newer versions begin and end a dump with a random key.
+    // Drop the `\restrict` and `\unrestrict` lines, in which newer versions of `pg_dump` print a random key.
     let dump = || server.shell(r#"pg_dump -h "$PWD" -p $PORT -U postgres scratch | grep -v 'restrict '"#);
     let before = dump();
     assert!(before.contains("COPY public.lists (id)"), "{before}");
@@ -175,7 +174,8 @@ fn postgres_is_left_as_it_was_found() {
     server.assert_sql_workloads("postgres://tester@HOST/scratch?ca=ca.pem");
     assert_eq!(dump(), before);
 
-    // Cutting the clients off leaves transactions open, which must not keep the tables alive.
+    // Partitioning the clients leaves transactions open, which must not stop the harness from dropping its
+    // tables.
     let fault = "--nemesis partition:clients->node --interval 1,1 --time-limit 4 --rate 100";
     let mut cut = server.command(&format!("--system postgres://tester@{flags} {fault}"));
     let cut = server.keeping_the_password(assert_survives(&mut cut, &["partition"]));
@@ -193,12 +193,13 @@ fn postgres_is_left_as_it_was_found() {
     server.assert_refuses("postgres://tester@HOST/postgres?ca=ca.pem", "no password was found");
     server.assert_refuses("postgres://tester@HOST/scratch?ca=missing.pem", "missing.pem");
 
-    // The variables select the Unix socket. The harness must not create or drop anything while something in
-    // the database would react to that.
+    // The harness must reject a database whose publications, replication slots or event triggers would react
+    // to the test tables. This run connects to the Unix socket through the `PG*` variables.
     server.shell(&format!(
         r#"psql -X -h "$PWD" -p $PORT -U postgres scratch -v ON_ERROR_STOP=1 <<'END'{LISTENERS}END"#
     ));
-    let (sockets, port) = (server.folder.path().to_str().unwrap(), server.fill("PORT"));
+    let sockets = server.dir.path().to_str().unwrap();
+    let port = server.fill("PORT");
     let variables = [("PGHOST", sockets), ("PGPORT", &port), ("PGUSER", "tester"), ("PGDATABASE", "scratch")];
     let refused = server.run_with(&variables, "--system postgres:// --time-limit 1");
     for name in ["publication `everything`", "publication `of_schema`", "slot `capture`", "trigger `audit`"] {
@@ -207,7 +208,7 @@ fn postgres_is_left_as_it_was_found() {
     assert!(!refused.stderr.contains("harmless"), "{refused}");
 }
 
-/// The application starts on this machine.
+/// The harness starts the application, and only the database is external.
 #[test]
 #[ignore = "night: real run"]
 fn invariant_asks_a_database_that_already_runs() {
@@ -217,7 +218,7 @@ fn invariant_asks_a_database_that_already_runs() {
     let server = Server::start(POSTGRES, &format!("{PSQL} -c 'CREATE TABLE lists AS SELECT 7 AS id'"));
     server.shell(WRITE_PGPASS);
     let file = server.fill(APPLICATION);
-    fs::write(server.folder.path().join("system.toml"), file).unwrap();
+    fs::write(server.dir.path().join("system.toml"), file).unwrap();
     let mixed = server.run(&format!("--system system.toml {SHORT}"));
     mixed.assert_verdict("unknown");
     assert!(mixed.reason().contains("violated before the run began, by (id = 7)"), "{mixed}");
@@ -248,19 +249,16 @@ fn mariadb_is_left_as_it_was_found() {
     }
     let tables = "mariadb --no-defaults -S socket -u root -BN scratch -e 'SHOW TABLES'";
     let server = Server::start(MARIADB, tables);
-    fs::write(
-        server.folder.path().join(".my.cnf"),
-        format!("[client]\nuser=tester\npassword=\"{PASSWORD}\"\n"),
-    )
-    .unwrap();
+    fs::write(server.dir.path().join(".my.cnf"), format!("[client]\nuser=tester\npassword=\"{PASSWORD}\"\n"))
+        .unwrap();
     server.assert_sql_workloads("mysql://HOST/scratch?ssl-ca=ca.pem");
 
-    // The user's own statements get no tables from the harness, and do not repeat the values of an earlier
-    // run.
+    // With user-defined SQL ops, the harness creates no tables. Run twice, to show that `unique` arguments
+    // don't repeat across runs.
     let file = "protocol = 'mysql'\naddresses = 'mysql://HOST/scratch?ca=ca.pem'\n\
         op.add = { sql = 'INSERT INTO lists VALUES ({n})', arguments.n = 'unique' }\n\
         invariant = [{ name = 'ids differ', sql = 'SELECT id FROM lists GROUP BY id HAVING count(*) > 1' }]";
-    fs::write(server.folder.path().join("system.toml"), server.fill(file)).unwrap();
+    fs::write(server.dir.path().join("system.toml"), server.fill(file)).unwrap();
     for _ in 0..2 {
         server.run(&format!("--system system.toml {SHORT}")).assert_verdict("valid");
     }
@@ -273,9 +271,9 @@ fn mariadb_is_left_as_it_was_found() {
     server.assert_refuses("mysql://tester:s3cr-wrong@HOST/scratch?ca=ca.pem", "Access denied");
     server.assert_refuses("mysql://HOST/scratch?ca=other.pem", "not signed by a trusted CA");
 
-    // The replication source need not be reachable.
+    // Configure the server as a replica, which the harness must reject. Its source need not be reachable.
     server.shell(r#"mariadb --no-defaults -S socket -u root -e "CHANGE MASTER TO MASTER_HOST='127.0.0.1', MASTER_PORT=$SECOND_PORT""#);
-    fs::write(server.folder.path().join(".my.cnf"), "[client]\nuser=root\nsocket=socket\n").unwrap();
+    fs::write(server.dir.path().join(".my.cnf"), "[client]\nuser=root\nsocket=socket\n").unwrap();
     server.assert_refuses("mysql://localhost/scratch", "it is a replica that accepts writes");
 }
 
@@ -324,7 +322,7 @@ fn redis_keeps_its_other_keys() {
         server.shell(&format!("{REDIS_CLI} {undo}"));
     }
 
-    // It must also write no keys if subscribers would be notified of them.
+    // The harness must write no keys if subscribers would get keyspace notifications for them.
     server.shell(&format!("{REDIS_CLI} config set notify-keyspace-events EA"));
     let mut listener = TcpStream::connect(server.ports[1].address()).unwrap();
     listener.write_all(b"SUBSCRIBE __keyevent@2__:set\r\n").unwrap();
@@ -333,22 +331,18 @@ fn redis_keeps_its_other_keys() {
     drop(listener);
     server.shell(&format!("{REDIS_CLI} config set notify-keyspace-events ''"));
 
-    // A run that is killed leaves its keys, and one command removes them.
-    let mut harness = command(server.folder.path(), &server.fill(&format!("--system {url} --time-limit 30")));
+    // A killed run leaves its keys behind, and `harness heal` removes them.
+    let mut harness = command(server.dir.path(), &server.fill(&format!("--system {url} --time-limit 30")));
     let mut killed = harness.env("REDISCLI_AUTH", PASSWORD).stderr(Stdio::null()).spawn().unwrap();
     assert!(becomes_true(|| keys() != before));
-    assert!(heal(&server.folder.path().join("latest"), PASSWORD).stderr.contains("still in progress"));
+    assert!(heal(&server.dir.path().join("latest"), PASSWORD).stderr.contains("still in progress"));
     killed.kill().unwrap();
     killed.wait().unwrap();
-    let killed = fs::canonicalize(server.folder.path().join("latest")).unwrap();
+    let killed = fs::canonicalize(server.dir.path().join("latest")).unwrap();
     let next = Run::of(&mut server.command(&format!("--system {with_password} --time-limit 0.1")));
     assert!(next.stderr.contains(&format!("heal {}\n", killed.display())), "{next}");
     let next = server.keeping_the_password(next);
-    assert_eq!(
-        super::record(&server.folder, "case.json")["password_variable"],
-        "SECRET_URL_PASSWORD",
-        "{next}"
-    );
+    assert_eq!(super::record(&server.dir, "case.json")["password_variable"], "SECRET_URL_PASSWORD", "{next}");
     let refused = heal(&killed, "wrong");
     assert!(
         refused.code == Some(255) && refused.stderr.contains("could not heal or remove: the keys"),
@@ -358,9 +352,9 @@ fn redis_keeps_its_other_keys() {
 }
 
 /// Runs `harness heal` on a run directory, with a Redis password.
-pub(super) fn heal(folder: &Path, password: &str) -> Run {
+pub(super) fn heal(dir: &Path, password: &str) -> Run {
     let mut harness = Command::new(env!("CARGO_BIN_EXE_harness"));
-    Run::of(harness.arg("heal").arg(folder).env("REDISCLI_AUTH", password))
+    Run::of(harness.arg("heal").arg(dir).env("REDISCLI_AUTH", password))
 }
 
 const ETCD: &str = "exec etcd --data-dir data --bcrypt-cost 4 --cert-file server.pem --key-file server.key \
@@ -402,11 +396,11 @@ fn etcd_keeps_its_other_keys_leases_and_old_revisions() {
 #[test]
 fn what_needs_control_of_the_nodes_is_refused_before_any_connection() {
     let schedule = "[[step]]\nat = '1s'\nlasting = '1s'\nfault = 'partition'\nblocks = [['n1'], ['n2']]";
-    let folder = folder(&[
+    let dir = test_dir(&[
         ("schedule.toml", schedule),
         ("system.toml", "protocol = 'etcd'\naddresses = ['a']\nstart = ['b']"),
     ]);
-    // Nothing listens there, so a run that began would fail for another reason.
+    // Nothing listens on these ports, so a run that tried to connect would fail with a different error.
     let [one, other] = [Port::reserve().unwrap(), Port::reserve().unwrap()];
     let url = format!("etcd://user:s3cr@{},{}", one.address(), other.address());
     for (flags, why) in [
@@ -423,7 +417,7 @@ fn what_needs_control_of_the_nodes_is_refused_before_any_connection() {
         ("--no-such-flag", "--no-such-flag"),
         ("", "Connection refused"),
     ] {
-        let run = run(&folder, &format!("--system {url} {flags}"));
+        let run = run(&dir, &format!("--system {url} {flags}"));
         assert!(run.code == Some(254) && run.stderr.contains(why), "{flags}: {run}");
         assert!(!run.to_string().contains("s3cr"), "{run}");
     }
@@ -433,9 +427,9 @@ fn what_needs_control_of_the_nodes_is_refused_before_any_connection() {
         "--system jdbc:mysql://u:s3cr@localhost",
         "--system redis://u:s3cr",
     ] {
-        let run = run(&folder, wrong);
+        let run = run(&dir, wrong);
         assert!(run.code == Some(254) && !run.to_string().contains("s3cr"), "{run}");
     }
-    let both = run(&folder, "--system system.toml");
+    let both = run(&dir, "--system system.toml");
     assert!(both.stderr.contains("line 3: external nodes cannot have `start`"), "{both}");
 }

@@ -6,10 +6,10 @@ use std::process::{Command, Stdio};
 use tempfile::TempDir;
 
 use super::outcome::Run;
-use super::{folder, run};
+use super::{run, test_dir};
 use crate::commands::json_keys::assert_keys;
 
-/// A node that ends by itself if the option `mode` is `brittle`.
+/// A system whose node crashes if the option `mode` is `brittle`.
 const SYSTEM: &str = r#"
 protocol = "command"
 nodes = 1
@@ -32,12 +32,12 @@ kill $server; echo "FATAL: entry $$ is missing in $PWD/log" >&2; exit 3
 "#;
 
 fn system() -> TempDir {
-    folder(&[("system.toml", SYSTEM), ("node.sh", NODE)])
+    test_dir(&[("system.toml", SYSTEM), ("node.sh", NODE)])
 }
 
-pub(super) fn harness(folder: &TempDir, words: &str) -> Run {
+pub(super) fn harness(dir: &TempDir, words: &str) -> Run {
     let mut harness = Command::new(env!("CARGO_BIN_EXE_harness"));
-    Run::of(harness.args(words.split_whitespace()).arg("--json").current_dir(folder).stdin(Stdio::null()))
+    Run::of(harness.args(words.split_whitespace()).arg("--json").current_dir(dir).stdin(Stdio::null()))
 }
 
 const SHORT: &str = "search --system system.toml --nemesis none --time-limit 1 --out .";
@@ -52,8 +52,8 @@ fn one_valid_run_is_too_few() {
 
 #[test]
 fn wrong_input_is_refused_before_any_run() {
-    let folder =
-        folder(&[("system.toml", &format!("vary = [{{ nodes = [1, 99] }}]{SYSTEM}")), ("node.sh", NODE)]);
+    let dir =
+        test_dir(&[("system.toml", &format!("vary = [{{ nodes = [1, 99] }}]{SYSTEM}")), ("node.sh", NODE)]);
     for (words, why) in [
         ("search --system system.toml", "`vary`: --nodes 99"),
         ("search --nemesis wipe", "wipe"),
@@ -62,7 +62,7 @@ fn wrong_input_is_refused_before_any_run() {
         ("run --chain 3", "--chain needs faults"),
         ("reduce .", "expected the directory of a run"),
     ] {
-        let refused = harness(&folder, words);
+        let refused = harness(&dir, words);
         assert!(refused.code == Some(254) && refused.stderr.contains(why), "{words}: {refused}");
     }
 }
@@ -70,11 +70,11 @@ fn wrong_input_is_refused_before_any_run() {
 #[test]
 #[ignore = "night: real run"]
 fn parts_have_the_verdict_of_all_their_runs() {
-    let folder = system();
+    let dir = system();
     for part in ["1/2", "2/2"] {
-        harness(&folder, &format!("{SHORT} --seeds 0..6 --part {part}")).assert_verdict("valid");
+        harness(&dir, &format!("{SHORT} --seeds 0..6 --part {part}")).assert_verdict("valid");
     }
-    let merged = harness(&folder, "merge .");
+    let merged = harness(&dir, "merge .");
     merged.assert_verdict("valid");
     assert_eq!(merged.report["runs"], 6, "{merged}");
 }
@@ -93,35 +93,36 @@ fn node_that_ends_is_one_finding_and_can_be_set_aside() {
 #[test]
 #[ignore = "night: real run"]
 fn reduced_run_has_only_what_it_needs_and_no_local_path() {
-    let folder = system();
+    let dir = system();
     run(
-        &folder,
+        &dir,
         "--system system.toml --set mode=brittle --set token=hunter2 --nemesis pause --interval 1,1 --time-limit 4",
     );
-    let reduced = harness(&folder, "reduce latest");
+    let reduced = harness(&dir, "reduce latest");
     reduced.assert_verdict("invalid");
     assert_eq!(reduced.report["reduction"]["after"]["faults"], 0, "{reduced}");
 
-    let report = fs::read_to_string(folder.path().join("latest/reduced/README.md")).unwrap();
+    let report = fs::read_to_string(dir.path().join("latest/reduced/README.md")).unwrap();
     assert!(report.contains("--set mode=brittle") && report.contains("is missing in ./log"), "{report}");
-    assert!(!report.contains("hunter2") && !report.contains(folder.path().to_str().unwrap()), "{report}");
+    assert!(!report.contains("hunter2") && !report.contains(dir.path().to_str().unwrap()), "{report}");
 }
 
 #[test]
 #[ignore = "night: takes long"]
 fn finding_that_never_recurs_gets_a_bug_report() {
-    // Only the first node that ever starts is brittle.
+    // Only the very first node process crashes, because `mkdir` fails at every later start.
     let node = format!("mkdir has-started && set -- \"$1\" \"$2\" brittle{NODE}");
-    let folder = folder(&[("system.toml", SYSTEM), ("node.sh", &node)]);
-    let search = harness(&folder, &format!("{SHORT} --seeds 0..1 --fail-fast"));
+    let dir = test_dir(&[("system.toml", SYSTEM), ("node.sh", &node)]);
+    let search = harness(&dir, &format!("{SHORT} --seeds 0..1 --fail-fast"));
     search.assert_verdict("invalid");
     let reduction = &search.report["findings"][0]["reduction"];
     assert!(reduction["after"].is_null() && reduction["failed_runs"] == 0, "{search}");
-    let report = fs::read_to_string(folder.path().join(reduction["report"].as_str().unwrap())).unwrap();
+    let report = fs::read_to_string(dir.path().join(reduction["report"].as_str().unwrap())).unwrap();
     assert!(report.contains("is missing in ./log") && report.contains("it didn't occur in"), "{report}");
 }
 
-/// Searches a primary whose standby takes over after `takeover` seconds. `keys` are added to its system file.
+/// Runs `harness search` on a two-node system whose standby takes over after `takeover` seconds. `keys` are
+/// appended to its system file.
 fn search_standby(takeover: &str, keys: &str) -> Run {
     let system = format!(
         r#"
@@ -134,9 +135,9 @@ fn search_standby(takeover: &str, keys: &str) -> Run {
         {keys}
         "#
     );
-    let folder = folder(&[("system.toml", &system), ("standby.py", include_str!("standby.py"))]);
+    let dir = test_dir(&[("system.toml", &system), ("standby.py", include_str!("standby.py"))]);
     let flags = "--nemesis partition --chain 2 --seeds 0..5 --for 3m --threads 3 --fail-fast --no-shrink";
-    harness(&folder, &format!("search --system system.toml {flags} --out ."))
+    harness(&dir, &format!("search --system system.toml {flags} --out ."))
 }
 
 const VISIBLE_LEADER: &str = r#"leader = ["test", "-e", "{data}/primary"]"#;

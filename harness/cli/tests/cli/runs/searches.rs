@@ -1,39 +1,38 @@
 //! Searches that need luck, or a third-party database to misbehave. Only `.ci/nightly` runs them, one at a
 //! time, and it retries a search that has missed its bug.
 //!
-//! A search that always ends *invalid* proves nothing either. So where a bug is switched on, the same plan
-//! must be valid without it.
+//! To rule out false alarms, a run that detects a planted bug must also be valid without that bug.
 
 use super::manual::{Example, assert_examples};
 use super::outcome::BAD_LUCK;
 use super::raft_node::{ISOLATE_LEADER, KILL_ALL};
 use super::search::harness;
-use super::{Run, check_again, folder, folder_with_step, has_namespaces, is_installed, survives};
+use super::{Run, check_again, has_namespaces, is_installed, survives, test_dir, test_dir_with_step};
 
-/// Many clients are cut off with the leader, and each continues until its first op that needs a quorum. The
-/// rate is low, so that a lost write is read before it is overwritten.
+/// Flags that leave many clients on the isolated leader, since each client stalls at its first op that needs
+/// a quorum. The rate is low, so that a read notices a lost write before it is overwritten.
 const MANY_CLIENTS: &str = "--concurrency 96 --rate 400 --time-limit 4";
-/// For workloads in which unanswered ops make the check slow.
+/// Flags with fewer clients, for workloads whose check is slow if many ops get no response.
 const SOME_CLIENTS: &str = "--concurrency 24 --rate 400 --time-limit 4";
 
 /// Asserts that the workload detects the bug under this fault, and is valid without the bug.
 fn assert_detected(workload: &str, bug: &str, step: &str, flags: &str) {
-    let folder = folder_with_step(step);
+    let dir = test_dir_with_step(step);
     let flags = format!("--workload {workload} --schedule schedule.toml {flags}");
 
-    let run = super::run(&folder, &format!("{flags} --bug {bug} --fail-fast"));
+    let run = super::run(&dir, &format!("{flags} --bug {bug} --fail-fast"));
     run.assert_invalid_with_luck();
     assert_eq!(run.report["checks"][0]["verdict"], "invalid", "{run}");
-    check_again(&folder, 1);
+    check_again(&dir, 1);
 
-    let control = super::run(&folder, &flags);
+    let control = super::run(&dir, &flags);
     control.assert_harmless();
     control.assert_verdict("valid");
 }
 
 /// Asserts that a run of a third-party system is invalid. Returns `None` if the system is not installed.
 fn finding(flags: &str) -> Option<Run> {
-    let run = super::run(&folder(&[]), flags);
+    let run = super::run(&test_dir(&[]), flags);
     if run.is_skipped() {
         return None;
     }
@@ -53,9 +52,8 @@ fn lost_add_is_detected_in_a_set() {
     assert_detected("set", "ack-before-quorum", ISOLATE_LEADER, MANY_CLIENTS);
 }
 
-/// An unanswered op could explain the violation, so there is at most one for each kill: one client, and no
-/// election in which requests time out. Snapshots are frequent, so that the node restarts from a new one each
-/// time.
+/// An op without a response could explain the extra increment, so one client and one node limit such ops to
+/// one per kill. Snapshots are frequent, so that the node restarts from a new snapshot each time.
 #[test]
 #[ignore = "night: needs luck"]
 fn repeated_execution_is_detected_in_a_counter() {
@@ -87,7 +85,7 @@ fn etcd_loses_the_deletion_at_a_compaction() {
     let flags = "--system etcd --workload watch --no-progress-requests --time-limit 15";
     let Some(run) = finding(flags) else { return };
     assert!(run.reason().contains("without a deletion"), "{run}");
-    super::run(&folder(&[]), &format!("{flags} --no-compaction-at-deletions")).assert_verdict("valid");
+    super::run(&test_dir(&[]), &format!("{flags} --no-compaction-at-deletions")).assert_verdict("valid");
 }
 
 #[test]
@@ -111,7 +109,7 @@ fn too_old_losses_are_detected_in_an_async_set() {
 }
 
 /// A cached value is outdated only after another node has taken over and replaced it, so the partition is
-/// long. It begins when the clients keep many values.
+/// long. It starts after 4 s, when the clients have cached many values.
 #[test]
 #[ignore = "night: needs luck"]
 fn outdated_values_are_detected_in_cached_reads() {
@@ -127,7 +125,7 @@ fn split_transaction_is_detected() {
     let kills = "--nemesis kill --interval 1,1 --link-delay 15 --concurrency 24 --rate 600";
     let flags = format!("--system cache --workload cache-transactions {kills}");
     finding(&format!("{flags} --time-limit 40 --fail-fast --bug split-transaction"));
-    survives(&folder(&[]), &format!("{flags} --time-limit 10"), &["kill"]);
+    survives(&test_dir(&[]), &format!("{flags} --time-limit 10"), &["kill"]);
 }
 
 #[test]
@@ -153,7 +151,8 @@ fn postgres_is_not_serializable_at_repeatable_read() {
     finding("--system postgres --isolation repeatable-read --expect serializable --fail-fast");
 }
 
-/// At this isolation level, a lost commit doesn't necessarily cause an anomaly.
+/// At read committed, a lost commit need not cause an isolation anomaly, so it must be reported in its own
+/// right.
 #[test]
 #[ignore = "night: needs PostgreSQL to lose commits"]
 fn commit_that_was_not_written_is_lost() {
@@ -173,7 +172,8 @@ fn mariadb_loses_updates_at_repeatable_read() {
     assert!(remarks.contains("REPEATABLE READ was checked as snapshot isolation"), "{remarks}");
 }
 
-/// Galera violates this isolation level even without faults.
+/// The run is expected to be invalid, because Galera violates repeatable read even without faults. This test
+/// is about recovery.
 #[test]
 #[ignore = "night: needs Galera to violate its level"]
 fn galera_recovers_from_a_kill_of_all() {
@@ -195,8 +195,8 @@ fn runs_of_the_manual_find_what_it_says() {
 #[test]
 #[ignore = "night: needs luck"]
 fn search_finds_and_reduces_a_stale_read() {
-    let folder = folder(&[]);
-    let search = harness(&folder, "search --bug skip-read-quorum --for 3m --fail-fast --out .");
+    let dir = test_dir(&[]);
+    let search = harness(&dir, "search --bug skip-read-quorum --for 3m --fail-fast --out .");
     search.assert_invalid_with_luck();
     let reduction = &search.report["findings"][0]["reduction"];
     // The reducer gives up if its reruns miss the bug.
@@ -206,6 +206,6 @@ fn search_finds_and_reduces_a_stale_read() {
     assert!(faults.is_some_and(|faults| faults <= 3), "{search}");
 
     let path = reduction["report"].as_str().unwrap();
-    let report = std::fs::read_to_string(folder.path().join(path)).unwrap();
+    let report = std::fs::read_to_string(dir.path().join(path)).unwrap();
     assert!(report.contains("\n    raft-node --name n1 "), "{report}");
 }

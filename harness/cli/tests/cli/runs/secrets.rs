@@ -14,7 +14,7 @@ use tempfile::TempDir;
 use super::containers::TestImage;
 use super::machine::PYTHON_PATH;
 use super::processes::becomes_true;
-use super::{Run, folder};
+use super::{Run, test_dir};
 
 const SYSTEM: &str = r#"
 protocol = "command"
@@ -50,8 +50,8 @@ while True:
     server.accept()
 "#;
 
-/// Every read returns an element that nobody added, so the final read makes the history invalid at any speed.
-/// No write succeeds, or the finding's name would depend on whether a write came before the first read.
+/// A client whose reads return an element that nobody added, so the history is always invalid. All writes
+/// fail, so that the finding's name doesn't depend on whether a write preceded the first read.
 const CLIENT: &str = r#"
 import json, sys
 print(sys.argv[1], file=sys.stderr, flush=True)
@@ -110,7 +110,8 @@ secrets:
   license: { file: ./license }
 ";
 
-/// The service starts only if it gets every real value. etcd merely provides an open port.
+/// A startup script that prints its secrets, and fails if any of them arrives redacted. It runs etcd only to
+/// provide an open port.
 const START_SERVICE: &str = r#"
 read -r license </run/secrets/license
 read -r directive mounted </server.conf
@@ -129,7 +130,7 @@ const VARIABLES: [(&str, &str); 2] =
     [("SECRET_API_TOKEN", "hush-option"), ("SECRET_DB_PASSWORD", "hush-setting")];
 
 fn project() -> TempDir {
-    folder(&[
+    test_dir(&[
         ("system.toml", SYSTEM),
         ("node.py", NODE),
         ("client.py", CLIENT),
@@ -171,7 +172,7 @@ fn harness(project: &TempDir, words: &str, variables: &[(&str, &str)]) -> Run {
 }
 
 fn assert_no_password(text: &str, project_name: &str, source: &str) {
-    // The project's random name could contain the mark.
+    // Ignore the temporary directory's random name, which could contain `hush`.
     let leak = text.lines().find(|line| line.replace(project_name, "").contains("hush"));
     assert_eq!(leak, None, "{source}");
 }
@@ -193,9 +194,10 @@ fn assert_safe_to_upload(path: &Path, project_name: &str) {
     }
 }
 
-/// Takes a bug through `run`, `reduce`, `recheck` and `search`.
+/// Runs `run`, `check`, `reduce`, `recheck` and `search` on a failing system, and asserts that none of them
+/// leaks a password.
 fn assert_no_command_leaks(project: &TempDir, system: &str, settings: &str, variables: &[(&str, &str)]) {
-    // `recheck` accepts a secret as a setting too.
+    // If `settings` passes the secrets with `--set`, `recheck` must work without the environment variables.
     let recheck_variables = if settings.is_empty() { variables } else { &[] };
     for (words, variables) in [
         (format!("run {system} {FLAGS} {settings}"), &[][..]),
@@ -237,7 +239,7 @@ fn search_reduce_and_recheck_leak_no_password() {
 
 #[test]
 fn run_leaks_no_password_of_a_url() {
-    let project = folder(&[]);
+    let project = test_dir(&[]);
     let port = Port::reserve().unwrap();
     let (_server, system) = start_redis(&project, &port);
 
@@ -250,7 +252,7 @@ fn run_leaks_no_password_of_a_url() {
 #[test]
 #[ignore = "night: real runs"]
 fn no_command_leaks_the_password_of_a_url() {
-    let project = folder(&[]);
+    let project = test_dir(&[]);
     let port = Port::reserve().unwrap();
     let (_server, system) = start_redis(&project, &port);
     assert_no_command_leaks(&project, &system, "", &[("SECRET_URL_PASSWORD", "hush/login")]);
@@ -260,7 +262,7 @@ fn no_command_leaks_the_password_of_a_url() {
 #[ignore = "night: real runs"]
 fn no_command_leaks_a_password_of_a_compose_project() {
     let Some(image) = TestImage::import() else { return };
-    let project = folder(&[
+    let project = test_dir(&[
         ("system.toml", COMPOSE_SYSTEM),
         ("compose.yaml", &COMPOSE.replace("IMAGE", &image.0)),
         ("start.sh", START_SERVICE),

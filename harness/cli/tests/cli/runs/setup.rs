@@ -1,6 +1,6 @@
-//! When the `setup` command of a role runs.
+//! Tests at which point during startup a role's `setup` command runs.
 
-use super::{folder, has_postgres, is_installed, run};
+use super::{has_postgres, is_installed, run, test_dir};
 
 const SHORT_RUN: &str = "--system system.toml --time-limit 1";
 const DELAYED_SETUP: &str = "so `setup` runs anyway";
@@ -17,7 +17,7 @@ fn setup_that_creates_the_user_is_not_delayed() {
         setup = ["psql", "-h", "{host}", "-p", "{port}", "-U", "postgres", "-c", "CREATE USER clerk"]
     "#;
     if has_postgres() {
-        let run = run(&folder(&[("system.toml", SYSTEM)]), SHORT_RUN);
+        let run = run(&test_dir(&[("system.toml", SYSTEM)]), SHORT_RUN);
         assert!(run.report["figures"]["ops"]["ok"].as_u64() > Some(0), "{run}");
         assert!(!run.stderr.contains(DELAYED_SETUP), "{run}");
     }
@@ -35,7 +35,7 @@ fn setup_runs_with_a_warning_if_the_nodes_need_it_to_serve() {
     "#;
     if is_installed("redis-server") {
         let flags = format!("{SHORT_RUN} --set requirepass=locked --start-timeout 5");
-        let run = run(&folder(&[("system.toml", SYSTEM)]), &flags);
+        let run = run(&test_dir(&[("system.toml", SYSTEM)]), &flags);
         assert!(run.report["figures"]["ops"]["ok"].as_u64() > Some(0), "{run}");
         assert!(run.stderr.contains(DELAYED_SETUP), "{run}");
     }

@@ -1,11 +1,11 @@
-//! SQL databases, where they are installed.
+//! Runs against PostgreSQL and MariaDB. A test is skipped if its database isn't installed.
 
-use super::{decided, folder, has_namespaces, has_postgres, is_installed, survives};
+use super::{decided, has_namespaces, has_postgres, is_installed, survives, test_dir};
 
 /// Asserts that runs without faults are valid with each of these flags.
 fn assert_valid(system: &str, variants: &[&str]) {
     for flags in variants {
-        let run = decided(&folder(&[]), &format!("--system {system} --time-limit 2 --rate 200 {flags}"));
+        let run = decided(&test_dir(&[]), &format!("--system {system} --time-limit 2 --rate 200 {flags}"));
         if run.is_skipped() {
             return;
         }
@@ -45,7 +45,7 @@ fn other_workloads_work_with_mariadb() {
     assert_valid("mariadb", &OTHER_WORKLOADS);
 }
 
-/// Any database with one of the protocols can be described by a file.
+/// A user's system file can describe any database that speaks the MySQL or PostgreSQL protocol.
 #[test]
 #[ignore = "night: real run"]
 fn system_file_can_name_a_sql_database() {
@@ -59,7 +59,7 @@ fn killed_postgres_loses_no_transaction() {
     if has_postgres() {
         let faults = "--nemesis kill,pause,restart --interval 1,1 --time-limit 9 --rate 200 --seed 1";
         let flags = format!("--system postgres --isolation read-committed {faults}");
-        survives(&folder(&[]), &flags, &["kill", "pause", "restart"]);
+        survives(&test_dir(&[]), &flags, &["kill", "pause", "restart"]);
     }
 }
 
@@ -71,6 +71,6 @@ fn postgres_replicas_catch_up_with_their_isolated_primary() {
     }
     let flags = "--isolation repeatable-read --nemesis partition --interval 3,1 --time-limit 5 --rate 200";
     let flags = format!("--system examples/postgres-replicas/system.toml {flags}");
-    let run = survives(&folder(&[]), &flags, &["partition"]);
+    let run = survives(&test_dir(&[]), &flags, &["partition"]);
     assert_eq!(run.faults()[0]["blocks"][0][0], "n1", "{run}");
 }

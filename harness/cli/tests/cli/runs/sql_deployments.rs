@@ -6,7 +6,7 @@ use std::process::Command;
 
 use tempfile::TempDir;
 
-use super::{Run, folder, has_namespaces, has_postgres, is_installed, is_night, run};
+use super::{Run, has_namespaces, has_postgres, is_installed, is_night, run, test_dir};
 
 /// Runs `init.sql` once, and then starts PostgreSQL in the directory `$1` with the other arguments as flags.
 const POSTGRES: &str = r#"set -e
@@ -60,11 +60,11 @@ fn deployment(protocol: &str, keys: &str, init: &str) -> Option<TempDir> {
     let system = format!("protocol = \"{protocol}\"\nnetwork = \"private\"\n{keys}\n");
     let scripts = [("postgres.sh", POSTGRES), ("pooler.sh", POOLER), ("mariadb.sh", MARIADB)];
     let files = [&scripts[..], &[("system.toml", &system), ("init.sql", init)]].concat();
-    has_namespaces().then(|| folder(&files))
+    has_namespaces().then(|| test_dir(&files))
 }
 
-fn read(folder: &TempDir, file: &str) -> String {
-    fs::read_to_string(folder.path().join(file)).unwrap()
+fn read(dir: &TempDir, file: &str) -> String {
+    fs::read_to_string(dir.path().join(file)).unwrap()
 }
 
 #[track_caller]
@@ -80,26 +80,26 @@ fn level_holds_behind_a_pooler() {
          IF current_query() LIKE '%lists (%' THEN PERFORM pg_sleep(1); END IF; END $$\n\
          CREATE EVENT TRIGGER slow ON ddl_command_start EXECUTE FUNCTION slow()\n";
     let start = r#"start = ["sh", "pooler.sh", "transaction"]"#;
-    let Some(folder) = deployment("postgres", start, slow_table) else { return };
+    let Some(dir) = deployment("postgres", start, slow_table) else { return };
     if !is_installed("/usr/sbin/pgbouncer") {
         return;
     }
-    let run = run(&folder, &format!("{SHORT_RUN} --isolation repeatable-read"));
+    let run = run(&dir, &format!("{SHORT_RUN} --isolation repeatable-read"));
     run.assert_verdict("valid");
-    assert!(read(&folder, "latest/nodes/n1/stderr").contains("DROP TABLE"), "{run}");
+    assert!(read(&dir, "latest/nodes/n1/stderr").contains("DROP TABLE"), "{run}");
     assert!(!run.report["notes"].to_string().contains("could not be dropped"), "{run}");
 }
 
 #[test]
 #[ignore = "night: real run"]
 fn pooler_without_transactions_is_refused() {
-    let Some(folder) = deployment("postgres", r#"start = ["sh", "pooler.sh", "statement"]"#, "") else {
+    let Some(dir) = deployment("postgres", r#"start = ["sh", "pooler.sh", "statement"]"#, "") else {
         return;
     };
     if !is_installed("/usr/sbin/pgbouncer") {
         return;
     }
-    let run = run(&folder, SHORT_RUN);
+    let run = run(&dir, SHORT_RUN);
     assert_refused(&run, "n1 does not allow transactions");
     assert_refused(&run, "statement pooling mode");
 }
@@ -110,13 +110,13 @@ fn database_that_refuses_every_write_is_unknown() {
     let reader = "CREATE USER reader\nGRANT CREATE ON SCHEMA public TO reader\n\
          ALTER DEFAULT PRIVILEGES FOR ROLE reader REVOKE INSERT, UPDATE ON TABLES FROM reader\n";
     let keys = "user = \"reader\"\nstart = [\"sh\", \"postgres.sh\", \"{data}\"]";
-    let Some(folder) = deployment("postgres", keys, reader) else { return };
-    let run = run(&folder, SHORT_RUN);
+    let Some(dir) = deployment("postgres", keys, reader) else { return };
+    let run = run(&dir, SHORT_RUN);
     run.assert_verdict("unknown");
     assert!(run.report["figures"]["ops"]["ok"].as_u64() > Some(0), "reads succeed: {run}");
 
     let mut check = Command::new(env!("CARGO_BIN_EXE_harness"));
-    check.args("run --system system.toml --rate 200 --out . --check".split(' ')).current_dir(folder.path());
+    check.args("run --system system.toml --rate 200 --out . --check".split(' ')).current_dir(dir.path());
     let output = check.output().unwrap();
     let printed = String::from_utf8_lossy(&output.stdout);
     assert!(printed.contains("txn: does not work; n1 responded: 42501 "), "{printed}");
@@ -134,29 +134,30 @@ start = ["sh", "-c", """
     for folder in /usr/lib/postgresql/*/bin; do PATH=$folder:$PATH; done
     exec postgres -D "$0" -h 0.0.0.0 -k /tmp -c recovery_min_apply_delay=1s
 """, "{data}"]"#;
-    let Some(folder) = deployment("postgres", keys, "") else { return };
-    run(&folder, &format!("{SHORT_RUN} --isolation read-committed")).assert_verdict("valid");
-    assert!(!read(&folder, "latest/history.jsonl").contains("42P01"), "a client missed a table");
+    let Some(dir) = deployment("postgres", keys, "") else { return };
+    run(&dir, &format!("{SHORT_RUN} --isolation read-committed")).assert_verdict("valid");
+    assert!(!read(&dir, "latest/history.jsonl").contains("42P01"), "a client missed a table");
 }
 
-/// These server settings would leave transactions open that clients believe are committed.
+/// The server runs with `autocommit=0` and `completion-type=CHAIN`. Unless clients override both,
+/// transactions that they consider committed stay open.
 #[test]
 fn database_of_the_user_stays_as_it_was() {
-    // This engine keeps its rows as text, so they can be read without a server.
+    // Use the CSV storage engine, so that the test can read the rows after the server has stopped.
     let own_table = "CREATE TABLE test.lists (id VARCHAR(64) NOT NULL, value TEXT NOT NULL) ENGINE = CSV;\n\
          INSERT INTO test.lists VALUES ('k1', ' 900001');\n";
     let start =
         r#"start = ["sh", "-c", 'exec sh mariadb.sh "$PWD/db" --autocommit=0 --completion-type=CHAIN']"#;
-    let Some(folder) = deployment("mysql", start, own_table) else { return };
-    let run = run(&folder, &format!("{PATIENT_RUN} --isolation read-committed"));
+    let Some(dir) = deployment("mysql", start, own_table) else { return };
+    let run = run(&dir, &format!("{PATIENT_RUN} --isolation read-committed"));
     // A busy machine may execute too few operations for a verdict, but the run has still created its tables.
     run.assert_harmless();
     if is_night() {
         run.assert_verdict("valid");
     }
 
-    assert_eq!(read(&folder, "db/test/lists.CSV"), "\"k1\",\" 900001\"\n");
-    let files = fs::read_dir(folder.path().join("db/test")).unwrap();
+    assert_eq!(read(&dir, "db/test/lists.CSV"), "\"k1\",\" 900001\"\n");
+    let files = fs::read_dir(dir.path().join("db/test")).unwrap();
     let names = files.map(|file| file.unwrap().file_name().into_string().unwrap());
     let others: Vec<String> = names.filter(|name| !name.starts_with("lists.")).collect();
     assert_eq!(others, ["db.opt"]);
@@ -170,22 +171,22 @@ start = ["sh", "-c", """
     cp follow.sql /tmp/own.sql
     exec sh mariadb.sh "$0" --server-id=2 --read-only
 """, "{data}"]"#;
-    let Some(folder) = deployment("mysql", keys, "") else { return };
+    let Some(dir) = deployment("mysql", keys, "") else { return };
     let follow = "CHANGE MASTER TO MASTER_HOST = 'n1', MASTER_USER = 'root', MASTER_CONNECT_RETRY = 1;\nSTART SLAVE;\n";
-    fs::write(folder.path().join("follow.sql"), follow).unwrap();
-    assert_refused(&run(&folder, PATIENT_RUN), "n2 is read-only, but the user `root` may write to it");
+    fs::write(dir.path().join("follow.sql"), follow).unwrap();
+    assert_refused(&run(&dir, PATIENT_RUN), "n2 is read-only, but the user `root` may write to it");
 }
 
 #[test]
 #[ignore = "night: real run"]
 fn table_that_vanishes_is_a_loss() {
     let start = r#"start = ["sh", "mariadb.sh", "{data}"]"#;
-    let Some(folder) = deployment("mysql", start, "DROP DATABASE test;\nCREATE DATABASE test;\n") else {
+    let Some(dir) = deployment("mysql", start, "DROP DATABASE test;\nCREATE DATABASE test;\n") else {
         return;
     };
     let kill = "[[step]]\nat = \"500ms\"\nlasting = \"100ms\"\nfault = \"kill\"\nnodes = \"all\"\n";
-    fs::write(folder.path().join("schedule.toml"), kill).unwrap();
-    let run = run(&folder, &format!("{SHORT_RUN} --workload counter --schedule schedule.toml"));
+    fs::write(dir.path().join("schedule.toml"), kill).unwrap();
+    let run = run(&dir, &format!("{SHORT_RUN} --workload counter --schedule schedule.toml"));
     run.assert_verdict("invalid");
     assert!(run.reason().starts_with("lost table: "), "{run}");
 }

@@ -9,9 +9,10 @@ use serde_json::json;
 use tempfile::TempDir;
 
 use super::attempts::repeat_until;
-use super::{Run, command, decided, folder, has_namespaces, is_installed, record, run, survives};
+use super::{Run, command, decided, has_namespaces, is_installed, record, run, survives, test_dir};
 
-/// Registers in files. A rename is atomic, so they are linearizable.
+/// A client that stores each register in a file. Writes use an atomic rename, so the registers are
+/// linearizable.
 const CLIENT: &str = r#"
 import json, os, pathlib, sys, time
 time.sleep(float(os.environ.get("HARNESS_DELAY", 0)))
@@ -53,7 +54,7 @@ const ONE_NODE: &str = "nodes = 1\nstart = ['sleep', '1000']\nready = ['true']\n
 /// Creates a directory whose system file is [`HEAD`] followed by `text`. Returns `None` if Python is missing.
 fn system(text: &str) -> Option<TempDir> {
     let file = format!("{HEAD}{text}");
-    is_installed("python3").then(|| folder(&[("system.toml", &file), ("client.py", CLIENT)]))
+    is_installed("python3").then(|| test_dir(&[("system.toml", &file), ("client.py", CLIENT)]))
 }
 
 fn seconds(time: &serde_json::Value) -> f64 {
@@ -62,16 +63,17 @@ fn seconds(time: &serde_json::Value) -> f64 {
 
 #[test]
 fn fault_lasts_until_another_node_takes_writes() {
-    let Some(folder) = system(ELECTION) else { return };
-    // By itself, the fault would last five seconds.
+    let Some(dir) = system(ELECTION) else { return };
+    // The takeover needs six seconds, so the fault must be extended beyond its default of five.
     let run =
-        survives(&folder, "--system system.toml --nemesis kill --set takeover=6 --time-limit 10", &["kill"]);
+        survives(&dir, "--system system.toml --nemesis kill --set takeover=6 --time-limit 10", &["kill"]);
 
     assert_eq!(run.report["leader"], json!({ "source": "observed" }));
-    let (kill, change) = (&run.faults()[0], &run.report["leaders"][0]);
+    let kill = &run.faults()[0];
+    let change = &run.report["leaders"][0];
     assert_ne!(kill["nodes"][0], change["leader"], "{run}");
     assert!(change["seconds"].as_f64().unwrap() < seconds(&kill["heal_requested"]), "{run}");
-    let history = fs::read_to_string(folder.path().join("latest/history.jsonl")).unwrap();
+    let history = fs::read_to_string(dir.path().join("latest/history.jsonl")).unwrap();
     assert!(history.contains(&format!("\"node\":{}", change["leader"])), "clients follow the leader");
 }
 
@@ -93,10 +95,10 @@ const KILL_DURING_RECOVERY: &str = r#"step = [
 
 #[test]
 fn kill_hits_a_recovery_and_broken_maintenance_is_reported() {
-    let Some(folder) = system(HANGS_ONCE) else { return };
-    fs::write(folder.path().join("steps.toml"), KILL_DURING_RECOVERY).unwrap();
+    let Some(dir) = system(HANGS_ONCE) else { return };
+    fs::write(dir.path().join("steps.toml"), KILL_DURING_RECOVERY).unwrap();
 
-    let run = survives(&folder, "--system system.toml --schedule steps.toml --time-limit 8", &["kill"]);
+    let run = survives(&dir, "--system system.toml --schedule steps.toml --time-limit 8", &["kill"]);
 
     let coverage = &run.report["coverage"];
     assert_eq!(coverage["facts"]["crash_during_recovery"], 1, "{run}");
@@ -106,9 +108,9 @@ fn kill_hits_a_recovery_and_broken_maintenance_is_reported() {
 
 #[test]
 fn run_without_the_promised_failover_is_unknown() {
-    let Some(folder) = system(ELECTION) else { return };
+    let Some(dir) = system(ELECTION) else { return };
     let flags = "--system system.toml --nemesis kill --set takeover=1000 --failover-timeout 1 --time-limit 7";
-    let run = repeat_until(&mut command(folder.path(), flags), |run| run.lacks_effects(&["kill"]).is_empty());
+    let run = repeat_until(&mut command(dir.path(), flags), |run| run.lacks_effects(&["kill"]).is_empty());
 
     assert_eq!(run.lacks_effects(&["kill"]), [""; 0], "{run}");
     run.assert_verdict("unknown");
@@ -118,11 +120,10 @@ fn run_without_the_promised_failover_is_unknown() {
 #[test]
 #[ignore = "night: real run"]
 fn several_leaders_are_reported_before_the_run() {
-    let Some(folder) = system(&ELECTION.replace(r#"["grep", "-qx", "{node}", "leader"]"#, r#"["true"]"#))
-    else {
+    let Some(dir) = system(&ELECTION.replace(r#"["grep", "-qx", "{node}", "leader"]"#, r#"["true"]"#)) else {
         return;
     };
-    let run = run(&folder, "--system system.toml --time-limit 1");
+    let run = run(&dir, "--system system.toml --time-limit 1");
 
     let before_the_run = run.stderr.split("running").next().unwrap();
     assert!(before_the_run.contains("warning: n1 n2 n3 all seem to be the leader"), "{run}");
@@ -131,25 +132,26 @@ fn several_leaders_are_reported_before_the_run() {
 #[test]
 #[ignore = "night: real run"]
 fn leader_that_is_not_observed_is_called_assumed() {
-    let Some(folder) = system(&format!("{ONE_NODE}version = ['echo', 'db v1.2.3 (test)']")) else { return };
-    let run = run(&folder, "--system system.toml --time-limit 1 --op-timeout 60");
+    let Some(dir) = system(&format!("{ONE_NODE}version = ['echo', 'db v1.2.3 (test)']")) else { return };
+    let run = run(&dir, "--system system.toml --time-limit 1 --op-timeout 60");
 
     assert_eq!(run.report["leader"], json!({ "source": "assumed", "node": "n1" }), "{run}");
     assert_eq!(run.report["program"]["version"], "1.2.3");
     assert!(run.report["writes"]["longest_outage_s"].is_number(), "{run}");
-    assert_eq!(record(&folder, "run.json")["op_timeout_s"], 60.0);
-    assert_eq!(record(&folder, "run.json")["rate"], 50.0, "the default of the file");
+    assert_eq!(record(&dir, "run.json")["op_timeout_s"], 60.0);
+    assert_eq!(record(&dir, "run.json")["rate"], 50.0, "the default of the file");
 }
 
 #[test]
 #[ignore = "night: real run"]
 fn clock_starts_when_the_clients_have_answered() {
-    let Some(folder) = system(&format!("{ONE_NODE}options.delay.default = 2\ntimeouts.client = '1m'")) else {
+    let Some(dir) = system(&format!("{ONE_NODE}options.delay.default = 2\ntimeouts.client = '1m'")) else {
         return;
     };
-    let run = run(&folder, "--system system.toml --time-limit 1 --rate 0");
+    let run = run(&dir, "--system system.toml --time-limit 1 --rate 0");
 
-    // Each client has one op that waits for its start.
+    // Each of the two clients has one op pending during its slow startup. Any further op shows that startup
+    // didn't use up the time limit.
     assert!(run.report["figures"]["ops"]["ok"].as_u64().unwrap() > 2, "{run}");
     assert!(run.report["figures"]["seconds"].as_f64().unwrap() >= 3.0, "{run}");
 }
@@ -157,11 +159,11 @@ fn clock_starts_when_the_clients_have_answered() {
 #[test]
 #[ignore = "night: real run"]
 fn client_that_never_answers_ends_the_run_at_once() {
-    let Some(folder) = system(&format!("{ONE_NODE}options.delay.default = 1000\ntimeouts.client = '100ms'"))
+    let Some(dir) = system(&format!("{ONE_NODE}options.delay.default = 1000\ntimeouts.client = '100ms'"))
     else {
         return;
     };
-    let run = run(&folder, "--system system.toml --time-limit 1000");
+    let run = run(&dir, "--system system.toml --time-limit 1000");
 
     run.assert_verdict("unknown");
     assert!(run.reason().contains("no client program responded to its first op"), "{run}");
@@ -170,12 +172,12 @@ fn client_that_never_answers_ends_the_run_at_once() {
 #[test]
 #[ignore = "night: real run"]
 fn final_reads_wait_for_the_command_agree() {
-    // It succeeds at the start, fails once at the end, and then succeeds again.
+    // The `agree` command succeeds at startup, fails once before the final reads, and then succeeds again.
     let agree = "agree = ['sh', '-c', 'echo >>asked; [ $(wc -l <asked) != 2 ]']";
-    let Some(folder) = system(&format!("{ONE_NODE}{agree}")) else { return };
-    run(&folder, "--system system.toml --time-limit 1");
+    let Some(dir) = system(&format!("{ONE_NODE}{agree}")) else { return };
+    run(&dir, "--system system.toml --time-limit 1");
 
-    assert_eq!(fs::read_to_string(folder.path().join("asked")).unwrap().lines().count(), 3);
+    assert_eq!(fs::read_to_string(dir.path().join("asked")).unwrap().lines().count(), 3);
 }
 
 const ROLES: &str = r#"
@@ -198,15 +200,18 @@ ready = ["test", "-e", "started-{index}"]
 
 #[test]
 fn roles_start_in_order_and_take_their_own_faults() {
-    let Some(folder) = system(ROLES).filter(|_| has_namespaces()) else { return };
-    fs::write(folder.path().join("app.conf"), "{greeting} {workload}\nstore {store.each.node}\n").unwrap();
+    let Some(dir) = system(ROLES) else { return };
+    if !has_namespaces() {
+        return;
+    }
+    fs::write(dir.path().join("app.conf"), "{greeting} {workload}\nstore {store.each.node}\n").unwrap();
     let faults = "--nemesis kill:store.all --interval 1,1 --time-limit 4";
     let flags = format!("--system system.toml --nodes store=2 --set greeting=hi {faults}");
-    let run = survives(&folder, &flags, &["kill"]);
+    let run = survives(&dir, &flags, &["kill"]);
 
     assert_eq!(run.report["roles"], json!({ "app": ["n1"], "store": ["n2", "n3"] }));
     assert!(run.faults().iter().all(|fault| fault["nodes"] == json!(["n2", "n3"])), "{run}");
-    let read = |path: &str| fs::read_to_string(folder.path().join(path)).unwrap();
+    let read = |path: &str| fs::read_to_string(dir.path().join(path)).unwrap();
     assert_eq!(read("latest/nodes/n1/config/app.conf"), "hi register\nstore n2\nstore n3\n");
     assert_eq!(read("prepared"), "n1\n");
     assert!(run.report["commands"]["same_faults"].as_str().unwrap().contains("--nodes store=2"), "{run}");
@@ -218,7 +223,7 @@ fn system_of_the_program_can_be_a_role() {
     let file = "protocol = 'etcd'\nconnect-to = 'store'\n[role.other]\nsystem = 'raft'\nnodes = 2\n[role.store]\nsystem = 'raft'\nnodes = 1";
     if has_namespaces() {
         let run = decided(
-            &folder(&[("system.toml", file)]),
+            &test_dir(&[("system.toml", file)]),
             "--system system.toml --time-limit 1 --rate 50 --op-timeout 60",
         );
         run.assert_verdict("valid");
@@ -230,8 +235,8 @@ const WITHOUT_READY: &str = "nodes = 1\nstart = ['sleep', '1000']\n";
 
 #[track_caller]
 fn assert_refused(text: &str, flags: &str, expected: &str) {
-    let Some(folder) = system(text) else { return };
-    let run = run(&folder, &format!("--system system.toml {flags}"));
+    let Some(dir) = system(text) else { return };
+    let run = run(&dir, &format!("--system system.toml {flags}"));
     assert!(run.code == Some(254) && run.stderr.contains(expected), "{text}: {run}");
 }
 
@@ -260,9 +265,9 @@ fn node_that_does_not_come_up_gets_one_sentence() {
 
 #[test]
 fn init_copies_a_system_that_can_be_tested() {
-    let folder = folder(&[]);
+    let dir = test_dir(&[]);
     let harness = |words: &str| {
-        Run::of(Command::new(env!("CARGO_BIN_EXE_harness")).args(words.split(' ')).current_dir(&folder))
+        Run::of(Command::new(env!("CARGO_BIN_EXE_harness")).args(words.split(' ')).current_dir(&dir))
     };
     assert_eq!(harness("init").code, Some(0));
     assert_eq!(harness("init").code, Some(254), "files are never overwritten");

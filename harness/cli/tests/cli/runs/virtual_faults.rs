@@ -3,7 +3,7 @@
 use std::fs;
 
 use super::virtual_clusters::{REDIS, is_skipped, one_node};
-use super::{folder, is_installed, run};
+use super::{is_installed, run, test_dir};
 
 /// Writes files in several ways once the clients have started. After a restart, prints what is left of them.
 const WRITER: &str = r#"
@@ -59,18 +59,17 @@ for _ in range(3000):
 
 /// Runs a script next to a server under a schedule, and returns the script's lines that start with `prefix`.
 fn lines_of(script: &str, schedule: &str, prefix: &str) -> Vec<String> {
-    let folder =
-        one_node(&format!("python3 -u script.py {{data}} & {REDIS} --logfile /dev/null --save \"\""));
-    let system = fs::read_to_string(folder.path().join("system.toml")).unwrap();
-    fs::write(folder.path().join("system.toml"), system + "\nfaults = ['clock', 'pause', 'power']").unwrap();
-    fs::write(folder.path().join("script.py"), script).unwrap();
-    fs::write(folder.path().join("schedule.toml"), schedule).unwrap();
+    let dir = one_node(&format!("python3 -u script.py {{data}} & {REDIS} --logfile /dev/null --save \"\""));
+    let system = fs::read_to_string(dir.path().join("system.toml")).unwrap();
+    fs::write(dir.path().join("system.toml"), system + "\nfaults = ['clock', 'pause', 'power']").unwrap();
+    fs::write(dir.path().join("script.py"), script).unwrap();
+    fs::write(dir.path().join("schedule.toml"), schedule).unwrap();
     let flags =
         "--virtual-time --system system.toml --schedule schedule.toml --time-limit 6 --rate 10 --seed 1";
-    let run = run(&folder, flags);
+    let run = run(&dir, flags);
     assert_eq!(run.report["faults"][0]["took_effect"], true, "{run}");
     assert!(run.report["harness_failure"].is_null(), "{run}");
-    let output = fs::read_to_string(folder.path().join("latest/nodes/n1/stdout")).unwrap();
+    let output = fs::read_to_string(dir.path().join("latest/nodes/n1/stdout")).unwrap();
     output.lines().filter_map(|line| line.strip_prefix(prefix)).map(str::to_owned).collect()
 }
 
@@ -96,9 +95,9 @@ fn missing_sync_is_found_and_repeats() {
     }
     let flags =
         "--virtual-time --nodes 1 --workload set --nemesis power --interval 1,0.5 --time-limit 4 --seed 1";
-    run(&folder(&[]), flags).assert_verdict("valid");
+    run(&test_dir(&[]), flags).assert_verdict("valid");
 
-    let broken = run(&folder(&[]), &format!("{flags} --bug skip-sync"));
+    let broken = run(&test_dir(&[]), &format!("{flags} --bug skip-sync"));
     broken.assert_verdict("invalid");
     assert_eq!(broken.report["virtual_time"]["repeated"], true, "{broken}");
 }

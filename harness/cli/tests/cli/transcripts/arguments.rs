@@ -1,4 +1,5 @@
-//! Wrong arguments: the error names them, suggests only what is related, and has the exit code 254.
+//! Tests that the error for a wrong argument names the argument, makes only relevant suggestions, and exits
+//! with 254.
 
 use super::Transcript;
 
@@ -32,7 +33,8 @@ fn unknown_flags_and_commands_get_only_related_suggestions() {
 
 #[test]
 fn short_forms_mean_the_same_as_the_full_ones() {
-    // Each error shows that the words reached their flags, without starting a cluster.
+    // These commands fail on purpose: each error shows how the arguments were parsed, without starting a
+    // cluster.
     assert_transcript(
         "arguments-short-forms",
         "run postgress

@@ -3,7 +3,8 @@
 use super::Transcript;
 use crate::runs::machine::has_fuse;
 
-/// Fails if the file is damaged, or missing although the program has said that it was saved.
+/// A check that fails if the settings file is corrupt, or is missing after the program acknowledged saving
+/// it.
 const CHECK: &str = r#"if test -e $1/settings; then
     grep -qx 'color=green' $1/settings || { echo the settings are unreadable; exit 1; }
 elif test -s "$2"; then

@@ -34,9 +34,9 @@ fn long_help_has_every_flag() {
     transcript.assert_matches("help-long");
 }
 
-/// The long help of a command and of all its subcommands, each with its command line.
+/// Returns `(command line, --help output)` for a command and, recursively, its subcommands.
 fn all_help(program: &str, subcommands: &[&str]) -> Vec<(String, String)> {
-    // Under the name of a server, the harness is that server.
+    // The harness binary acts as a server if `argv[0]` is that server's name.
     let mut command = Command::new(env!("CARGO_BIN_EXE_harness"));
     let output = command.arg0(program).args(subcommands).arg("--help").output().unwrap();
     let command_line = format!("{program} {}", subcommands.join(" "));
@@ -87,7 +87,8 @@ fn flags_in_the_manual_exist() {
     for page in docs::pages(&root).unwrap() {
         let text = fs::read_to_string(&page).unwrap();
         for code in text.split('`').skip(1).step_by(2).flat_map(str::lines) {
-            // Quoted strings, comments and the words after `--` belong to other programs.
+            // Keep only the harness's own flags: ignore comments, flags inside quoted commands, and
+            // everything after `--`, `|` or `&&`.
             let command = code.trim_start_matches("$ ").trim_start_matches("cargo ");
             let words = shlex::split(command).unwrap_or_default();
             let words: Vec<&str> = words

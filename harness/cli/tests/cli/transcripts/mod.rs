@@ -57,7 +57,7 @@ impl Transcript {
     pub(crate) fn run(&mut self, arguments: &str) {
         let mut harness = Command::new(env!("CARGO_BIN_EXE_harness"));
         harness.args(shlex::split(arguments).unwrap()).current_dir(self.directory()).stdin(Stdio::null());
-        // Cargo sets the first variable, which would turn `harness` into `cargo harness` in the output.
+        // Unset `CARGO`, which would turn `harness` into `cargo harness` in the output.
         harness.env_remove("CARGO").env_remove("CLICOLOR_FORCE").env("COLUMNS", "100");
         let output = harness.output().unwrap();
 

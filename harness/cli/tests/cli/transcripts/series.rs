@@ -9,16 +9,17 @@ use super::Transcript;
 /// A reduced run in which a leader that is cut off serves a read.
 #[cfg(feature = "bugs")]
 const STALE_READ: &str = include_str!("../../../../sim/tests/replay.json");
-/// The part of a search that has found and reduced one bug.
+/// The `part.json` of a search that found and reduced one bug.
 const SEARCH: &str = include_str!("stored/search-part.json");
-/// A part as an earlier release wrote it, without synopses or a list of runs.
+/// A `part.json` from an earlier release, without synopses or a list of runs.
 const EARLIER_PART: &str = include_str!("stored/earlier-part.json");
 
 #[test]
 fn sim_says_what_it_has_tested_and_what_to_change() {
     let mut transcript = Transcript::new();
     transcript.run("sim --nemesis partition,kill --time-limit 5 --seeds 0..4");
-    // A bit is flipped while a node is down, and these runs are too short for that.
+    // `bit-flip` only acts while a node is down. These runs are too short for that, so the fault has no
+    // effect.
     transcript.run("sim --nemesis bit-flip --time-limit 0.1 --rate 300 --seeds 0..4");
     transcript.assert_matches("sim");
 }

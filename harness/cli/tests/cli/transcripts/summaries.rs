@@ -5,7 +5,8 @@ use std::path::Path;
 
 use super::{DIRECTORY, Transcript};
 
-/// Shows the stored results with this name as the latest run.
+/// Installs `stored/NAME.json` as the latest run's results, and returns the transcript of running
+/// `arguments`.
 fn show(name: &str, arguments: &str) -> Transcript {
     let mut transcript = Transcript::new();
     let results = fs::read_to_string(Path::new(DIRECTORY).join(format!("stored/{name}.json"))).unwrap();
@@ -41,8 +42,8 @@ fn show_rejects_what_is_not_a_run() {
     transcript.assert_matches("show-errors");
 }
 
-/// Returns a history in which each operation takes 10 ms. A step is `PROCESS NODE F VALUE`, or a line of the
-/// nemesis.
+/// Returns a history in which each operation takes 10 ms. A step is `PROCESS NODE F VALUE`, or the JSON
+/// fields of a nemesis line.
 fn history(steps: &[&str]) -> String {
     let mut lines = Vec::new();
     for step in steps {

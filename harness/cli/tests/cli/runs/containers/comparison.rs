@@ -31,7 +31,7 @@ impl<'a> ComposeStack<'a> {
     }
 
     fn command(&self, arguments: &str) -> Command {
-        // Compose waits for a dependency without a time limit.
+        // Wrap Compose in `timeout`, because it would wait forever for a dependency.
         let mut compose = Command::new("timeout");
         compose.arg("5m").args(self.program.split(' '));
         compose.args(["--project-name", &self.fixture.project, "--file", "compose.yaml"]);

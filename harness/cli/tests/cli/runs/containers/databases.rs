@@ -31,7 +31,8 @@ fn unrelated_postgres_servers_are_not_checked_as_one_cluster() {
     let error = error_of(&fixture.harness("--system compose.yaml").output().unwrap());
     assert!(error.contains("nothing shows that all its postgres servers form one cluster"), "{error}");
 
-    // This configuration suggests a cluster, so only the servers' responses can tell them apart.
+    // `misleading.yaml` looks like one cluster, so the harness must query the servers to find that they are
+    // unrelated.
     let error = error_of(&fixture.harness("--system misleading.yaml --start-timeout 45").output().unwrap());
     for expected in ["the servers do not form one cluster", "(billing) reports the", "(shop) reports the"] {
         assert!(error.contains(expected), "{error}");

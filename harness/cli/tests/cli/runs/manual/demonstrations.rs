@@ -8,7 +8,8 @@ use super::page::root;
 /// The commands that a page shows, in blocks and in the text.
 fn commands_in(page: &str) -> BTreeSet<String> {
     let text = fs::read_to_string(root().join(page)).unwrap();
-    // A fence has three backticks, so every second part is code, in a block or not.
+    // Splitting at backticks leaves code in every second piece. This also works for fenced blocks, because a
+    // fence has an odd number of backticks.
     let code_lines = text.split('`').skip(1).step_by(2).flat_map(str::lines);
     let mut commands = BTreeSet::new();
     for line in code_lines {

@@ -4,8 +4,8 @@
 //! and the lines below it must appear in its output. If they include a verdict, the exit code must match it.
 //!
 //! The examples of a guide build on each other: see [`guides`]. All other examples are independent, and each
-//! runs in a temporary directory that looks like a checkout. CI makes only the README's real run, and nightly
-//! CI makes the others.
+//! runs in a temporary directory that looks like a checkout. Of the examples that start real nodes, regular
+//! CI runs only the README's, and nightly CI runs the others.
 
 mod demonstrations;
 mod guides;
@@ -33,7 +33,7 @@ fn checkout() -> TempDir {
     for path in ["docs", "harness", "systems", "histories/corpus"] {
         symlink(root().join(path), directory.path().join(path)).unwrap();
     }
-    // `decide` looks for the run here.
+    // `decide` expects the `latest` link directly in the working directory.
     symlink("histories/runs/latest", directory.path().join("latest")).unwrap();
     directory
 }
@@ -55,7 +55,7 @@ fn run_example(example: &Example) -> Result<(), String> {
     harness.args(&arguments).current_dir(&directory).env("PATH", &*PYTHON_PATH);
     let is_single_run = arguments[0] == "run";
     if is_single_run && !example.command.contains("--time-limit") {
-        // The default of 30 s would show nothing more.
+        // Shorten the run, because the default of 30 s would test nothing more.
         harness.args(["--time-limit", "12"]);
     }
     let run = if is_single_run { decide(&mut harness) } else { Run::of(&mut harness) };
@@ -74,7 +74,8 @@ pub(super) fn assert_examples(is_chosen: impl Fn(&Example) -> bool) {
 
     let mut differences: Vec<String> =
         chosen.iter().filter_map(|example| run_example(example).err()).collect();
-    // The message must start with bad luck only if there is no other difference.
+    // Put `BAD_LUCK` differences last. Nightly CI retries a test whose message starts with that prefix, which
+    // must not hide a real difference.
     differences.sort_by_key(|difference| difference.starts_with(BAD_LUCK));
     assert!(differences.is_empty(), "{}", differences.join("\n\n"));
 }

@@ -19,7 +19,7 @@ pub(super) fn compare(example: &Example, run: &Run) -> Result<(), String> {
     if let Some(reason) = bad_luck(example, run) {
         return Err(format!("{BAD_LUCK}{reason}: {context}"));
     }
-    // A terminal shows the progress before the result.
+    // Put stderr first, because the manual shows progress lines before the result, as a terminal does.
     let output = format!("{}{}", run.stderr, run.stdout);
     if let Some(line) = first_missing_line(example, &output) {
         return Err(format!("`{line}` is missing from the output: {context}"));
@@ -32,7 +32,7 @@ pub(super) fn compare(example: &Example, run: &Run) -> Result<(), String> {
 
 /// Returns the reason why a real run differs from its example, if timing alone explains the difference.
 fn bad_luck(example: &Example, run: &Run) -> Option<&'static str> {
-    // `recheck` is left out, because it must never call a bug fixed that is still there.
+    // Only `run` and `search` may be unlucky. `recheck` must never report an unfixed bug as fixed.
     if !["harness run ", "harness search "].iter().any(|command| example.command.starts_with(command)) {
         return None;
     }
@@ -57,15 +57,15 @@ fn first_missing_line<'a>(example: &'a Example, output: &str) -> Option<&'a Stri
 }
 
 pub(super) fn is_compared(example: &Example, line: &str) -> bool {
-    // Indented lines tell the story of one particular run: which faults hit which nodes, and what the clients
-    // saw.
+    // Skip the indented lines of a real run. They describe faults and client results, which differ in every
+    // run.
     let is_story = example.is_real_run() && line.starts_with(' ');
     line != OMITTED && !line.is_empty() && !is_story
 }
 
 /// Replaces each number or hash by 0, and each run of spaces by one space.
 fn mask(example: &Example, line: &str) -> String {
-    // The flags that repeat a real run depend on when it failed.
+    // Ignore the rest of a real run's `repeat:` line, because its flags depend on when the run failed.
     if example.is_real_run() && line.starts_with("repeat: ") {
         return "repeat:".to_owned();
     }

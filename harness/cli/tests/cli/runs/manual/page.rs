@@ -47,8 +47,8 @@ impl Example {
         self.is_real_run() && self.exit_code() == 1
     }
 
-    /// The exit code that belongs to the last verdict in the example, which is the verdict of the whole
-    /// command.
+    /// Returns the expected exit code, based on the last verdict in the example's output. It is 0 if there is
+    /// no verdict.
     pub(super) fn exit_code(&self) -> i32 {
         let code = |line: &String| match line.strip_prefix("verdict: ").or(line.split("  ").next())? {
             "valid" | "VALID" | "FIXED" => Some(0),
