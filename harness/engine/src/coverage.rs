@@ -1,8 +1,8 @@
-//! What a run has tried: facts that it has observed, each with a name and a count.
+//! The coverage of a run: counts of the faults and events (*facts*) that it exercised.
 //!
-//! *Valid* only says that nothing went wrong, and the coverage says how hard the run looked. A fact with the
-//! count 0 could have occurred and did not, so it is reported as not tried. A fact that the system or the
-//! engine rules out is not listed.
+//! A *valid* verdict only says that nothing went wrong, and the coverage says how thorough the test was. A
+//! count of 0 means that a fact was possible but never occurred, so it is reported as not tested. A fact that
+//! is impossible for the system or the engine has no entry.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,10 +12,10 @@ use serde::{Deserialize, Serialize};
 
 use crate::RequestTable;
 
-/// Something that a run can observe, with the words for it.
+/// A kind of event that coverage counts, such as a failover, with the nouns that reports use for it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Fact {
-    /// Its key in JSON, which stays when the words change.
+    /// The fact's JSON key, which must stay stable even if the nouns change.
     name: &'static str,
     singular: &'static str,
     plural: &'static str,
@@ -28,7 +28,8 @@ const fn fact(name: &'static str, singular: &'static str, plural: &'static str) 
 impl Fact {
     /// Another node became the leader, and a write succeeded while it led.
     pub const FAILOVER: Fact = fact("failover", "failover", "failovers");
-    /// A node was asked after its successor had taken a write, and while a fault still hid that from it.
+    /// An op was sent to an old leader after its successor had accepted a write, while a fault still hid the
+    /// change from the old leader.
     pub const OP_AT_DEPOSED_LEADER: Fact =
         fact("op_at_deposed_leader", "op at a deposed leader", "ops at a deposed leader");
     /// Most nodes of a role with several nodes were down at the same time.
@@ -39,14 +40,15 @@ impl Fact {
         fact("crash_during_recovery", "crash during recovery", "crashes during recovery");
     /// A fault began while another one was active.
     pub const OVERLAP: Fact = fact("overlap", "overlapping fault", "overlapping faults");
-    /// A node ran another program after its restart.
+    /// A node restarted with a different program.
     pub const UPGRADE: Fact = fact("upgrade", "upgrade", "upgrades");
-    /// A node synced its faulty disk between its startup and its first power failure, so it keeps data there.
+    /// A node synced its faulty disk between startup and its first power failure, which shows that it stores
+    /// data on that disk.
     pub const SYNC_BEFORE_POWER_FAILURE: Fact =
         fact("sync_before_power_failure", "sync before a power failure", "syncs before a power failure");
     /// A consumer received a message that had been delivered before.
     pub const REDELIVERY: Fact = fact("redelivery", "redelivery", "redeliveries");
-    /// An invariant of the user was evaluated.
+    /// A user-defined invariant was evaluated.
     pub const INVARIANT_CHECK: Fact =
         fact("invariant_check", "check of an invariant", "checks of invariants");
     /// An op succeeded while a fault was active.
@@ -60,15 +62,15 @@ impl Fact {
     );
     /// An op succeeded. Runs without faults report this.
     pub const OP: Fact = fact("op", "successful op", "successful ops");
-    /// The states that a power failure can leave were checked at one moment of a program.
+    /// `harness crash` simulated a power failure at one point in a program.
     pub const CRASH_POINT: Fact = fact("crash_point", "crash point", "crash points");
-    /// One such state was checked.
+    /// `harness crash` checked one disk state that a power failure could leave.
     pub const CRASH_STATE: Fact = fact("crash_state", "state", "states");
-    /// That state lacked something that the program had written.
+    /// A checked disk state lacked something that the program had written.
     pub const STATE_WITH_LOSS: Fact =
         fact("state_with_loss", "state with lost writes", "states with lost writes");
 
-    /// The facts that a report names, in its order.
+    /// The facts that reports show, in display order.
     const REPORTED: &[Fact] = &[
         Fact::FAILOVER,
         Fact::OP_AT_DEPOSED_LEADER,
@@ -93,7 +95,8 @@ fn fault_facts() -> impl Iterator<Item = Fact> {
     table.chain(NODE_PROGRAM_FAULTS.iter().copied())
 }
 
-/// Only node programs have these. Faults of messages last for a whole run, so the messages are counted.
+/// The faults that only Maelstrom runs have. A message fault lasts for a whole run, so its count is the
+/// number of affected messages.
 const NODE_PROGRAM_FAULTS: &[Fact] = &[
     fact("isolate", "isolation of the busiest node", "isolations of the busiest node"),
     fact("loss", "lost message", "lost messages"),
@@ -101,17 +104,18 @@ const NODE_PROGRAM_FAULTS: &[Fact] = &[
     fact("duplicates", "duplicated message", "duplicated messages"),
 ];
 
-/// The only situation whose count a report gives. It is less than a failover, since no write need have
-/// followed.
+/// The only simulator situation that reports count individually. Unlike a failover, a leader change need not
+/// be followed by a successful write.
 const LEADER_CHANGE: Fact = fact("leader change", "leader change", "leader changes");
 
-/// A line names at most this many kinds of fault. Of more, it names the first few and counts the rest.
+/// If a line would name more kinds of fault than this, it names only [`FIRST_KINDS`] of them and counts the
+/// rest.
 const MAX_KINDS: usize = 8;
 const FIRST_KINDS: usize = 4;
-/// Situations that did not occur are named if they are this few, and otherwise counted.
+/// The maximum number of untested situations to list by name. If there are more, only their number is shown.
 const MAX_SITUATIONS: usize = 3;
 
-/// What one run has tried, or a series of runs.
+/// Counts of the faults and events that a run, or a series of runs, exercised.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Coverage {
@@ -129,15 +133,18 @@ pub struct Coverage {
     /// How often each maintenance command that was started has succeeded.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     maintenance: BTreeMap<String, u64>,
-    /// The faults at each request, in runs that try to inject them at every request.
+    /// The faults injected at each distinct request between roles. Only runs that target every request fill
+    /// this in.
     #[serde(skip_serializing_if = "RequestTable::is_empty")]
     requests: RequestTable,
     /// How often each fact was observed, by its name.
     facts: BTreeMap<String, u64>,
-    /// How often each situation occurred that only the simulator can see, inside the nodes.
+    /// The count of each *situation*: an event inside a node, such as a torn log tail, that only the
+    /// simulator can see.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     situations: BTreeMap<String, u64>,
-    /// The cases that flags have excluded, each with the flag that includes it.
+    /// The cases that the run's flags excluded, each with the flag that would include it, such as
+    /// `torn pages (--sector 512)`.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     left_out: BTreeSet<String>,
 }
@@ -199,12 +206,12 @@ impl Coverage {
         *self.situations.entry(name.to_owned()).or_default() += times;
     }
 
-    /// Notes cases that a flag has excluded, in the words for [`Coverage::not_tried`].
+    /// Records cases that the run's flags excluded. [`Coverage::not_tried`] shows `cases` verbatim.
     pub fn leave_out(&mut self, cases: &str) {
         self.left_out.insert(cases.to_owned());
     }
 
-    /// Adds what other runs have tried.
+    /// Adds the counts of `other` to this coverage.
     pub fn merge(&mut self, other: &Coverage) {
         other.faults().for_each(|(kind, times)| self.add_faults(kind, times));
         other.workloads().for_each(|(name, runs)| self.add_workload(name, runs));
@@ -262,7 +269,7 @@ impl Coverage {
         self.situations.iter().map(|(name, times)| (name.as_str(), *times))
     }
 
-    /// Such as `2 kills; 3 failovers`. None if nothing was observed.
+    /// Describes what was tested, as in `2 kills; 3 failovers`. Returns `None` if nothing was observed.
     pub fn tried(&self) -> Option<String> {
         let is_observed = |(times, _): &Phrase| *times > 0;
         let mut phrases: Vec<Phrase> = self.fault_phrases().into_iter().filter(is_observed).collect();
@@ -283,7 +290,8 @@ impl Coverage {
         (!line.is_empty()).then_some(line)
     }
 
-    /// Such as `power failures, overlapping faults`. None if all that was possible was observed.
+    /// Describes what was possible but not tested, as in `power failures, overlapping faults`. Returns `None`
+    /// if there are no gaps.
     pub fn not_tried(&self) -> Option<String> {
         let if_missing = |(times, words): Phrase| (times == 0).then_some(words);
         let mut missing: Vec<String> = self.fault_phrases().into_iter().filter_map(if_missing).collect();
@@ -354,7 +362,7 @@ impl Coverage {
         phrases
     }
 
-    /// The lines `tested: …` and `not tested: …`, which stand before a verdict.
+    /// Returns the `tested: …` and `not tested: …` lines that are printed before a verdict.
     pub fn lines(&self) -> Vec<String> {
         let tried = self.tried().map(|tried| format!("tested: {tried}"));
         let not_tried = self.not_tried().map(|missing| format!("not tested: {missing}"));
@@ -366,7 +374,7 @@ impl Coverage {
         for fact in fault_facts() {
             phrases.extend(self.faults.get(fact.name).map(|times| phrase(fact, *times)));
         }
-        // Users have faults with other names.
+        // User-defined faults have no noun, so show their names.
         for (kind, times) in self.faults().filter(|(kind, _)| fault_facts().all(|fact| fact.name != *kind)) {
             let words = if times == 0 { format!("`{kind}`") } else { format!("× `{kind}`") };
             phrases.push((times, words));
@@ -383,7 +391,7 @@ impl Coverage {
         phrases
     }
 
-    /// The situations that a report sums up.
+    /// Returns all situations except leader changes, which reports show separately.
     fn other_situations(&self) -> impl Iterator<Item = (&str, u64)> {
         self.situations().filter(|(name, _)| *name != LEADER_CHANGE.name)
     }

@@ -34,7 +34,8 @@ pub struct Finding {
     /// them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub former_signatures: Vec<String>,
-    /// The checker that rejected the history, such as `set`. An anomaly without a name is named after it.
+    /// The checker that rejected the history, such as `set`. An unclassified anomaly gets the checker's name
+    /// as its signature, as in `history: set`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub checker: Option<String>,
     /// The time at which the problem was detected, in milliseconds on the history's clock.
@@ -63,8 +64,8 @@ pub struct Finding {
     /// fields.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub synopsis: Option<Synopsis>,
-    /// The events of an ID that violates an invariant. Its choice of faults is a guess, so nothing may depend
-    /// on it.
+    /// A timeline of the events for one ID, such as an order, that violates an invariant. It only guesses
+    /// which faults were responsible, so use it for display only.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub story: Option<Box<Story>>,
 }

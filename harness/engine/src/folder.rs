@@ -65,7 +65,7 @@ impl Folder {
     fn begin(out: &Path, group: &str, name: &str, link: &str) -> Result<Folder, FolderError> {
         Folder::create_output(out)?;
         let mut folder = Folder::create(&out.join(group), name)?;
-        // Some filesystems have no locks, and a run works without one.
+        // Ignore a locking error, because some filesystems have no locks and a run doesn't need one.
         let lock = File::open(&folder.path).and_then(|file| file.lock().map(|()| file));
         folder.lock = lock.ok().map(Arc::new);
         folder.link_as(out, link)?;
@@ -92,10 +92,10 @@ impl Folder {
         let target = self.path.strip_prefix(&out).unwrap_or(&self.path);
         let link = out.join(name);
         let temporary = out.join(format!("{name}.{}", std::process::id()));
-        let _ = fs::remove_file(&temporary); // of a killed process: in containers, ids repeat
+        let _ = fs::remove_file(&temporary); // a killed process with the same PID may have left it
         symlink(target, &temporary).map_err(of_folder(&temporary))?;
         fs::rename(&temporary, &link).map_err(|error| {
-            let _ = fs::remove_file(&temporary); // the first error is the useful one
+            let _ = fs::remove_file(&temporary); // report the rename error instead
             of_folder(&link)(error)
         })
     }
@@ -163,7 +163,8 @@ fn of_file(path: &Path) -> impl FnOnce(io::Error) -> FolderError {
 /// Formats a UTC timestamp for a directory name, such as `20261122T235803`.
 pub fn stamp(time: SystemTime) -> String {
     let seconds = time.duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs());
-    let (days, rest) = (seconds / 86_400, seconds % 86_400);
+    let days = seconds / 86_400;
+    let rest = seconds % 86_400;
     let (year, month, day) = civil(days);
     format!("{year:04}{month:02}{day:02}T{:02}{:02}{:02}", rest / 3600, rest / 60 % 60, rest % 60)
 }
@@ -172,7 +173,8 @@ pub fn stamp(time: SystemTime) -> String {
 /// the last day of its year.
 fn civil(days: u64) -> (u64, u64, u64) {
     let days = days + 719_468; // since 0000-03-01
-    let (era, day) = (days / 146_097, days % 146_097);
+    let era = days / 146_097;
+    let day = days % 146_097;
     let year = (day - day / 1460 + day / 36_524 - day / 146_096) / 365;
     let day = day - (365 * year + year / 4 - year / 100);
     let month = (5 * day + 2) / 153;

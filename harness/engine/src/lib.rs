@@ -6,7 +6,7 @@
 //! crate.
 //!
 //! - A [`RunRecord`] describes a run, including what was tested ([`Coverage`]) and each [`Finding`]. An
-//!   [`Outcome`] is the part of that which a series counts.
+//!   [`Outcome`] is the subset that is added up across runs.
 //! - [`run_seeds`] runs many seeds, [`Totals`] adds up their outcomes, and the [`Rule`] turns the totals into
 //!   a [`Verdict`].
 //! - [`Crash`] identifies a crash from the output and the exit status of a process.

@@ -7,9 +7,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::words::{count, truncate};
 
-/// A long search ignores further requests. A single run has a much lower limit for each pair of roles.
+/// The maximum number of distinct requests in a table. Further requests are ignored.
 const MAX_ROWS: usize = 16_384;
-/// A summary shortens longer names.
+/// The maximum number of characters of a request's name to show in a summary.
 const MAX_NAME: usize = 60;
 
 /// The distinct requests of a run or a series of runs, sorted by sender, peer and name.
@@ -23,9 +23,9 @@ pub struct RequestTable(Vec<RequestCounts>);
 pub struct RequestTotals {
     /// The pairs of request and fault that were injected at least once.
     pub tested_faults: u64,
-    /// The pairs that should be injected.
+    /// The number of pairs of request and fault that the run aimed to inject.
     pub possible_faults: u64,
-    /// The requests that should get a fault.
+    /// The number of distinct requests that faults were aimed at.
     pub distinct_requests: u64,
 }
 
@@ -96,7 +96,8 @@ impl RequestTable {
         (tested > 0).then(|| (tested, format!("of {} at {requests}", count(all, "fault"))))
     }
 
-    /// Returns phrases for the faults that were never injected, and for traffic without names.
+    /// Returns phrases for the faults that were never injected, and for links whose requests couldn't be
+    /// identified, for example because of TLS.
     pub(crate) fn untested(&self) -> Vec<String> {
         let mut phrases = Vec::new();
         let unnamed = self.targeted().filter(|row| row.name == RequestCounts::UNNAMED);

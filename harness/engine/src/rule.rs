@@ -251,8 +251,13 @@ mod tests {
     use super::*;
     use crate::coverage::Coverage;
 
-    /// One letter for each run, with the faults `kill` and `pause`: valid with an effect of `b`oth, of `k`ill
-    /// or of `n`either; `i`nconclusive, `u`ndecided, or `f`ailed. `power` is possible, but not requested.
+    /// Returns the totals of a series that requests `kill` and `pause`, but not `power`. `runs` has one
+    /// letter per run:
+    ///
+    /// - `b`, `k`, `n`: valid, and both faults, only `kill`, or neither took effect
+    /// - `i`: inconclusive
+    /// - `u`: undecided
+    /// - `f`: failed
     fn totals_of(rule: Rule, runs: &str) -> Totals {
         let mut totals = Totals::default();
         for (seed, letter) in (0..).zip(runs.chars()) {
@@ -340,7 +345,7 @@ mod tests {
         assert_eq!(totals.failures.keys().collect::<Vec<_>>(), ["crash", "lost"]);
         assert_eq!([totals.invalid_runs(), totals.unknown_runs(), totals.valid_runs()], [1, 0, 0]);
 
-        // A run that tested nothing is still suspicious.
+        // A run that is both inconclusive and undecided counts as undecided.
         let totals = totals_with(&doubts);
         assert_eq!(totals.unknown.keys().collect::<Vec<_>>(), ["no agreement"]);
         assert_eq!(totals.inconclusive_runs(), 0);

@@ -1,8 +1,7 @@
-//! A log of the runs that begin, which the project's gate compares with its budget.
+//! A log of started runs, which this project's CI compares with the limits in `.ci/budget.toml`.
 //!
-//! If the variable `HARNESS_RUN_LOG` names a file, each run appends one line of JSON to it. The line is
-//! written where the run begins, so it does not matter whether a test, a script or another language has asked
-//! for the run.
+//! If the variable `HARNESS_RUN_LOG` names a file, each run appends one line of JSON to it. The harness
+//! writes the line itself, so runs that scripts start are counted too.
 
 use std::env;
 use std::fs::File;
@@ -14,14 +13,14 @@ use serde_json::json;
 
 const VARIABLE: &str = "HARNESS_RUN_LOG";
 
-/// What has begun.
+/// The kind of run that a log line records.
 #[derive(Clone, Copy, Debug, Serialize)]
 #[serde(rename_all = "snake_case")]
 #[non_exhaustive]
 pub enum RunKind {
     /// A run in real time that starts nodes.
     Real,
-    /// A run against a system that already runs.
+    /// A run against an external cluster.
     Attached,
     /// A run in virtual time.
     Virtual,
@@ -35,7 +34,7 @@ pub enum RunKind {
 pub fn record(kind: RunKind, time_limit: Duration, command: &[String]) -> io::Result<()> {
     let Some(path) = env::var_os(VARIABLE) else { return Ok(()) };
     let line = json!({ "kind": kind, "time_limit_s": time_limit.as_secs_f64(), "command": command });
-    // One write for the whole line, since several processes append at once.
+    // Append the line in a single write, because several processes append concurrently.
     let appended = File::options().append(true).create(true).open(&path);
     let appended = appended.and_then(|mut log| log.write_all(format!("{line}\n").as_bytes()));
     appended.map_err(|error| io::Error::new(error.kind(), format!("{VARIABLE}={}: {error}", path.display())))

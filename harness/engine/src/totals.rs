@@ -19,7 +19,7 @@ use crate::finding::{Kind, Known};
 pub struct Totals {
     /// The number of runs.
     pub runs: u64,
-    /// How many of them could have shown a violation.
+    /// The number of runs that reached a verdict: valid, invalid, or failed with known findings only.
     pub conclusive: u64,
     /// The number of client ops.
     pub ops: u64,
@@ -27,7 +27,8 @@ pub struct Totals {
     pub checksum: u32,
     /// The faults that took effect, by kind. Requested kinds are listed even if they had none.
     pub faults: BTreeMap<String, Tally>,
-    /// The situations that occurred, or could have.
+    /// Counts of internal events, such as leader changes, by name. Possible events that never occurred have a
+    /// count of 0.
     pub situations: BTreeMap<String, Tally>,
     /// The combined coverage of all runs. Absent in files from earlier releases.
     #[serde(default)]
@@ -37,19 +38,19 @@ pub struct Totals {
     pub notes: BTreeMap<String, Note>,
     /// The invalid runs, by the signature of their finding.
     pub failures: BTreeMap<String, Group>,
-    /// The known findings that the runs were compared with, by their directory.
+    /// The saved findings listed with `--known`, keyed by their directory.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub known: BTreeMap<String, Known>,
     /// The number of runs that failed with known findings only.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub known_runs: u64,
-    /// The number of valid runs that requested no faults. Only a series with a minimum of valid runs counts
-    /// them.
+    /// The number of valid runs that requested no faults. Only counted if the rule sets `min_valid_runs`.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub(crate) fault_free_runs: u64,
     /// The runs that make their series unknown, by the signature of their finding.
     pub unknown: BTreeMap<String, Group>,
-    /// The first tolerated inconclusive run.
+    /// The inconclusive run with the lowest seed. `None` if there is none, or if the rule counts such runs as
+    /// unknown.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub first_inconclusive: Option<Inconclusive>,
 }
@@ -80,7 +81,7 @@ pub struct Tally {
     pub times: u64,
 }
 
-/// The runs whose notes have the same signature.
+/// A note that one or more runs reported under the same signature.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Note {
@@ -122,9 +123,9 @@ pub struct Example {
     pub faults: u64,
     /// True if the run was reduced.
     pub minimized: bool,
-    /// The ops and faults that show it, as text.
+    /// The ops and faults that demonstrate the finding, as text.
     pub evidence: String,
-    /// The command that repeats it.
+    /// The command that repeats the run.
     pub repeat: String,
     /// The directory with its files. After a search has reduced the run, this is the directory of the bug
     /// report.
@@ -144,7 +145,7 @@ pub struct Example {
 }
 
 impl Tally {
-    /// The tally of one run in which something happened so many times.
+    /// Returns the tally of a single run in which the event occurred `times` times.
     pub fn of_run(times: u64) -> Tally {
         Tally { runs: (times > 0).into(), times }
     }
@@ -183,7 +184,8 @@ impl Totals {
         self.first_inconclusive = candidates.into_iter().flatten().min();
     }
 
-    /// Returns the failures in the order of a report, in which those with a precondition come last.
+    /// Returns the failures in report order. Those that needed prior damage, such as a flipped bit, come
+    /// last.
     pub fn ordered_failures(&self) -> impl Iterator<Item = (&String, &Group)> {
         self.failures.iter().sorted_by_key(|(_, group)| group.smallest.precondition.is_some())
     }
@@ -215,8 +217,8 @@ fn is_zero(number: &u64) -> bool {
     *number == 0
 }
 
-/// Counts distinct seeds. Real runs are nondeterministic, so two copies of a part can put one seed in two
-/// groups.
+/// Counts the distinct seeds in these groups. A seed can be in several groups, for example if its run has
+/// several findings.
 fn count_seeds(groups: &BTreeMap<String, Group>) -> u64 {
     groups.values().flat_map(|group| &group.seeds).unique().count() as u64
 }

@@ -15,7 +15,7 @@ pub fn truncate(text: &str, max_chars: usize) -> String {
     }
 }
 
-/// The name of this program, as the user typed it.
+/// Returns the command that starts this program: `cargo harness` under Cargo, and otherwise `harness`.
 pub fn program() -> &'static str {
     // Cargo sets this for every program that it starts.
     if std::env::var_os("CARGO").is_some() { "cargo harness" } else { "harness" }
@@ -44,7 +44,8 @@ fn quote_with_escapes(word: &str) -> String {
             '\n' => quoted.push_str(r"\n"),
             '\\' | '\'' => quoted.extend(['\\', letter]),
             _ if printable(&text) == text => quoted.push(letter),
-            // An octal escape has three digits at most, whatever follows, and does not depend on the locale.
+            // Use three-digit octal escapes, which can't absorb a following digit and don't depend on the
+            // locale.
             _ => quoted.extend(text.bytes().map(|byte| format!(r"\{byte:03o}"))),
         }
     }

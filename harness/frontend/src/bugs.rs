@@ -1,7 +1,7 @@
 //! The known bugs that can be enabled, by system.
 //!
 //! `run` passes their names to the system's program. The simulator and the model checker enable them in the
-//! linked code, and so need the type: [`of_raft`].
+//! linked code, so they need the typed values that [`of_raft`] returns.
 
 use known_bugs::{cache, cache_added, event_store, event_store_added, kv, kv_added, raft};
 
@@ -13,12 +13,12 @@ pub use known_bugs::KnownBug;
 /// The systems that have switchable bugs.
 pub const SYSTEMS: [&str; 3] = ["raft", "cache", "event-store"];
 
-/// The suite for the event store.
+/// The name of the suite that searches for the event store's bugs.
 pub const EVENT_STORE_SUITE: &str = "bugs-event-store";
-/// The suite for the cache.
+/// The name of the suite that searches for the cache's bugs.
 pub const CACHE_SUITE: &str = "bugs-cache";
 
-/// The suite for the watches and leases of the key-value store.
+/// The name of the suite that searches for the key-value store's watch and lease bugs.
 pub const STORE_SUITE: &str = "bugs-kv";
 
 /// Returns the name and description of each suite that searches for these bugs.
@@ -28,7 +28,7 @@ pub fn suites() -> Vec<(&'static str, &'static str)> {
     SUITES.into_iter().chain([(STORE_SUITE, store)]).collect()
 }
 
-/// The first three of the [`suites`].
+/// The name and description of each suite except [`STORE_SUITE`]. Use [`suites`] for the full list.
 pub const SUITES: [(&str, &str); 3] = [
     (
         "bugs-raft",
@@ -42,12 +42,13 @@ pub const SUITES: [(&str, &str); 3] = [
     (CACHE_SUITE, "search for each known cache bug in the simulator; then test with no bug enabled"),
 ];
 
-/// The bugs of this system; none for other systems, and none in a build without the feature `bugs`.
+/// Returns a system's switchable bugs. Empty for a system that isn't in [`SYSTEMS`], or without the `bugs`
+/// feature.
 pub fn of(system: &str) -> Vec<KnownBug> {
     match system {
         _ if !cfg!(feature = "bugs") => Vec::new(),
         "raft" => of_protocol().into_iter().chain(of_store()).collect(),
-        // The event store uses the same Raft.
+        // The event store is built on our Raft, so it has the Raft bugs too.
         "event-store" => of_events().chain(of_protocol()).collect(),
         "cache" => cache::Bug::ALL
             .iter()

@@ -1,4 +1,4 @@
-//! The flags that choose what a power failure can leave.
+//! The `--crash-model` and `--sector` flags, which define the disk states that a power failure can leave.
 
 use clap::{Args, ValueEnum};
 use faulty_disk::model::{NameModel, Rules, Sector};

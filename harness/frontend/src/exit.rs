@@ -21,7 +21,7 @@ pub const BROKEN: u8 = 255;
 
 /// The exit codes by meaning.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[expect(clippy::exhaustive_enums, reason = "it is released")]
+#[expect(clippy::exhaustive_enums, reason = "the enum was released as exhaustive")]
 pub enum Exit {
     /// Valid, or done.
     Valid,
@@ -102,10 +102,10 @@ impl Refusal {
 
     /// Prints the message to standard error, and returns the exit code.
     pub fn tell(self) -> Exit {
-        // Further lines, such as the output of a node, are indented, so that none can pass for a line of
-        // ours.
+        // Indent continuation lines, such as a node's output, so that they can't be mistaken for the
+        // harness's own.
         let why = render::without_controls(&self.why).replace('\n', "\n  ");
-        // If standard error is closed, the exit code must be enough.
+        // Ignore a write error, because the exit code still reports the failure.
         let _ = writeln!(io::stderr(), "harness: {why}");
         self.exit
     }
@@ -131,9 +131,9 @@ impl From<FolderError> for Refusal {
     }
 }
 
-/// The object that `--json` promises, in case of an error.
+/// Prints `{"error": …}`, because `--json` must produce an object even on failure.
 fn print_error(why: &str) {
-    // If standard output is closed, the exit code and standard error say the same.
+    // Ignore a write error, because the exit code and standard error also report the failure.
     let _ = render::json(&serde_json::json!({ "error": why }));
 }
 

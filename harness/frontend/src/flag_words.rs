@@ -9,7 +9,7 @@ use serde_json::{Map, Value};
 
 use crate::exit::Refusal;
 
-/// Returns the flags that are given, each under its name.
+/// Returns the flags that are set, keyed by long name. Null, false and empty list values are omitted.
 pub fn given_flags(flags: &impl Serialize) -> Map<String, Value> {
     let Ok(Value::Object(mut flags)) = serde_json::to_value(flags) else {
         unreachable!("validated flags serialize to a JSON object")
@@ -45,7 +45,7 @@ pub fn check_values<A: Args + Serialize>(args: &A) -> Result<(), Refusal> {
             let why = message.lines().next().unwrap_or_default().trim_start_matches("error: ");
             Err(Refusal::wrong(format_args!("the saved case is damaged: {why}")))
         }
-        // Other errors are about missing arguments or combinations, which a recheck chooses itself.
+        // Ignore missing or conflicting arguments, because `recheck` supplies and combines flags itself.
         _ => Ok(()),
     }
 }
@@ -55,7 +55,7 @@ pub fn words(flags: &Value) -> Vec<String> {
     let mut words = Vec::new();
     for (flag, value) in uses(flags) {
         match value {
-            // As a word of its own, such a value would be taken for a flag.
+            // Use `--flag=value`, because a separate value that starts with `-` would be parsed as a flag.
             Some(value) if value.starts_with('-') => words.push(format!("--{flag}={value}")),
             value => words.extend([format!("--{flag}")].into_iter().chain(value)),
         }
@@ -63,7 +63,8 @@ pub fn words(flags: &Value) -> Vec<String> {
     words
 }
 
-/// Returns the name and the value of each use of a flag in a JSON object. A switch has no value.
+/// Flattens a JSON object of flags into `(name, value)` pairs, with one pair per list item. A boolean flag
+/// has no value.
 pub fn uses(flags: &Value) -> Vec<(&str, Option<String>)> {
     let mut uses = Vec::new();
     for (flag, value) in flags.as_object().into_iter().flatten() {
@@ -77,7 +78,7 @@ fn text(value: &Value) -> Option<String> {
     match value {
         Value::Bool(_) => None,
         Value::String(text) => Some(text.clone()),
-        // JSON would write 30 seconds as `30.0`.
+        // Format floats with Rust, which prints `30` where JSON would print `30.0`.
         Value::Number(number) if number.is_f64() => number.as_f64().map(|number| number.to_string()),
         other => Some(other.to_string()),
     }

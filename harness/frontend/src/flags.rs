@@ -22,7 +22,8 @@ pub fn unknown(flag: &str, what: &str, name: &str, known: &[impl AsRef<str>]) ->
     Refusal::wrong(format_args!("{flag}: unknown {what} `{name}`{hint}"))
 }
 
-/// `; did you mean …?`, if a known name is similar: it shares at least 60 % of the letter pairs.
+/// Returns `; did you mean …?` with the most similar known name, or an empty string if none shares at least
+/// 60% of its letter pairs with `name`.
 pub fn did_you_mean(name: &str, known: &[impl AsRef<str>]) -> String {
     let pairs = |text: &str| -> Vec<[u8; 2]> {
         text.to_lowercase().as_bytes().windows(2).map(|pair| [pair[0], pair[1]]).collect()
@@ -43,7 +44,7 @@ pub fn did_you_mean(name: &str, known: &[impl AsRef<str>]) -> String {
     nearest.map_or_else(String::new, |(_, name)| format!("; did you mean `{name}`?"))
 }
 
-/// Turns an error into one that names the flag.
+/// Returns a `map_err` adapter that creates a usage error prefixed with `flag`.
 pub fn of<E: Display>(flag: &str) -> impl Fn(E) -> Refusal {
     move |error| Refusal::wrong(format_args!("{flag}: {error}"))
 }
@@ -80,7 +81,7 @@ pub fn writable_folder(flag: &str, folder: &Path) -> Result<(), Refusal> {
     if !there.is_dir() {
         return Err(wrong(&format_args!("{} is not a directory", there.display())));
     }
-    // An unnamed file, which disappears when it is closed.
+    // Test write access with an unnamed file, which disappears when it is closed.
     match tempfile::tempfile_in(there) {
         Ok(_) => Ok(()),
         Err(error) => Err(wrong(&format_args!("cannot write to {}: {error}", there.display()))),
@@ -91,7 +92,7 @@ pub fn writable_folder(flag: &str, folder: &Path) -> Result<(), Refusal> {
 pub fn writable_file(flag: &str, file: &Path) -> Result<(), Refusal> {
     let wrong = |why: &dyn Display| Refusal::wrong(format_args!("{flag} {}: {why}", file.display()));
     if file.exists() {
-        // Opening it does not change the file.
+        // Test write access by opening for append, which doesn't change the file.
         fs::OpenOptions::new().append(true).open(file).map_err(|error| wrong(&error))?;
         return match may_replace(file) {
             Ok(true) => Ok(()),

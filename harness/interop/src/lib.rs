@@ -93,7 +93,7 @@ impl Cluster {
     }
 
     fn alone(program: &Path, arguments: &[&str]) -> Cluster {
-        let folder = tempfile::tempdir().expect("a folder can be made");
+        let folder = tempfile::tempdir().expect("a temporary directory can be created");
         let supervisor = Supervisor::start().expect("a thread can be started");
         let [client, peer] = [(); 2].map(|()| Port::reserve().expect("the machine has a free port"));
         let mut arguments: Vec<OsString> = arguments.iter().map(OsString::from).collect();
@@ -116,7 +116,7 @@ impl Cluster {
         ports: Vec<(Port, Port)>,
         flags: impl Fn(usize, &Port, &Port) -> Vec<(&'static str, String)>,
     ) -> Cluster {
-        let folder = tempfile::tempdir().expect("a folder can be made");
+        let folder = tempfile::tempdir().expect("a temporary directory can be created");
         let supervisor = Supervisor::start().expect("a thread can be started");
         let members: Vec<String> =
             (1..).zip(&ports).map(|(number, (_, peer))| format!("n{number}={}", url(peer))).collect();
@@ -249,7 +249,7 @@ pub fn are_there(programs: &[&str]) -> bool {
     missing.is_none()
 }
 
-/// An interpreter with a client that was installed from a package index for this test.
+/// A test script, with an interpreter and a temporary installation of the client packages that it needs.
 pub struct Script {
     interpreter: PathBuf,
     environment: Option<(&'static str, PathBuf)>,
@@ -267,7 +267,7 @@ impl Script {
         if !are_there(&["python3"]) {
             return None;
         }
-        let folder = tempfile::tempdir().expect("a folder can be made");
+        let folder = tempfile::tempdir().expect("a temporary directory can be created");
         let environment = folder.path().join("venv");
         let made = succeeds(Command::new("python3").args(["-m", "venv"]).arg(&environment))
             && succeeds(
@@ -286,7 +286,7 @@ impl Script {
         if !are_there(&["node", "npm"]) {
             return None;
         }
-        let folder = tempfile::tempdir().expect("a folder can be made");
+        let folder = tempfile::tempdir().expect("a temporary directory can be created");
         let install = ["install", "--silent", "--no-audit", "--no-fund", "--ignore-scripts", "--prefix"];
         let made = succeeds(Command::new("npm").args(install).arg(folder.path()).args(package.split(' ')));
         if !made && !succeeds(Command::new("npm").args(["ping", "--fetch-retries=0"])) {

@@ -81,7 +81,7 @@ async fn compacted_revision_cannot_be_read() {
     let revision = client.put("a", "2", None).await.unwrap().header().unwrap().revision();
     client.compact(revision, Some(CompactionOptions::new().with_physical())).await.unwrap();
     let past = client.get("a", Some(GetOptions::new().with_revision(revision - 1))).await;
-    let error = past.expect_err("it is forgotten").to_string();
+    let error = past.expect_err("the revision was compacted").to_string();
     assert!(error.contains("mvcc: required revision has been compacted"), "{error}");
 }
 

@@ -55,10 +55,10 @@ fn steps(transcript: &str) -> Vec<Step> {
     steps
 }
 
-/// The output and exit code of etcdctl, masked.
+/// Runs an `etcdctl` command, and returns its output and exit code with varying values masked.
 fn run(step: &Step, endpoints: &str) -> String {
     let mut command = Command::new("etcdctl");
-    // Settings from the environment would change the result.
+    // Unset all `ETCDCTL_*` variables, which would change the result.
     for (name, _) in std::env::vars_os().filter(|(name, _)| name.as_encoded_bytes().starts_with(b"ETCDCTL_"))
     {
         command.env_remove(name);
@@ -72,7 +72,7 @@ fn run(step: &Step, endpoints: &str) -> String {
         .stderr(Stdio::piped())
         .spawn()
         .expect("etcdctl starts");
-    // A command that does not read its input may end before this.
+    // Ignore a write error, because a command that doesn't read its input may already have exited.
     let _ = child.stdin.take().expect("it is piped").write_all(step.input.as_bytes());
     let output = child.wait_with_output().expect("etcdctl ends");
     let text = format!(
@@ -161,7 +161,8 @@ fn mask(text: &str) -> String {
 fn compare(steps: &[Step], [etcd, ours]: [&str; 2], view: impl Fn(&str) -> String) {
     let mut differences = Vec::new();
     for step in steps {
-        let (expected, found) = (view(&run(step, etcd)), view(&run(step, ours)));
+        let expected = view(&run(step, etcd));
+        let found = view(&run(step, ours));
         if expected != found {
             let command = step.arguments.join(" ");
             differences.push(format!("$ {command}\n--- etcd\n{expected}\n--- raft-node\n{found}\n"));
@@ -229,8 +230,9 @@ fn etcdctl_sees_no_difference_when_members_change() {
         in_any_order(&run(&step, endpoint)).replace("  ", " ")
     };
     for step in steps(include_str!("members.txt")) {
-        let (expected, found) = (named(&step, &etcd.endpoints()), named(&step, &ours.endpoints()));
-        // etcd lists the members here in the order of a hash map.
+        let expected = named(&step, &etcd.endpoints());
+        let found = named(&step, &ours.endpoints());
+        // Ignore the `ETCD_INITIAL_CLUSTER` line, in which etcd lists the members in hash map order.
         let list = |text: String| {
             text.split('\n')
                 .filter(|line| !line.starts_with("ETCD_INITIAL_CLUSTER="))

@@ -10,7 +10,7 @@ fn run(library: &str, packages: &str) {
     script.run_with_arguments(&[server.to_str().unwrap(), library]);
 }
 
-/// The libraries take turns, because a busy machine would cause additional failovers.
+/// Tests the libraries sequentially, because the load of parallel tests would cause extra failovers.
 #[test]
 fn libraries_continue_after_the_primary_is_killed() {
     run("celery", "redis==8.2.1 celery[redis]==5.7.0");

@@ -77,7 +77,8 @@ async fn client_learns_that_its_values_are_outdated() {
     for number in 0..50 {
         let _: () = writer.set(format!("key{number}"), number).unwrap();
     }
-    // On a busy machine, a server can tell its clients to discard everything.
+    // Read until the client-side cache has 50 hits. That can take extra rounds, because a busy server may
+    // invalidate the whole cache.
     let deadline = Instant::now() + Duration::from_secs(30);
     while connection.get_cache_statistics().unwrap().hit < 50 {
         for number in 0..50 {

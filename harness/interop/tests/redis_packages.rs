@@ -1,5 +1,5 @@
-//! Caches, sessions, limiters and locks of web applications, unmodified, against one `cache-server` and a
-//! cluster.
+//! Runs unmodified web libraries for caching, sessions, rate limiting and locking against a single
+//! `cache-server` and a cluster.
 
 use std::thread;
 use std::time::{Duration, Instant};
@@ -20,7 +20,8 @@ fn is_ready(node: &str) -> bool {
 
 fn run(script: Option<Script>) {
     let Some(script) = script else { return };
-    let (single, cluster) = (Cluster::single_cache_server(), Cluster::cache_server(3));
+    let single = Cluster::single_cache_server();
+    let cluster = Cluster::cache_server(3);
     script.run(&single.endpoints());
     let deadline = Instant::now() + Duration::from_secs(30);
     while !cluster.endpoints().split(',').all(is_ready) {

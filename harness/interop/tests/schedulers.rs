@@ -21,7 +21,8 @@ fn installed_wheel_reaches_a_verdict() {
     if !are_there(&["python3", "strip", "dpkg-query"]) {
         return;
     }
-    let (folder, scripts) = (tempfile::tempdir().unwrap(), Path::new(ROOT).join(".ci"));
+    let folder = tempfile::tempdir().unwrap();
+    let scripts = Path::new(ROOT).join(".ci");
     let (folder, program) = (folder.path(), folder.path().join("harness"));
     output(Command::new("strip").arg(ours("HARNESS", "harness")).arg("-o").arg(&program));
     output(Command::new(scripts.join("package")).arg("--program").arg(program).arg("--out").arg(folder));
@@ -40,7 +41,8 @@ fn installed_wheel_reaches_a_verdict() {
 /// Returns a command that packages a placeholder binary with the license notices of the workspace in `root`.
 fn package(root: &Path, out: &Path) -> Command {
     let mut command = Command::new(root.join(".ci/package"));
-    // Any program that prints its version last will do.
+    // Use `unshare` as the placeholder. Any program whose version output ends with the version number would
+    // do.
     command.args(["--program", "/usr/bin/unshare", "--out"]).arg(out);
     command
 }
@@ -66,7 +68,8 @@ fn packages_carry_the_notices_of_linked_code() {
         assert!(metadata.contains(&format!("\nLicense-File: {file}\n")), "{file} is not declared");
     }
 
-    // The expression covers glibc, matchit, prost, tokio, ICU and foldhash, none of which offers a choice.
+    // The SPDX expression must include the licenses of glibc, matchit, prost, tokio, ICU and foldhash, none
+    // of which offers an alternative license.
     let expression = metadata.lines().find_map(|line| line.strip_prefix("License-Expression: ")).unwrap();
     for licence in ["LGPL-2.1-or-later", "BSD-3-Clause", "Apache-2.0", "MIT", "Unicode-3.0", "Zlib"] {
         assert!(expression.split(" AND ").any(|term| term == licence), "no {licence} in {expression}");

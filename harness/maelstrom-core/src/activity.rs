@@ -1,5 +1,4 @@
-//! What the messages between nodes reveal about any protocol: which node leads, and when a node changes its
-//! role.
+//! Infers the leader and role changes from the message traffic between nodes, without knowing their protocol.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -7,13 +6,14 @@ use std::sync::Arc;
 use crate::MILLISECOND;
 use crate::random::real;
 
-/// A message counts half after this time, so that a new leader soon outweighs the old one.
+/// The half-life of a message's weight. It is short, so that a new leader soon outweighs the old one.
 const HALF_LIFE: u64 = 100 * MILLISECOND;
-/// A node has changed its role if it sends a type of message that it has not sent for so long.
+/// A node is assumed to have changed roles if it sends a message type that it hasn't sent for at least this
+/// long.
 const PAUSE: u64 = 250 * MILLISECOND;
 
 pub(crate) struct Activity {
-    /// How many messages each node has lately sent, at the time `updated`.
+    /// An exponentially decaying count of each node's sent messages, as of the time `updated`.
     weights: Vec<f64>,
     updated: u64,
     /// When each node last sent each type of message.
@@ -25,8 +25,8 @@ impl Activity {
         Activity { weights: vec![0.0; node_count], updated: 0, last_sent: BTreeMap::new() }
     }
 
-    /// Counts a message to another node. Returns whether it shows a change of role, as a request for votes, a
-    /// vote, and the first heartbeat of a leader do.
+    /// Counts a message to another node. Returns true if it suggests a role change, as a vote request, a vote
+    /// or a leader's first heartbeat does.
     pub(crate) fn count(&mut self, now: u64, sender: usize, kind: &Arc<str>) -> bool {
         let decay = (-real(now - self.updated) / real(HALF_LIFE)).exp2();
         for weight in &mut self.weights {
@@ -39,8 +39,8 @@ impl Activity {
         previous.is_none_or(|previous| now - previous >= PAUSE)
     }
 
-    /// The node that the others follow, among these. A leader sends to all nodes, and a follower only to the
-    /// leader.
+    /// Guesses the leader among `nodes` as the most active recent sender. A leader sends to all nodes, but a
+    /// follower only to the leader.
     pub(crate) fn leader(&self, nodes: impl Iterator<Item = usize>) -> Option<usize> {
         nodes.max_by(|first, second| self.weights[*first].total_cmp(&self.weights[*second]))
     }
@@ -52,7 +52,8 @@ mod tests {
 
     #[test]
     fn new_leader_is_known_after_its_first_heartbeat() {
-        let (mut activity, append) = (Activity::new(3), Arc::from("append"));
+        let mut activity = Activity::new(3);
+        let append = Arc::from("append");
         let changes = (0..100).filter(|beat| activity.count(beat * 50 * MILLISECOND, 0, &append)).count();
         assert_eq!((changes, activity.leader(0..3)), (1, Some(0)));
 

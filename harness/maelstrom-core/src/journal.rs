@@ -32,7 +32,8 @@ pub struct Journal {
     pub servers: Traffic,
     /// How many messages a fault has dropped, delayed or duplicated.
     pub disturbed: u64,
-    /// The number of messages sent in the second half of the settle phase.
+    /// The number of messages sent in the second half of the wait before the final reads, when the nodes
+    /// should be idle.
     pub(crate) unsettled: u64,
     /// The first message to a client that had been closed: its sender, the client's number, and the time.
     pub(crate) to_closed_client: Option<(Arc<str>, usize, u64)>,

@@ -7,7 +7,7 @@ use serde_json::Value;
 
 /// The maximum number of bytes of a line to quote in an error message.
 const QUOTED: usize = 160;
-/// An integer with fewer digits fits into 64 bits.
+/// The smallest number of digits at which an integer may overflow an `i64`.
 const LONG_NUMBER: usize = 19;
 
 /// A scanner that tracks which bytes of valid JSON are inside string literals.
@@ -59,7 +59,8 @@ pub(crate) fn member<'a>(object: &'a str, name: &str) -> Option<&'a str> {
 
 /// Splits off the next name or value in an object. Returns it and the input after its separator.
 fn first_value(text: &str) -> (&str, &str) {
-    let (mut strings, mut depth) = (Strings::default(), 0);
+    let mut strings = Strings::default();
+    let mut depth = 0;
     for (position, byte) in text.bytes().enumerate() {
         match byte {
             _ if strings.has(byte) => {}

@@ -34,7 +34,7 @@ pub(crate) struct Message {
 }
 
 impl Message {
-    /// A message whose sender uses its own name.
+    /// Creates a message whose `src` is its actual sender.
     pub(crate) fn new(from: Address, dest: Address, body: String) -> Message {
         Message { from, src: from, dest, body }
     }
@@ -43,7 +43,7 @@ impl Message {
         matches!(self.src, Address::Client(_)) || matches!(self.dest, Address::Client(_))
     }
 
-    /// The `type` in its body, which messages between nodes need not have.
+    /// Returns the body's `type`, or `(no type)`. The field is optional between nodes.
     pub(crate) fn kind(&self) -> Arc<str> {
         let kind = json::member(&self.body, "type").and_then(json::string);
         json::start_of(kind.as_deref().unwrap_or("(no type)"), MAX_TYPE).into()
@@ -91,7 +91,9 @@ impl Directory {
 
     /// Serializes a message for delivery, without a trailing newline.
     pub(crate) fn line(&self, id: u64, message: &Message) -> String {
-        let (src, dest, body) = (self.name(message.src), self.name(message.dest), &message.body);
+        let src = self.name(message.src);
+        let dest = self.name(message.dest);
+        let body = &message.body;
         format!(r#"{{"id":{id},"src":"{src}","dest":"{dest}","body":{body}}}"#)
     }
 
@@ -106,7 +108,9 @@ impl Directory {
         }
 
         let compact = json::compact(&line);
-        let (mut src, mut dest, mut body) = (None, None, None);
+        let mut src = None;
+        let mut dest = None;
+        let mut body = None;
         let malformed = |why: &str| {
             wrong(
                 "malformed-message",
@@ -138,7 +142,8 @@ impl Directory {
                 wrong("unknown-address", &why)
             })
         };
-        let (src, dest) = (address("src", src)?, address("dest", dest)?);
+        let src = address("src", src)?;
+        let dest = address("dest", dest)?;
         match body {
             Some(body) if body.starts_with('{') => Ok(Message { from, src, dest, body: body.to_owned() }),
             Some(_) => Err(malformed("whose `body` is not an object")),
@@ -147,7 +152,8 @@ impl Directory {
     }
 
     fn known(&self) -> String {
-        let (first, last) = (self.name(Address::Node(0)), self.name(Address::Node(self.nodes - 1)));
+        let first = self.name(Address::Node(0));
+        let last = self.name(Address::Node(self.nodes - 1));
         let nodes = if self.nodes == 1 { first.to_string() } else { format!("{first} to {last}") };
         let services = Service::ALL.map(|service| service.to_string()).join(", ");
         format!("expected a node from `init` ({nodes}), the `src` of a request, or a service ({services})")

@@ -12,7 +12,7 @@ use crate::script::Fault;
 ///
 /// [`Settings::nodes`]: crate::Settings::nodes
 pub trait Place {
-    /// Nanoseconds since the place was opened.
+    /// Returns the nanoseconds since this `Place` was created.
     fn now(&self) -> u64;
 
     /// Starts the program of a node that is not running.

@@ -15,7 +15,7 @@ pub(crate) enum Stream {
     Length,
     Chase,
     Release,
-    /// The messages from one server to another, by their numbers.
+    /// The latencies and faults of one directed link, given by the indexes of its sender and receiver.
     Link(usize, usize),
 }
 

@@ -31,8 +31,7 @@ pub struct Record {
     pub ending: Ending,
     /// Protocol errors that did not end the run.
     pub complaints: Vec<Complaint>,
-    /// Names the op or node that still didn't work when clients stopped waiting for the recovery from the
-    /// last fault.
+    /// Describes the kind of op or the node that never recovered after the last fault, if any.
     pub outage: Option<String>,
     pub(crate) error_codes: ErrorCodes,
 }
@@ -134,12 +133,14 @@ pub fn lines(history: &PlainHistory) -> impl Iterator<Item = Line<Plain, Answere
                 (attempt, time, attempt.outcome.clone().into())
             }
         };
-        let (process, node, key) = (attempt.process, attempt.node, attempt.key.clone());
+        let process = attempt.process;
+        let node = attempt.node;
+        let key = attempt.key.clone();
         Line::Client(history::Observation { index, time, process, node, key, kind })
     })
 }
 
-/// Where a line of a history is kept.
+/// A reference to a history line, by its index in `attempts` or `nemesis`.
 enum Source {
     Invocation(usize),
     /// The attempt's index and its completion time.

@@ -21,7 +21,7 @@ use crate::settings::{Distribution, Settings};
 
 /// The placeholder arrival time of a held message.
 const HELD: u64 = u64::MAX;
-/// The minimum percentage to hold of the messages that indicate a role change, such as votes.
+/// The minimum percentage of role-change messages, such as votes, that [`Fault::Hold`] holds back.
 const HELD_VOTES: u32 = 30;
 /// The minimum time to hold a message.
 const MIN_HOLD: u64 = SECOND;
@@ -40,7 +40,8 @@ pub(crate) struct Packet {
 /// A message that is held until its receiver repeats the request, for example in a later election.
 struct Held {
     since: u64,
-    /// The type of the last message that its receiver had sent to its sender.
+    /// The type of the request that the held message presumably replies to: the last message in the opposite
+    /// direction.
     request: Option<Arc<str>>,
 }
 
@@ -49,7 +50,7 @@ struct Held {
 pub(crate) struct Route {
     pub(crate) arrival: u64,
     pub(crate) fate: Fate,
-    /// Whether a fault has changed its fate or its time.
+    /// True if a fault dropped, delayed or duplicated this copy.
     pub(crate) is_disturbed: bool,
 }
 
@@ -62,8 +63,8 @@ pub(crate) struct Router<'a> {
     links: BTreeMap<(Address, Address), ChaCha8Rng>,
     /// The faults that are active, by their positions in the script.
     pub(crate) faults: BTreeMap<usize, Fault>,
-    /// The second of the latest node-to-node message, and a count of each node's messages. The counts are
-    /// halved every second.
+    /// The time of the latest node-to-node message in whole seconds, and the number of messages that each
+    /// node has sent. The counts are halved every second.
     activity: (u64, Vec<u64>),
     /// The held packets, by sequence number. They are treated as having waited out any partition, so
     /// partitions don't drop them.
@@ -136,7 +137,8 @@ impl<'a> Router<'a> {
                     duplicate = Some(Route { arrival, fate: Fate::Duplicate, is_disturbed: true });
                 }
                 Fault::Hold { percent } => {
-                    // Votes are rare, and do the most harm in a later election.
+                    // Hold role-change messages, such as votes, more often. They are rare, and the likeliest
+                    // to expose a bug if they arrive in a later election.
                     let percent = if changes_role { percent.max(HELD_VOTES) } else { percent };
                     is_held |= rng.random_range(0..100) < percent;
                 }
@@ -155,7 +157,7 @@ impl<'a> Router<'a> {
             let Held { since, request } = &self.held[&order];
             let is_awaited = packet.message.dest == Address::Node(receiver)
                 && request.as_ref().is_none_or(|request| request == kind);
-            // An immediate retry belongs to the same election, so it releases nothing.
+            // Hold for at least `MIN_HOLD`, because an immediate retry still belongs to the same election.
             let is_due = is_awaited && now - since >= MIN_HOLD && self.releases.random();
             self.in_flight.insert((if is_due { now } else { HELD }, order), packet);
         }
@@ -197,7 +199,8 @@ impl<'a> Router<'a> {
         let was_held = self.held.remove(&order).is_some();
         self.bytes -= packet.message.body.len();
         if let (Address::Node(from), Address::Node(to)) = (packet.message.src, packet.message.dest) {
-            let (from, to) = (self.settings.nodes[from], self.settings.nodes[to]);
+            let from = self.settings.nodes[from];
+            let to = self.settings.nodes[to];
             if !was_held && self.faults.values().any(|fault| fault.cuts(from, to)) {
                 packet.fate = Fate::Cut;
             }

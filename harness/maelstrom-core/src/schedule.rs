@@ -1,8 +1,9 @@
 //! Generates the fault schedule of a run from its seed.
 //!
-//! Message faults (loss, delay and duplication) stay active for the whole fault period. The other faults take
-//! turns, usually with a quiet period in between. Combined, they would rarely leave a majority, and a cluster
-//! that makes no progress reveals no bugs. With only `partition`, this is Maelstrom's schedule.
+//! Message faults (loss, delay and duplication) stay active for the whole fault period. The other faults
+//! happen one at a time, usually with a quiet period in between. Combined, they would rarely leave a
+//! majority, and a cluster that makes no progress reveals no bugs. With only `partition`, this is Maelstrom's
+//! schedule.
 
 use history::NodeId;
 use rand::RngExt as _;
@@ -15,7 +16,7 @@ use crate::settings::{FaultKind, Settings};
 use crate::{MILLISECOND, SECOND};
 
 /// The kinds and intensity of the faults in a schedule.
-#[expect(clippy::struct_excessive_bools, reason = "each is drawn by itself")]
+#[expect(clippy::struct_excessive_bools, reason = "the flags are sampled independently")]
 struct Mix {
     kinds: Vec<FaultKind>,
     interval: u64,
@@ -26,8 +27,11 @@ struct Mix {
     has_calm: bool,
     /// When the last fault ends.
     end: u64,
-    /// These three flags select harsher variants: `isolate` chases the leader, `late` holds messages across
-    /// elections, and `partition` and `pause` may hit all nodes.
+    /// Three flags for harsher fault variants:
+    ///
+    /// - `chases`: `isolate` cuts off one leader after another.
+    /// - `holds`: `late` holds messages until a later election.
+    /// - `hits_all`: `partition` and `pause` may hit all nodes.
     chases: bool,
     holds: bool,
     hits_all: bool,
@@ -68,7 +72,7 @@ impl Script {
         if chases {
             kinds.retain(|kind| matches!(kind, FaultKind::Loss | FaultKind::Late | FaultKind::Duplicates));
             kinds.push(FaultKind::Isolate);
-            // Held messages do the most harm during elections.
+            // Usually add `late` too, because held messages are likeliest to expose bugs during elections.
             if settings.nemesis.contains(&FaultKind::Late)
                 && !kinds.contains(&FaultKind::Late)
                 && rng.random_ratio(2, 3)
@@ -81,7 +85,8 @@ impl Script {
             interval: settings.nemesis_interval,
             percent: [2, 10, 25][rng.random_range(0..3)],
             max_delay: [50 * MILLISECOND, 500 * MILLISECOND, 2 * SECOND][rng.random_range(0..3)],
-            // Some bugs need the next fault while a node is still behind from the last one.
+            // Sometimes skip the quiet periods, because some bugs need a fault while a node is still catching
+            // up.
             has_calm: rng.random_ratio(2, 3),
             end: settings.time_limit - CALM_END.min(settings.time_limit / 5),
             chases,
@@ -95,7 +100,8 @@ impl Script {
 impl Mix {
     fn script(&self, settings: &Settings, rng: &mut ChaCha8Rng) -> Script {
         let Mix { percent, max_delay, end, .. } = *self;
-        let (mut faults, mut in_turns) = (Vec::new(), Vec::new());
+        let mut faults = Vec::new();
+        let mut in_turns = Vec::new();
         for kind in &self.kinds {
             let mut throughout = |fault| faults.push(PlannedFault::new(0, end, fault));
             match kind {
@@ -162,7 +168,8 @@ fn partition(nodes: &[NodeId], rng: &mut ChaCha8Rng) -> Option<Fault> {
 
 /// Arranges the nodes in a ring, in which each node receives messages only from the nearest majority.
 fn ring(nodes: &[NodeId]) -> Option<Fault> {
-    let (count, majority) = (nodes.len(), nodes.len() / 2 + 1);
+    let count = nodes.len();
+    let majority = nodes.len() / 2 + 1;
     let mut links = Vec::new();
     for first in 0..count {
         let middle = nodes[(first + majority / 2) % count];

@@ -17,7 +17,7 @@ use crate::MILLISECOND;
 pub struct Script {
     /// The ops before the final reads, in time order. `None` if the workload generates them.
     pub ops: Option<Vec<PlannedOp>>,
-    /// The faults. They may overlap, and all end at the time limit.
+    /// The faults. They may overlap, and any that are still active at the time limit are healed.
     pub faults: Vec<PlannedFault>,
 }
 
@@ -79,15 +79,15 @@ pub enum Fault {
     },
     /// The node that has lately sent the most messages is cut off. It is recorded as the resulting partition.
     Isolate,
-    /// One leader after another is cut off, often just after a message of its election. It is recorded as the
+    /// One leader after another is cut off, often in the middle of an election. It is recorded as the
     /// resulting partitions.
     #[non_exhaustive]
     Chase {
-        /// The mean time for which a leader is left alone, unless a message triggers the cut.
+        /// The typical time between two partitions, unless a message triggers the next one earlier.
         interval: u64,
     },
-    /// Messages are held back, each until its receiver repeats its request after a pause, as in a later
-    /// election.
+    /// Messages are held back until their receiver repeats its request after a pause. For example, a vote
+    /// arrives during a later election.
     #[non_exhaustive]
     Hold {
         /// The percentage of messages to hold.

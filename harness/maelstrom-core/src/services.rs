@@ -226,7 +226,8 @@ mod tests {
     fn seq_kv_is_stale_but_never_goes_back() {
         let services = &mut Services::new(Stream::Services.of(0));
         let read = json!({"type": "read", "key": "x"});
-        let (mut last, mut stale) = (0, 0);
+        let mut last = 0;
+        let mut stale = 0;
         for value in 1..200 {
             ask(services, Service::SeqKv, 0, &json!({"type": "write", "key": "x", "value": value}));
             assert_eq!(ask(services, Service::SeqKv, 0, &read)["value"], value, "its own write");

@@ -53,8 +53,8 @@ pub struct Settings {
     pub strict: bool,
     /// Whether each kind of op must succeed once.
     pub needs_successes: bool,
-    /// Whether each kind of op must still be served at the end. If one is not, ops go on after the time
-    /// limit.
+    /// True if each kind of op must still be served at the end of the run. Clients continue past the time
+    /// limit to wait for that.
     pub needs_progress: bool,
     /// True if clients continue after the time limit until the cluster has recovered from its faults.
     pub awaits_recovery: bool,

@@ -1,7 +1,7 @@
-//! The settings that a seed draws, besides its faults.
+//! Generates a run's settings, other than its faults, from its seed.
 //!
-//! Many bugs need a certain load or timing: two candidates need latency, a long backlog needs many clients,
-//! and a wrong reply reaches only a client that still waits. No fixed choice shows them all.
+//! Many bugs need a certain load or timing. For example, competing candidates need latency, and a long
+//! backlog needs many clients. No fixed settings expose all such bugs.
 
 use rand::RngExt as _;
 use rand::seq::IndexedRandom as _;
@@ -31,12 +31,12 @@ pub enum Choice {
     Distribution,
     /// [`Settings::nemesis_interval`].
     Interval,
-    /// The values and keys of ops, the timeout of clients, and the time of `init`.
+    /// [`Settings::reads_back`], [`Settings::min_timeout`] and [`Settings::init_delay`].
     Clients,
 }
 
-/// The drawn settings that a run from a [`Script`](crate::Script) still depends on, as a stored case keeps
-/// them.
+/// The generated settings that are needed to replay a [`Script`](crate::Script). They are stored with a saved
+/// case.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Variation {
@@ -50,7 +50,8 @@ pub struct Variation {
 }
 
 impl Variation {
-    /// Draws every setting, so that a flag which names one changes no other.
+    /// Samples every setting from the seed, even those that a flag fixes, so that such a flag doesn't shift
+    /// the other random choices.
     pub fn draw(settings: &Settings) -> Variation {
         let rng = &mut Stream::Settings.of(settings.seed);
         let drawn_count = one_of(rng, [3, 3, 3, 5]);
@@ -58,7 +59,7 @@ impl Variation {
         let node_count =
             if is_open { drawn_count } else { u8::try_from(settings.nodes.len()).unwrap_or(u8::MAX) };
 
-        // The other workloads do much more for one op.
+        // Only `lin-kv` gets a high load, because ops in the other workloads are much more expensive.
         let is_register = settings.workload == Workload::LinKv;
         let loads = if is_register {
             [(4, 20), (4, 30), (30, 30), (30, 60)]
@@ -81,7 +82,7 @@ impl Variation {
         }
     }
 
-    /// Changes those of the settings that are open to choice.
+    /// Applies the generated values to the settings that are listed in [`Settings::choices`].
     pub fn apply(&self, settings: &mut Settings) {
         for choice in settings.choices.clone() {
             match choice {
@@ -92,13 +93,14 @@ impl Variation {
                 Choice::Distribution => settings.distribution = self.distribution,
                 Choice::Clients => {
                     settings.reads_back = true;
-                    // A few clients that all wait would leave a short run without ops.
+                    // Use the long timeout only with many clients. A few clients could all be blocked,
+                    // leaving a short run without ops.
                     let timeout =
-                        self.timeout_ms.filter(|_| settings.concurrency >= 4 * settings.nodes.len());
+                        if settings.concurrency >= 4 * settings.nodes.len() { self.timeout_ms } else { None };
                     settings.min_timeout = timeout.map_or(0, u64::from) * MILLISECOND;
                     settings.init_delay = u64::from(self.init_delay_ms) * MILLISECOND;
                 }
-                // These shape only the script.
+                // These only affect how the script is generated, so `Settings::varied` handles them.
                 Choice::TimeLimit | Choice::Interval => {}
             }
         }
@@ -106,13 +108,13 @@ impl Variation {
 }
 
 impl Settings {
-    /// These settings, with each that is open to choice drawn from the seed.
+    /// Returns a copy in which each setting in [`Settings::choices`] is generated from the seed.
     #[must_use]
     pub fn varied(&self) -> Settings {
         let mut varied = self.clone();
         Variation::draw(self).apply(&mut varied);
 
-        // Most bugs need a few seconds, and many short runs try more mixes than a few long ones.
+        // Prefer short runs. Most bugs appear within seconds, and more runs try more combinations of faults.
         let rng = &mut Stream::Length.of(self.seed);
         let time_limit = one_of(rng, [10, 10, 10, 25]) * SECOND;
         let halvings = one_of(rng, [2, 1, 0]);
@@ -120,7 +122,7 @@ impl Settings {
             varied.time_limit = time_limit;
         }
         if self.choices.contains(&Choice::Interval) {
-            // A short run must still have several faults.
+            // Cap the fault interval, so that even a short run has several faults.
             let longest = if self.choices.contains(&Choice::TimeLimit) { 2 * SECOND } else { u64::MAX };
             varied.nemesis_interval = self.nemesis_interval.min(longest) >> halvings;
         }

@@ -10,7 +10,7 @@ use super::{message, rust};
 
 /// The number of lines that other threads and wrapper scripts may print while a process dies.
 const MAX_LINES_AFTER_CRASH: usize = 10;
-/// The same limit for an error that the process may have survived.
+/// The number of lines that may follow a survivable error, for that error to still explain the exit.
 const MAX_LINES_AFTER_ERROR: usize = 3;
 
 /// Parts of messages that only announce the exit, such as `worker died, shutting down`.
@@ -34,8 +34,8 @@ pub(super) fn find_trace(outputs: &[Vec<Line>], exit: Exit) -> Option<(Trace, &[
             candidates.push((trace, &lines[..]));
         }
     }
-    // A shell prints `Segmentation fault` after the real trace. Of equally good traces, the last one printed
-    // wins.
+    // Prefer a trace with a cause or a location over a bare signal, such as a shell's `Segmentation fault`.
+    // Then prefer fatal traces, and finally the last one printed.
     candidates.into_iter().min_by_key(|(trace, _)| {
         (trace.cause.is_none() && !trace.has_site(), trace.effect == Effect::MayContinue)
     })
@@ -48,7 +48,8 @@ fn explains_exit(trace: &Trace, lines: &[Line], outputs: &[Vec<Line>], exit: Exi
         // Runtimes abort after they report a panic or another signal.
         Exit::Signal(SIGABRT) => trace.is_signal_or_panic,
         Exit::Signal(signal) if trace.signal == Some(signal) => true,
-        // A handler may print the stack without naming the signal, and a failed check may trap.
+        // A trace that names no signal can still explain a fatal one: a handler may omit the name, and a
+        // failed assertion may trap. A survivable error can't.
         Exit::Signal(signal) if signal.is_fatal() && trace.signal.is_none() => {
             let is_survivable_error = trace.cause.is_some() && trace.effect != Effect::Exits;
             if is_survivable_error {
@@ -59,7 +60,8 @@ fn explains_exit(trace: &Trace, lines: &[Line], outputs: &[Vec<Line>], exit: Exi
         Exit::Signal(_) | Exit::OtherSignal(_) => return false,
     };
     if is_expected_exit {
-        // Only a panic gives this exit code, however much the destructors log afterwards.
+        // Exit code 101 proves that a Rust panic ended the process, however many lines destructors log
+        // afterwards.
         let is_proven = exit == Exit::Code(rust::PANIC_EXIT_CODE) && trace.effect != Effect::Exits;
         return is_proven || following.len() <= MAX_LINES_AFTER_CRASH;
     }
@@ -82,8 +84,8 @@ fn announces_exit(line: &Line) -> bool {
 
 /// Returns the error message that explains an exit without a trace, and the lines after the message.
 pub(super) fn find_message(outputs: &[Vec<Line>], exit: Exit) -> Option<&[Line]> {
-    // A segfault or a kill can follow any line. Naming the crash after that line would give a new name on
-    // every run.
+    // Don't blame a message for a segfault or a kill. Either can follow any line, so the crash would get a
+    // different name in every run.
     let accepts_any_error = match exit {
         Exit::Signal(signal) if signal.is_deliberate() => false,
         Exit::Code(1..) => true,
@@ -99,7 +101,8 @@ pub(super) fn find_message(outputs: &[Vec<Line>], exit: Exit) -> Option<&[Line]>
     if !accepts_any_error {
         return fatal;
     }
-    // Command-line parsers print `error: ...` before the usage text.
+    // Search further back for an `error: ...` label, because command-line parsers print their usage text
+    // after it.
     let is_labeled_error = |line: &Line| line.level.is_none() && message::level(line) == Some(Level::Error);
     fatal
         .or_else(|| find_last(&is_labeled_error, MAX_LINES_AFTER_CRASH))

@@ -59,7 +59,8 @@ impl Signal {
     pub(super) fn from_description(text: &str) -> Option<Signal> {
         SIGNALS.into_iter().find(|signal| {
             let rest = signal.description.and_then(|description| text.strip_prefix(description));
-            // This rejects `Aborted connection 7`. Bash prints several spaces before the command.
+            // Require a known suffix, to reject `Aborted connection 7`. The two spaces match Bash, which pads
+            // the description before the command.
             rest.is_some_and(|rest| {
                 rest.is_empty() || [" (", "  ", ":"].iter().any(|end| rest.starts_with(end))
             })

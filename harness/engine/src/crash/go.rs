@@ -4,7 +4,7 @@ use super::exit::Signal;
 use super::lines::Line;
 use super::trace::{Effect, Frame, MAX_GAP, Trace, file_name, find_line, skip_lines};
 
-/// The number of lines between the error and its goroutine. They may include the stack of the runtime.
+/// The maximum number of lines between the error and its goroutine. They may include the runtime's own stack.
 const MAX_HEADER_LINES: usize = 40;
 const PANIC_EXIT_CODE: i32 = 2;
 
@@ -19,7 +19,7 @@ const LOGGERS: [&str; 4] =
 pub(super) fn parse(lines: &[Line], start: usize) -> Option<Trace> {
     let mut trace = parse_header(&lines[start], start)?;
 
-    // Other languages also print `fatal error: `, so only a panic counts without a goroutine.
+    // Without a goroutine dump, accept only `panic: `, because other languages also print `fatal error: `.
     let is_boundary =
         |line: &Line| is_goroutine(line) || (line.indent() == 0 && parse_header(line, 0).is_some());
     let first = find_line(lines, start + 1, MAX_HEADER_LINES, is_boundary);
@@ -28,24 +28,24 @@ pub(super) fn parse(lines: &[Line], start: usize) -> Option<Trace> {
         return lines[start].text().starts_with("panic: ").then_some(trace);
     };
 
-    // C code runs on the system stack, which is printed before the goroutine that called it.
+    // For a crash in cgo, skip goroutine 0 (the system stack), and use the goroutine that called the C code.
     let is_in_cgo = lines[start..goroutine].iter().any(|line| line.text().contains("during cgo execution"));
     if is_in_cgo && lines[goroutine].text().starts_with("goroutine 0 ") {
         goroutine = find_line(lines, goroutine + 1, MAX_HEADER_LINES, is_goroutine).unwrap_or(goroutine);
     }
     let (mut frames, stack_end) = parse_stack(lines, goroutine + 1);
 
-    // A program that recovers prints the stack itself.
+    // A top frame of `debug.Stack` means that the program recovered and printed the stack itself.
     if frames.first().is_some_and(|frame| frame.function == "Stack") {
         trace.effect = Effect::MayContinue;
     }
-    // Deferred functions above the original panic have only passed it on.
+    // Drop the frames above the original panic. They are deferred functions that only re-raised it.
     if let Some(panic) =
         frames.iter().rposition(|frame| frame.is_runtime && frame.function.ends_with("panic"))
     {
         frames.drain(..=panic);
     }
-    // A signal from outside interrupts the program at an arbitrary point.
+    // Ignore the frames for an external signal, which interrupts the program at an arbitrary point.
     let is_external =
         trace.signal.is_some() && (!trace.is_signal_or_panic || frames.iter().all(|f| f.is_runtime));
     if !is_external {

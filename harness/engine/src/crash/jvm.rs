@@ -47,7 +47,7 @@ pub(super) fn parse_exception(lines: &[Line], start: usize) -> Option<Trace> {
         }
         end = index + 1;
     }
-    // A cause omits the frames that it shares with the enclosing exception.
+    // Append the enclosing exception's frames, because the JVM omits shared frames from a `Caused by` trace.
     frames.extend(enclosing);
 
     // Node.js prints the properties of the error and its own version before it exits.
@@ -93,7 +93,7 @@ fn parse_frame(line: &Line) -> Option<Frame> {
     Some(Frame {
         function: short_method(path).to_owned(),
         location: source.contains(':').then(|| file_name(source).to_owned()),
-        // The names of generated lambda classes end with an address.
+        // A path that starts with `0x` is a generated lambda class, whose name ends with an address.
         is_runtime: is_standard
             || path.starts_with("0x")
             || source.starts_with("node:")
@@ -134,7 +134,7 @@ pub(super) fn parse_fatal_error(lines: &[Line], start: usize) -> Option<Trace> {
 /// Parses `C  [libdb.so+0x11f4]  apply+0x14` or `J 812 c2 db.Log.apply(J)V (9 bytes) @ 0x7f04 [0x7f00+0x4]`.
 fn parse_problematic_frame(text: &str) -> Option<Frame> {
     if text.starts_with(['J', 'j']) {
-        // The compilation ID and the offset depend on the JIT compiler.
+        // Keep only the method name, because the JIT's compilation ID and offset vary between runs.
         let method = text.split_once('(')?.0.rsplit(' ').next()?;
         return Some(Frame { function: short_method(method).to_owned(), ..Frame::default() });
     }
@@ -143,7 +143,8 @@ fn parse_problematic_frame(text: &str) -> Option<Frame> {
         let location = Some(format!("offset {offset}"));
         return Some(Frame { function: short_function(name), location, is_runtime: false });
     }
-    // JNI libraries are often extracted to a temporary file with a random number in its name.
+    // Remove digits, because JNI libraries are often extracted to a temporary file with a random number in
+    // its name.
     let (file, offset) = module.rsplit_once('+')?;
     let file = file.replace(|c: char| c.is_ascii_digit(), "");
     Some(Frame { function: format!("{file}+{offset}"), ..Frame::default() })

@@ -2,7 +2,8 @@
 
 const MAX_PREFIX_WORDS: usize = 10;
 const MAX_EXCERPT_LINE_BYTES: usize = 300;
-/// The number of lines that a long excerpt keeps at each end. Python prints the innermost frame last.
+/// The number of lines to keep at each end of a long excerpt. Both ends matter, because Python prints the
+/// innermost frame last.
 const EXCERPT_END_LINES: usize = 30;
 
 /// The log level of a line.
@@ -112,8 +113,8 @@ fn parse_prefix(line: &str) -> (usize, Option<Level>) {
     for _ in 0..MAX_PREFIX_WORDS {
         let (word, after) = next_word(rest);
         let word_level = parse_level(word, after, end > 0);
-        // A host or logger name looks like any other word. Only the word after it shows that the prefix
-        // continues.
+        // A host or logger name looks like any other word. Count it as part of the prefix only if a marker
+        // follows, such as `|`, `db[81]:` or a level.
         let ends_name =
             word == "|" || word.ends_with("]:") || (end > 0 && (word == "-" || word_level.is_some()));
         if word.is_empty() || (follows_name && !ends_name) {
@@ -168,7 +169,8 @@ fn parse_level(word: &str, after: &str, follows_prefix: bool) -> Option<Level> {
     if word.starts_with('[') {
         return word.split(['[', ']', ' ']).find_map(Level::from_name);
     }
-    // A lowercase word belongs to the message, as in `panic: no leader`, unless it has a column of its own.
+    // A lowercase word is part of the message, as in `panic: no leader`. It only counts as a level if a tab
+    // follows.
     if word.contains(char::is_lowercase) && !after.starts_with('\t') {
         return None;
     }

@@ -114,7 +114,8 @@ fn strip_values(message: &str) -> String {
         match (quote, c) {
             (Some('`'), '\'') => quote = None,
             (Some(open), _) if c == open && previous != '\\' => quote = None,
-            // The apostrophe in `can't` opens no quote. The placeholder keeps the position of the value.
+            // Open a quote, except at the apostrophe in a word such as `can't`. Leave a `0` in place of the
+            // value, so that the words around it don't become adjacent.
             (None, '"' | '`' | '\'') if c != '\'' || !previous.is_alphabetic() => {
                 quote = Some(c);
                 kept.push('0');

@@ -9,7 +9,8 @@ use super::lines::{Line, is_number};
 use super::native_frames::{is_frame, parse_stack};
 use super::trace::{Effect, Trace, file_name, find_line};
 
-/// The number of lines between an error and its stack. MariaDB explains there how to report a bug.
+/// The maximum number of lines between an error and its stack. MariaDB prints bug reporting instructions
+/// there.
 const MAX_PREAMBLE_LINES: usize = 40;
 /// The number of lines that MySQL, MariaDB and the sanitizers may print after the stack.
 const MAX_TRAILER_LINES: usize = 300;
@@ -43,8 +44,8 @@ pub(super) fn parse(lines: &[Line], start: usize) -> Option<Trace> {
     }
     let mut trace = parse_error(lines, start)?;
 
-    // A failed assertion raises a signal, whose handler prints the stack. Any other error starts a new
-    // report.
+    // Look for the error's stack. Skip a signal line on the way, since a failed assertion raises a signal
+    // whose handler prints the stack. Stop at any other error.
     let mut from = trace.end;
     let is_boundary = |line: &Line| is_frame(line) || parse_error(std::slice::from_ref(line), 0).is_some();
     while let Some(index) =
@@ -63,7 +64,7 @@ pub(super) fn parse(lines: &[Line], start: usize) -> Option<Trace> {
     }
     trace.evidence.end = trace.end;
 
-    // A line that only names a signal may be about a child process.
+    // Treat a signal as fatal only if a stack follows. Without one, the line may be about a child process.
     if trace.cause.is_none() && !trace.frames.is_empty() {
         trace.effect = Effect::Exits;
     }
@@ -117,7 +118,7 @@ fn parse_redis_report(lines: &[Line], start: usize) -> Trace {
     trace.effect = Effect::Exits;
     trace.is_signal_or_panic = true;
     trace.evidence = start..stack_end;
-    // The footer asks the reader to report the crash, and to test the memory.
+    // Extend the report over Redis's footer, which mentions `--test-memory`.
     let is_advice = |line: &Line| line.full.contains("--test-memory");
     trace.end = find_line(lines, end, 8, is_advice).map_or(end, |advice| advice + 1);
     trace
@@ -165,7 +166,7 @@ fn parse_sanitizer(line: &str) -> Option<&str> {
 /// Finds the signal in lines such as `mysqld got signal 11 ;`, `Caught SIGSEGV` and
 /// `Bus error (core dumped)`.
 fn parse_signal(text: &str) -> Option<Signal> {
-    // A shell puts its own name and the process ID first.
+    // Skip a shell's prefix and the PID, as in `start.sh: line 3: 81 Segmentation fault`.
     let after_shell = text.rsplit_once(": ").map_or(text, |(_, rest)| rest);
     let after_shell = after_shell.trim_start_matches(|c: char| c.is_ascii_digit() || c == ' ');
     if let Some(signal) = Signal::from_description(text).or_else(|| Signal::from_description(after_shell)) {
@@ -197,7 +198,7 @@ fn find_source_line(text: &str) -> Option<String> {
         if !EXTENSIONS.contains(&extension) {
             return None;
         }
-        // The word `line` or the name of the function may come first.
+        // Check the next two words, because `line` or a function name may precede the number.
         let number = words[index + 1..]
             .iter()
             .take(2)

@@ -49,7 +49,8 @@ pub(super) fn parse_stack(lines: &[Line], start: usize, may_have_handler: bool, 
     let mut stack: Vec<RawFrame<'_>> = Vec::new();
     let mut end = start;
     loop {
-        // Without numbers, a frame after a gap may belong to another thread.
+        // Allow other output between frames only if they are numbered. An unnumbered frame after a gap may
+        // belong to another thread.
         let is_numbered = stack.last().is_some_and(|frame| frame.number.is_some());
         let limit = if is_numbered { MAX_GAP + 1 } else { 1 };
         let Some(index) = find_line(lines, end, limit, is_frame) else { break };
@@ -61,7 +62,8 @@ pub(super) fn parse_stack(lines: &[Line], start: usize, may_have_handler: bool, 
         end = index + 1;
     }
 
-    // The entry point comes after libc, and has no name in a stripped binary.
+    // Cut the stack at `__libc_start*`. The entry point below it has no name in a stripped binary, and would
+    // look like application code.
     if let Some(entry) = stack.iter().position(|frame| frame.symbol.starts_with("__libc_start")) {
         stack.truncate(entry);
     }
@@ -104,11 +106,13 @@ impl RawFrame<'_> {
             || RUNTIME_FUNCTIONS.split(' ').any(|name| name == function)
     }
 
-    /// Returns `None` if the frame has only an address, which ASLR changes on every run.
+    /// Converts this to a [`Frame`]. Returns `None` if the frame has no stable name, such as a bare address
+    /// that ASLR changes on every run.
     fn to_frame(&self) -> Option<Frame> {
         let is_runtime = self.is_runtime();
         if self.symbol.is_empty() {
-            // Offsets in libc also differ between machines.
+            // Drop unnamed runtime frames even if they have an offset, because offsets in libc differ between
+            // machines.
             if self.offset.is_empty() || is_runtime {
                 return None;
             }
@@ -242,7 +246,7 @@ fn demangle(mangled: &str) -> Option<String> {
     let mut parts = if rest.starts_with('S') { vec!["std"] } else { Vec::new() };
     let mut depth = 0_usize;
     while let Some(c) = rest.chars().next() {
-        // An identifier follows its length.
+        // An identifier is prefixed with its length, as in `5Index`.
         if c.is_ascii_digit() {
             let digits = rest.find(|c: char| !c.is_ascii_digit())?;
             let (identifier, after) = rest[digits..].split_at_checked(rest[..digits].parse().ok()?)?;
@@ -261,7 +265,7 @@ fn demangle(mangled: &str) -> Option<String> {
             'C' | 'D' | 'E' if depth == 0 => break,
             'I' | 'N' | 'J' | 'F' | 'X' => depth += 1,
             'E' => depth -= 1,
-            // The digits in a literal or a back reference are not a length.
+            // Skip literals and back references, whose digits would be mistaken for a length.
             'L' if depth > 0 => rest = rest.split_once('E')?.1,
             'S' | 'T' if rest.starts_with(|c: char| c.is_ascii_digit()) => rest = rest.split_once('_')?.1,
             _ => {}

@@ -5,7 +5,7 @@ use super::lines::Line;
 use super::trace::{Effect, Frame, Trace, file_name, find_line, skip_lines};
 
 const HEADER: &str = "Traceback (most recent call last):";
-/// The number of lines between two frames: source code, markers, and output from other threads.
+/// The maximum number of lines between two frames: source code, markers, and output from other threads.
 const MAX_SOURCE_LINES: usize = 12;
 const MAX_MESSAGE_LINES: usize = 5;
 
@@ -27,14 +27,15 @@ pub(super) fn parse_traceback(lines: &[Line], start: usize) -> Option<Trace> {
         trace = chain(trace, next, is_wrapper);
     }
 
-    // The members of an exception group follow it, and are better names than the group.
+    // Drop an exception group's own frames. Its members are printed next, and identify the bug better.
     if trace.cause.as_ref().is_some_and(|cause| cause.ends_with("ExceptionGroup")) {
         trace.frames.clear();
     }
     Some(trace)
 }
 
-/// Combines an exception with the one that was raised while it was handled.
+/// Combines the exception `first` with `next`, which was raised while handling it. `is_wrapper` is true for
+/// `raise next from first`.
 fn chain(first: Trace, mut next: Trace, is_wrapper: bool) -> Trace {
     next.evidence.start = first.evidence.start;
     if is_wrapper && first.frames.iter().any(|frame| !frame.is_runtime) {
@@ -138,7 +139,7 @@ pub(super) fn parse_fatal_error(lines: &[Line], start: usize) -> Option<Trace> {
         message: if signal.is_none() { message.to_owned() } else { String::new() },
         frames: stack.filter_map(parse_frame).collect(),
         effect: Effect::Exits,
-        // The interpreter also reports a wrong `PYTHONHOME` in this way, and then exits with 1.
+        // An `init_` error, such as a wrong `PYTHONHOME`, is a configuration error rather than a crash.
         is_signal_or_panic: signal.is_some() || !message.starts_with("init_"),
         ..Trace::spanning(start..end)
     })

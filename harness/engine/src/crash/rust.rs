@@ -10,7 +10,7 @@ pub(super) const PANIC_EXIT_CODE: i32 = 101;
 const MAX_MESSAGE_LINES: usize = 20;
 const MARKER: &str = "panicked at ";
 
-/// Parts of the messages of panics that an earlier panic causes.
+/// Message substrings that indicate a follow-up panic, caused by an earlier one.
 const CONSEQUENCES: [&str; 9] = [
     "PoisonError",
     "poisoned",
@@ -27,8 +27,8 @@ pub(super) fn parse(lines: &[Line], start: usize) -> Option<Trace> {
     let (thread, rest) = lines[start].full.split_once(MARKER)?;
     let location = parse_location(rest)?;
 
-    // The message is on the following lines, except before Rust 1.73. A note or the backtrace shows where it
-    // ends.
+    // Since Rust 1.73, the message starts on the next line. It ends at the backtrace or the `RUST_BACKTRACE`
+    // note.
     let message_end = if rest.ends_with(':') { lines.len().min(start + 2) } else { start + 1 };
     let is_boundary = |line: &Line| is_footer(line) || line.full.contains(MARKER);
     let footer =
@@ -40,7 +40,8 @@ pub(super) fn parse(lines: &[Line], start: usize) -> Option<Trace> {
         }),
     };
 
-    // Many callers share a location in the standard library, so there the frames are needed too.
+    // A location in the standard library is shared by many callers, so use the stack frames to distinguish
+    // them.
     let is_in_std = location.starts_with("/rustc/") || location.starts_with("library/");
     let frames =
         if is_in_std { lines[start..end].iter().filter_map(parse_frame).collect() } else { Vec::new() };
@@ -50,7 +51,7 @@ pub(super) fn parse(lines: &[Line], start: usize) -> Option<Trace> {
         headline: Some(lines[message_end - 1].full.trim().to_owned()),
         frames,
         location: Some(short_location(location).to_owned()),
-        // A custom panic hook may not print the name of the thread.
+        // Assume the main thread if none is named, since a custom panic hook may omit the name.
         effect: if thread.contains("thread '") && !thread.contains("thread 'main'") {
             Effect::MayContinue
         } else {
@@ -62,7 +63,7 @@ pub(super) fn parse(lines: &[Line], start: usize) -> Option<Trace> {
     })
 }
 
-/// Finds `src/log.rs:12:5` in the rest of the first line. Before Rust 1.73, it came after the quoted message.
+/// Finds `src/log.rs:12:5` in the text after `panicked at`. Before Rust 1.73, a quoted message came first.
 fn parse_location(rest: &str) -> Option<&str> {
     let rest = if rest.starts_with('\'') { rest.rsplit_once("', ")?.1 } else { rest };
     let (path, position) = rest.split_once(".rs:")?;

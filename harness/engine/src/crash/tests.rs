@@ -150,7 +150,7 @@ fn native_crash_is_named_after_the_frames_below_the_handler() {
     assert_named(terse, signal(ABORT), "SIGSEGV in replay, main (offset 12)");
 }
 
-/// Returns a crash whose handler has printed these frames without their modules.
+/// Returns the crash for a SIGSEGV stack with these space-separated frames, printed without module names.
 fn crash_in(frames: &str) -> Crash {
     let lines = frames.split(' ').enumerate().map(|(number, frame)| format!("#{number} 0x4a1 in {frame}"));
     Crash::identify(&[&itertools::join(lines, "\n")], signal(SEGV))

@@ -7,14 +7,15 @@ use super::exit::Signal;
 use super::lines::Line;
 use super::{go, jvm, message, native, python, ruby, rust};
 
-/// The number of frames in a name. More frames would split one bug by its callers.
+/// The number of frames in a crash's name. With more, one bug would get a different name for each caller.
 const NAMED_FRAMES: usize = 2;
 /// The number of frames that are searched for the cycle of a stack overflow.
 const OVERFLOW_FRAMES: usize = 40;
 /// The number of lines from other threads that may interrupt a stack.
 pub(super) const MAX_GAP: usize = 2;
 
-/// Functions that many crash sites share, in lowercase and without underscores.
+/// Generic abort and assertion functions, which are skipped when naming a crash. Listed in lowercase and
+/// without underscores.
 const HELPERS: &str = "abort assert assertf assertfail assertionfailed die fatal fatalf fatalln must panic panicf \
     panicln raise exceptionalcondition serverassert serverassertwithinfo serverpanic utdbgassertionfailed";
 
@@ -58,13 +59,13 @@ pub(super) struct Trace {
     /// The exception type or another name for the error. The signal is used if this is missing.
     pub(super) cause: Option<String>,
     pub(super) signal: Option<Signal>,
-    /// The error message. It only names a crash that has neither frames nor a location.
+    /// The error message. It is used in the crash's name only if there are no frames and no location.
     pub(super) message: String,
     /// The first line of the error for a reader, such as `OSError: torn page`. It is never part of a name.
     pub(super) headline: Option<String>,
     /// The stack, innermost frame first.
     pub(super) frames: Vec<Frame>,
-    /// The stack as release 0.1.5 read it, if that may differ.
+    /// The stack as release 0.1.5 parsed it, for matching old signatures. Only set for native stacks.
     pub(super) former_frames: Option<Vec<Frame>>,
     /// The source line that the error itself names. It takes precedence over the location of the top frame.
     pub(super) location: Option<String>,

@@ -13,12 +13,12 @@ const HISTORY: &str = "history: ";
 const CRASH: &str = "crash: ";
 const FAILED_RESTART: &str = "failed restart: ";
 const MISSES: [&str; 3] = ["lost write", "stale read", "missed write"];
-/// Parts of names between which only the timing of a run decides.
+/// Pairs of name fragments that can describe the same bug, depending on the timing of a run.
 const TIMING_DEPENDENT: [(&str, &str); 4] = [
     ("missed write", "lost write"),
     ("missed write", "stale read"),
     ("skipped message", "message missing at a node"),
-    // A server may respond before it has read its files.
+    // A failed restart looks like a crash if the server responds before it has read its files.
     (CRASH, FAILED_RESTART),
 ];
 
@@ -29,7 +29,8 @@ const TIMING_DEPENDENT: [(&str, &str); 4] = [
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum Naming {
-    /// The rules of release 0.1.5, which didn't record them.
+    /// The naming rules of release 0.1.5. This is the default, because that release didn't save a `naming`
+    /// key.
     #[default]
     #[serde(rename = "0.1.5")]
     Former,
@@ -39,7 +40,8 @@ pub enum Naming {
 }
 
 impl Finding {
-    /// True if a saved finding with this name stands for this finding.
+    /// True if the saved `name` definitely identifies this finding. `naming` says which release's rules
+    /// produced the name.
     pub fn has_name(&self, name: &str, naming: Naming) -> bool {
         let is_former =
             naming == Naming::Former && self.former_signatures.iter().any(|former| former == name);
@@ -68,14 +70,15 @@ impl Finding {
         self.strip_precondition(&self.signature).unwrap_or(&self.signature)
     }
 
-    /// Release 0.1.5 was the first to save names. If it no longer gave this finding the `former` name, a
-    /// saved finding with that name is a different bug.
+    /// True if this finding had already lost its `former` name in release 0.1.5, the first release to save
+    /// findings. A saved finding with that name must then be a different bug.
     fn was_renamed_before_0_1_5(&self, former: &str) -> bool {
         let is_miss = |name: &str| name.strip_prefix(HISTORY).is_some_and(|name| MISSES.contains(&name));
         match self.kind {
             Kind::Restart if self.is_timeout => former == "the cluster did not recover",
             Kind::Crash | Kind::Restart => former == "nodes differ",
-            // These were named after the counter's checker, or after the isolation anomaly that they caused.
+            // Lost writes, missed writes and stale reads were once named `history: counter`, or after the
+            // isolation anomaly that they caused.
             Kind::History if is_miss(self.plain_name()) && !is_miss(former) => {
                 former == "history: counter" || !self.is_name_of_checker(former)
             }
@@ -92,7 +95,8 @@ impl Finding {
         if self.has_name(name, naming) {
             return true;
         }
-        // The preconditions must agree, except that former names never had one.
+        // Both names must have the same precondition, such as `(after a flipped bit)`. Names from 0.1.5 never
+        // include one, so they are exempt.
         let name = match self.strip_precondition(name) {
             Some(plain) => plain,
             None if naming == Naming::Former => name,
@@ -123,7 +127,8 @@ impl Outcome {
         if let Some(certain) = certain.min_by_key(|finding| finding.signature != name) {
             return Some(certain);
         }
-        // In a run with a stale read, a missed write is no sign of a lost write.
+        // Reject a possible match that another finding explains. For example, if the run has a stale read,
+        // its missed write is no evidence of a lost write.
         possible.into_iter().find(|finding| {
             !others.iter().any(|other| other.may_have_name(&finding.signature, Naming::Current))
         })

@@ -27,7 +27,7 @@ pub struct RecordedFault {
     pub took_effect: Option<bool>,
     /// A one-line description for people.
     pub text: String,
-    /// The keys that depend on the kind or the engine, such as the `skew` of a clock.
+    /// Additional JSON keys that are specific to the kind of fault or the engine, such as a clock's `skew`.
     #[serde(flatten)]
     pub details: Map<String, Value>,
 }

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use super::{FORMAT, RunRecord, released};
 use crate::{Folder, FolderError, Verdict};
 
-/// The key under which the summary of a sweep holds the record of its failed run.
+/// The key under which the summary of a multi-seed run holds the record of its failed run.
 const NESTED_RECORD: &str = "record";
 
 /// The reason why a directory has no readable record. Each variant has the path of the results file.
@@ -61,8 +61,8 @@ impl<Details: Serialize> RunRecord<Details> {
         folder.write_json(Folder::RESULTS, self)
     }
 
-    /// Adds the record to the summary of the sweep that made the run. It is nested, because the summary's
-    /// released keys include `nodes`, `faults` and `doubts` with other meanings.
+    /// Adds this record to the JSON summary of a multi-seed run. It is nested under its own key, because the
+    /// summary already uses `nodes`, `faults` and `doubts` with other meanings.
     pub fn add_to_summary(&self, summary: &mut Value) {
         summary[NESTED_RECORD] = json!(self);
     }
@@ -77,14 +77,14 @@ impl Folder {
         self.write_json(Folder::RESULTS, summary)
     }
 
-    /// Returns the metadata of the results in a directory. They exist once its run has finished.
+    /// Returns the metadata of a directory's `results.json`, which exists once the run has finished.
     pub fn results_metadata(directory: &Path) -> Option<fs::Metadata> {
         fs::symlink_metadata(directory.join(Folder::RESULTS)).ok()
     }
 }
 
 fn read_json(path: &Path) -> io::Result<Value> {
-    // Reading a FIFO would block.
+    // Reject special files, because reading a FIFO would block.
     if !fs::metadata(path)?.is_file() {
         return Err(io::Error::other("this is not a regular file"));
     }

@@ -42,7 +42,7 @@ struct Keys {
 struct Stored(#[serde(with = "Keys")] Finding);
 
 pub(super) fn serialize<S: Serializer>(findings: &[Finding], serializer: S) -> Result<S::Ok, S::Error> {
-    // Scripts can rely on a synopsis, even if the finding has only the default one.
+    // Always write a synopsis, generating the default if necessary, so that scripts can rely on the key.
     let complete = |finding: &Finding| Finding { synopsis: Some(finding.synopsis()), ..finding.clone() };
     serializer.collect_seq(findings.iter().map(complete).map(Stored))
 }

@@ -38,18 +38,18 @@ pub struct RunRecord<Details = Map<String, Value>> {
     /// The bugs, most serious first. A crash is listed even if it leaves the verdict *unknown*.
     #[serde(with = "findings")]
     pub findings: Vec<Finding>,
-    /// The other reasons why the run can't be *valid*.
+    /// The problems that aren't bugs but rule out a *valid* verdict, such as a checker that timed out.
     #[serde(with = "findings")]
     pub doubts: Vec<Finding>,
     format: u64,
-    /// True if the record was converted from results without a format.
+    /// True if the record was converted from a file without a `format` key, as release 0.1.5 wrote.
     #[serde(skip)]
     is_converted: bool,
     /// The engine that made the run. `None` if a directory holds only the summary of many runs.
     pub engine: Option<SavedEngine>,
     /// The seed that determined the operations and faults.
     pub seed: u64,
-    /// The engine's case without its secrets, or null if the run didn't record one.
+    /// The engine-specific inputs that repeat the run, without secrets. Null if they weren't recorded.
     pub case: Value,
     /// The nodes under test.
     pub nodes: Vec<RecordedNode>,
@@ -76,7 +76,7 @@ pub enum SavedEngine {
     Run,
     /// The simulator.
     Sim,
-    /// Node programs.
+    /// Maelstrom node programs.
     Maelstrom,
     /// Power failures of a single program.
     Crash,
@@ -157,7 +157,7 @@ impl<Details> RunRecord<Details> {
         }
     }
 
-    /// Adds a bug to the findings, or anything else to the doubts.
+    /// Adds a violation to `findings`, and an undecided or inconclusive finding to `doubts`.
     pub fn add_finding(&mut self, finding: Finding) {
         match finding.verdict() {
             Verdict::Invalid => self.findings.push(finding),
@@ -165,8 +165,8 @@ impl<Details> RunRecord<Details> {
         }
     }
 
-    /// Returns the findings and doubts that explain the verdict. Doubts don't weaken a violation, so an
-    /// invalid run has only findings here.
+    /// Returns the entries that explain the verdict: all `findings`, followed by `doubts` unless the run is
+    /// invalid.
     pub fn problems(&self) -> impl Iterator<Item = &Finding> {
         let doubts = if self.verdict == Verdict::Invalid { &[][..] } else { &self.doubts };
         self.findings.iter().chain(doubts)

@@ -20,7 +20,7 @@ pub(super) fn convert(mut object: Value) -> serde_json::Result<RunRecord> {
     if engine.is_none() {
         object["reason"] = json!(describe_series(&object));
     }
-    // In the summary of many runs, these keys hold statistics and sentences.
+    // Clear these keys, because they have different types and meanings in the summary of many runs.
     if matches!(engine, None | Some(SavedEngine::Sim)) {
         for key in ["nodes", "faults", "doubts"] {
             object[key] = json!([]);
@@ -36,7 +36,7 @@ pub(super) fn convert(mut object: Value) -> serde_json::Result<RunRecord> {
     let mut record: RunRecord = RunRecord::deserialize(object)?;
     record.is_converted = true;
 
-    // Derive what these releases recorded in another form.
+    // Derive the nodes and the fault targets, which old files store in a different form.
     for (role, nodes) in roles.into_iter().flatten().sorted_by(|one, other| one.1.cmp(&other.1)) {
         record.add_role(&role, nodes);
     }

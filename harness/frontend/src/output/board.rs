@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use history::printable;
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 
-/// The interval of status lines in a log.
+/// The minimum time between status lines when standard error isn't a terminal.
 const LOG_EVERY: Duration = Duration::from_secs(5);
 
 /// A status line on standard error: updated in place on a terminal, printed now and then elsewhere.
@@ -41,7 +41,7 @@ impl Board {
 
     /// A board that prints nothing, for a step of a larger job that shows its own progress.
     pub fn hidden() -> Board {
-        // A hidden bar discards what a terminal would get.
+        // Set `terminal`, so that all output goes to the hidden bar and is discarded.
         Board { bar: ProgressBar::hidden(), terminal: true, ..Board::new() }
     }
 
@@ -56,7 +56,7 @@ impl Board {
         if self.terminal {
             self.bar.println(line);
         } else {
-            // If standard error is closed, the run goes on: the verdict is printed elsewhere.
+            // Ignore a write error. Progress is optional, and the verdict goes to standard output.
             let _ = writeln!(io::stderr(), "{line}");
         }
     }

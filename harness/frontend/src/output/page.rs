@@ -1,4 +1,4 @@
-//! The frame of a page: one file in the style of a history's page, with the verdict at its top.
+//! The common layout of HTML reports: one self-contained file with the verdict at the top.
 
 use std::fmt::Write as _;
 
@@ -8,18 +8,19 @@ use history::printable;
 
 use crate::overwrite::PAGE;
 
-/// A whole page. `title` and `headline` are text. `style` is CSS beside the common one, and `body` is HTML.
+/// Renders a complete HTML report. `title` and `headline` are plain text, `style` is additional CSS, and
+/// `body` is HTML.
 pub fn frame(title: &str, verdict: Verdict, headline: &str, style: &str, body: &str) -> String {
     format!("{}{body}</main>\n{PAGE}", html::beginning(title, verdict.word(), headline, style))
 }
 
-/// The same for a page that has no verdict of its own, such as a list of runs.
+/// Like [`frame`], for a document without a verdict, such as a list of runs.
 pub fn frame_without_verdict(title: &str, headline: &str, style: &str, body: &str) -> String {
     let style = format!(".badge:empty {{ display: none; }}\n{style}");
     format!("{}{body}</main>\n{PAGE}", html::beginning(title, "", headline, &style))
 }
 
-/// A card with what was tried, and what was not. It is empty if the coverage is.
+/// Renders a card that shows what was and wasn't tested. Returns an empty string if there is no coverage.
 pub fn coverage_card(coverage: &Coverage) -> String {
     let mut columns = String::new();
     for (heading, line) in [("Tested", coverage.tried()), ("Not tested", coverage.not_tried())] {
@@ -43,8 +44,8 @@ pub fn escape_lines(text: &str) -> String {
     itertools::join(text.lines().map(escape), "\n")
 }
 
-/// Escapes a line of text for HTML or XML. Characters that XML forbids are removed, and invisible ones are
-/// written out.
+/// Escapes a line of text for HTML or XML. Characters that XML forbids are removed, and invisible ones become
+/// escape sequences.
 pub fn escape(text: &str) -> String {
     let mut out = String::with_capacity(text.len());
     for letter in text.chars() {

@@ -76,8 +76,7 @@ pub fn verbatim(text: &str) -> Result<(), Refusal> {
     ignore_closed_pipe(out.write_all(text.as_bytes()).and_then(|()| out.flush()))
 }
 
-/// Converts the result of a write to standard output. A reader that has seen enough, such as `head`, is not
-/// an error.
+/// Converts the result of a write to standard output. A closed pipe, as with `| head`, is not an error.
 pub(super) fn ignore_closed_pipe(result: io::Result<()>) -> Result<(), Refusal> {
     match result {
         Err(error) if error.kind() != io::ErrorKind::BrokenPipe => {
@@ -87,7 +86,8 @@ pub(super) fn ignore_closed_pipe(result: io::Result<()>) -> Result<(), Refusal> 
     }
 }
 
-/// Escapes all control characters except line ends. In JSON, the escaped form means the same.
+/// Escapes all control characters except newlines. The escapes are valid in JSON strings, so JSON keeps its
+/// meaning.
 pub fn without_controls(text: &str) -> String {
     printable_lines(text).into_owned()
 }
@@ -133,7 +133,8 @@ fn describe(out: &mut Lines, start: &str, witness: &Witness) {
         out.add("this example may not be minimal: there was no time to reduce it further");
     }
     let key = witness.key.as_ref().map_or_else(String::new, |key| format!(" of key {key}"));
-    let (ends, shortest) = (witness.prefix_ends, witness.shortest);
+    let ends = witness.prefix_ends;
+    let shortest = witness.shortest;
     let without = if shortest { "; no shorter prefix fails" } else { "" };
     out.add(format_args!("up to index {ends} the history{key} cannot be explained{without}"));
     if !witness.states.is_empty() {

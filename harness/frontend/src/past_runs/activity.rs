@@ -4,10 +4,10 @@ use std::cell::OnceCell;
 use std::fs::{self, File, TryLockError};
 use std::path::{Path, PathBuf};
 
-/// True if a process holds the lock of a run, a search or a part.
+/// True if a process holds the lock of this run, search or `--part` directory.
 pub(super) fn is_locked(directory: &Path) -> bool {
-    // A part locks a file, and the others lock the directory itself. The probe is shared, so that two
-    // listings don't mistake each other for a run.
+    // A part locks its `lock` file, while runs and searches lock the directory. Probe with a shared lock, so
+    // that concurrent listings don't mistake each other for a run.
     let is_held = |path: &Path| {
         File::open(path).is_ok_and(|file| matches!(file.try_lock_shared(), Err(TryLockError::WouldBlock)))
     };
@@ -15,8 +15,8 @@ pub(super) fn is_locked(directory: &Path) -> bool {
     is_held(directory) || (lock_file.is_file() && is_held(&lock_file))
 }
 
-/// The files that processes on this machine are writing. Earlier releases don't lock their directories, and
-/// some filesystems have no locks, but a run always has its history or the output of its nodes open.
+/// The files that processes on this machine have open for writing. They reveal active runs that hold no lock,
+/// because they come from an earlier release or their filesystem has no locks.
 #[derive(Debug, Default)]
 pub(super) struct Activity(OnceCell<Vec<PathBuf>>);
 
@@ -30,8 +30,8 @@ impl Activity {
 fn files_being_written() -> Vec<PathBuf> {
     let entries = |directory: PathBuf| fs::read_dir(directory).into_iter().flatten().flatten();
     let descriptors = entries("/proc".into()).flat_map(|process| entries(process.path().join("fd")));
-    // The permissions of such a link show the mode in which the file was opened. A user who reads a log
-    // doesn't count.
+    // Keep only descriptors that are open for writing, so that a user reading a log doesn't count. The
+    // permissions of a `/proc/PID/fd` link show the open mode.
     let writable =
         descriptors.filter(|link| link.metadata().is_ok_and(|metadata| !metadata.permissions().readonly()));
     writable.filter_map(|link| fs::read_link(link.path()).ok()).collect()

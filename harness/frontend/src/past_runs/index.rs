@@ -11,7 +11,7 @@ use super::{PastRun, format_size};
 use crate::flags::count;
 use crate::page::{escape, frame_without_verdict};
 
-/// A summary can quote a whole response of the system under test.
+/// The maximum number of characters to show of a run's summary, which can quote a whole server response.
 const MAX_SUMMARY: usize = 300;
 
 const STYLE: &str = "

@@ -121,12 +121,12 @@ pub fn scan(out: &Path) -> io::Result<Vec<PastRun>> {
             "series" => RunKind::Series,
             _ => RunKind::Run,
         };
-        // A group that is unreadable, or that `harness clean` has just removed, must not hide the others.
+        // Skip a subdirectory that is unreadable or that `harness clean` has just removed, and list the rest.
         for directory in subdirectories(&group).unwrap_or_default() {
             runs.extend(read(out, &directory, kind, &activity));
         }
     }
-    // Names have a resolution of one second.
+    // Break ties by modification time, because start times only have a resolution of one second.
     runs.sort_by_cached_key(|run| (run.started.clone(), modified(&out.join(&run.name)), run.name.clone()));
     Ok(runs)
 }
@@ -146,7 +146,7 @@ pub fn format_size(bytes: u64) -> String {
     }
 }
 
-/// Returns `None` if the directory belongs to someone else.
+/// Reads a run directory's status and summary. Returns `None` if the harness didn't create the directory.
 fn read(out: &Path, directory: &Path, kind: RunKind, activity: &Activity) -> Option<PastRun> {
     let time = time_in_name(directory);
     let record = RunRecord::read(&results_directory(directory));
@@ -180,7 +180,8 @@ fn read(out: &Path, directory: &Path, kind: RunKind, activity: &Activity) -> Opt
     })
 }
 
-/// Returns the names of a real run's findings. For other engines and earlier releases, the reason says more.
+/// Returns the signatures of a real run's findings. Falls back to the verdict's reason for other engines, and
+/// if there are no findings.
 fn summary_of(record: &RunRecord) -> String {
     if record.findings.is_empty() || record.engine != Some(SavedEngine::Run) {
         return record.reason.clone().unwrap_or_default();
@@ -188,8 +189,8 @@ fn summary_of(record: &RunRecord) -> String {
     record.findings.iter().map(|finding| &finding.signature).unique().join("; ")
 }
 
-/// A search of an earlier release has its results in a directory below `series`. Everything else has them at
-/// its top.
+/// Returns the directory that holds the results. That is `directory` itself, except that earlier releases put
+/// a search's results under `series/`.
 fn results_directory(directory: &Path) -> PathBuf {
     let series = directory.join("series");
     let has_series = !series.is_symlink() && Folder::results_metadata(directory).is_none();
@@ -229,14 +230,15 @@ fn subdirectories(directory: &Path) -> io::Result<Vec<PathBuf>> {
         .collect())
 }
 
-/// Files that can't be read count as empty, because the figure is only shown to the user.
+/// Returns the bytes that a directory uses on disk. Unreadable files are skipped, since the size is only
+/// informational.
 fn disk_usage(directory: &Path) -> u64 {
     let device = fs::symlink_metadata(directory).map(|metadata| metadata.dev()).ok();
     let mut bytes = 0;
     let mut pending = vec![directory.to_owned()];
     while let Some(path) = pending.pop() {
         let Ok(metadata) = fs::symlink_metadata(&path) else { continue };
-        // Reading the faulty disk of a run in progress would disturb that run.
+        // Don't enter other filesystems, because reading an active run's faulty disk would disturb that run.
         if Some(metadata.dev()) != device {
             continue;
         }

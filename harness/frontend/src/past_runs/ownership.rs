@@ -23,7 +23,8 @@ const FILES: &str = "case.json certificate.json finding.json history.edn history
 /// The directories whose contents are written by nodes or user programs.
 const FOREIGN_CONTENT: &str =
     "agree data heal node-files node-logs nodes one-shot setup systems tries version";
-/// The output of an interrupted run's nodes can be this much newer than its last own file.
+/// In an interrupted run, node output still counts as part of the run if it is at most this much newer than
+/// the harness's last file.
 const INTERRUPTION_SLACK: Duration = Duration::from_mins(1);
 
 /// The reason why a directory must not be deleted.
@@ -70,8 +71,8 @@ pub(super) fn protection(run: &PastRun, directory: &Path) -> Option<Protection> 
         return Some(Protection::Renamed);
     }
 
-    // A search or a reduction contains several runs, and each has its own end. An interrupted run has no
-    // results.
+    // Find the end time of the run that each file belongs to, since a search contains several runs. An
+    // interrupted run has no results file, so use the harness's last write.
     let own_files =
         entries.iter().filter(|entry| entry.origin == Origin::Harness && entry.metadata.is_file());
     let last_activity = own_files.map(|entry| changed(&entry.metadata) + INTERRUPTION_SLACK).max();
@@ -81,7 +82,7 @@ pub(super) fn protection(run: &PastRun, directory: &Path) -> Option<Protection> 
     };
     let is_foreign = |entry: &&Entry| match entry.origin {
         Origin::Harness => false,
-        // The time of a directory changes when the user deletes something in it.
+        // Ignore directory timestamps, which change even if the user only deletes a file.
         Origin::Node if entry.metadata.is_dir() => false,
         Origin::Node => end(entry).is_none_or(|end| changed(&entry.metadata) > end),
         Origin::Unknown => true,
@@ -114,7 +115,7 @@ struct Entry {
     path: PathBuf,
     metadata: Metadata,
     origin: Origin,
-    /// True below a node's data directory, where a name means nothing to the harness.
+    /// True inside a node's data directory, where a file named `cleanup.json` isn't the harness's.
     is_node_data: bool,
 }
 
@@ -135,7 +136,8 @@ fn walk(root: &Path) -> Result<Vec<Entry>, Protection> {
             let origin =
                 if metadata.dev() == device { origin(&path, &metadata, inside) } else { Origin::Unknown };
             if metadata.is_dir() && origin != Origin::Unknown {
-                // A bug report has copies of the user's files.
+                // A bug report holds copies of the user's files with arbitrary names, so treat its contents
+                // like node output.
                 let has_copies = is_bug_report(name) && path.join(SavedFinding::FILE).exists();
                 let contents =
                     if has_copies || contains(FOREIGN_CONTENT, name) { Origin::Node } else { origin };
@@ -151,7 +153,8 @@ fn walk(root: &Path) -> Result<Vec<Entry>, Protection> {
 fn origin(path: &Path, metadata: &Metadata, inside: Origin) -> Origin {
     let name = file_name(path);
     if inside == Origin::Node {
-        // A node that is killed late may still write a line after the results.
+        // Accept `stdout` and `stderr` whatever their timestamps, because a node can still write after the
+        // results are saved.
         return if matches!(name, "stdout" | "stderr") && metadata.is_file() {
             Origin::Harness
         } else {
@@ -179,7 +182,8 @@ fn is_own_file(name: &str, parent: &str) -> bool {
 
 fn is_own_directory(path: &Path, parent: &str) -> bool {
     let name = file_name(path);
-    // Searches and second runs contain whole output directories, in which a group can have any name.
+    // Searches and reruns contain nested output directories, whose subdirectories (such as `raft-set-kill`)
+    // can have any name.
     let is_group = is_numbered(parent, "seed-")
         || is_numbered(parent, "try-")
         || matches!(parent, "second-run" | "without-known-faults");
@@ -217,8 +221,8 @@ fn contains(names: &str, name: &str) -> bool {
     names.split(' ').any(|known| known == name)
 }
 
-/// The time of a file's last change. Unlike the modification time, it also changes when a file is moved or
-/// copied here.
+/// Returns a file's `ctime`. Unlike the modification time, it also changes when a file is moved or copied
+/// into a run directory.
 fn changed(metadata: &Metadata) -> Duration {
     let seconds = u64::try_from(metadata.ctime()).unwrap_or_default();
     Duration::new(seconds, u32::try_from(metadata.ctime_nsec()).unwrap_or_default())

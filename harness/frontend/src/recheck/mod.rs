@@ -53,7 +53,8 @@ const MAX_UNCOUNTED_STREAK: u64 = 15;
 /// first such run, the bug can no longer be reported as fixed, but the recheck continues because a later run
 /// may still reproduce the bug.
 const MAX_SUSPICIOUS_RUNS: u64 = 3;
-/// The first run that may have long faults. The runs before it usually show an unfixed bug much sooner.
+/// The number of the first variation that may use lengthened faults. Normal runs go first, because they
+/// usually expose an unfixed bug sooner.
 const FIRST_LONG_RUN: u64 = 2;
 /// A recheck gives up after this many runs with long faults that could not have exposed the bug.
 const MAX_UNCOUNTED_LONG_RUNS: u64 = 5;
@@ -75,8 +76,8 @@ pub trait Variations: Sync {
         Ok(())
     }
 
-    /// Returns the same variations with much longer faults, and the length of the longest fault. Each number
-    /// is run either here or there, but not in both.
+    /// Returns these variations with much longer faults, and the length of the longest fault. Each variation
+    /// number is run with either normal or long faults, never both.
     fn with_long_faults(&self) -> Option<(&dyn Variations, Duration)> {
         None
     }
@@ -110,7 +111,7 @@ enum Evidence {
 #[derive(Clone, Debug)]
 struct FinishedRun {
     number: u64,
-    /// True if it had long faults.
+    /// True if the run used [`Variations::with_long_faults`].
     is_long: bool,
     evidence: Evidence,
     outcome: Outcome,
@@ -338,8 +339,9 @@ impl Recheck {
             }
         }
 
-        // A reduced simulation may inject its faults before the first write, where they can't affect a fixed
-        // system. Its other variations also generate new faults of many lengths, so they can decide alone.
+        // Give up if the runs with long faults keep testing nothing, except in the simulator. A reduced
+        // simulation may inject its faults before the first write, where they can't affect a fixed system.
+        // Its normal variations already include faults of many lengths.
         let long_runs_test_nothing =
             self.uncounted_long_runs >= MAX_UNCOUNTED_LONG_RUNS && self.awaits_long_run;
         if long_runs_test_nothing && self.saved.engine != SavedEngine::Sim {

@@ -12,10 +12,10 @@ use serde::{Deserialize, Serialize};
 const MAX_RISK: f64 = 0.005;
 /// The chance that the true failure rate is below its lower bound.
 const BOUND_RISK: f64 = 0.05;
-/// The failure rate of a finding that has no measured one.
+/// The failure rate to assume if none was measured.
 pub(super) const ASSUMED_RATE: f64 = 0.1;
-/// No measurement makes more runs. A file that claims more is rejected, because the bound takes time for
-/// each.
+/// The maximum run count that a saved finding may claim. It limits the time to compute the bound, which is
+/// linear in the number of failures.
 pub(super) const MAX_RUNS: u64 = 100_000;
 
 /// How often the variations of a case have failed.
@@ -24,7 +24,7 @@ pub(super) const MAX_RUNS: u64 = 100_000;
 pub struct FailureRate {
     /// The number of runs that had the finding.
     pub failed: u64,
-    /// The number of runs that could have shown it.
+    /// The number of runs that could have exposed the bug, including those that failed.
     pub runs: u64,
 }
 
@@ -70,14 +70,15 @@ impl FailureRate {
     }
 }
 
-/// Such as `3 of 5 runs`.
+/// Formats the rate as `3 of 5 runs`.
 impl fmt::Display for FailureRate {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} of {}", self.failed, crate::flags::count(self.runs, "run"))
     }
 }
 
-/// Returns the number of passing runs that rules out this failure probability. None if no number does.
+/// Returns the number of passing runs needed to rule out this failure probability, or `None` if the
+/// probability is 0.
 #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "the quotient is positive")]
 pub(super) fn required_passes(probability: f64) -> Option<u64> {
     (probability > 0.0).then(|| (MAX_RISK.ln() / (1.0 - probability).ln()).floor() as u64 + 1)

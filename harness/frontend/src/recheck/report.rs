@@ -20,22 +20,23 @@ pub struct Recheck {
     /// The number of variations that must pass. None if no variation has ever failed.
     required: Option<u64>,
     pub(super) ending: Ending,
-    /// All runs that have finished.
+    /// The number of finished runs.
     pub(super) runs: u64,
-    /// The variations that have passed.
+    /// The number of passing runs that count toward `required`.
     pub(super) passed: u64,
     pub(super) uncounted: u64,
-    /// The number of uncounted runs since the last pass.
+    /// The number of runs since the last pass that could not have exposed the bug.
     pub(super) uncounted_streak: u64,
     pub(super) uncounted_long_runs: u64,
     /// The length of the longest fault in a run with long faults, if the finding has such runs.
     pub(super) long_fault: Option<Duration>,
-    /// True until a run with long faults has counted.
+    /// True while the recheck still needs a result from a run with lengthened faults.
     pub(super) awaits_long_run: bool,
     pub(super) suspicious: u64,
-    /// The failed run, or else the first suspicious run, or else the first run that didn't count.
+    /// The run to keep as evidence: the failed run, or else the first undecided run, or else the first that
+    /// could not have exposed the bug.
     pub(super) kept: Option<FinishedRun>,
-    /// The engine's sentences about a fix.
+    /// The engine's notes on what the runs tested. Only set if the bug is fixed.
     pub(super) notes: Vec<String>,
     pub(super) took: Duration,
 }
@@ -72,8 +73,8 @@ impl Recheck {
         }
     }
 
-    /// The number of passing variations after which the recheck ends. Runs that can't prove a fix can still
-    /// fail.
+    /// Returns the number of passing variations after which the recheck ends. If no number can prove a fix,
+    /// this uses the assumed rate, because the runs may still reproduce the bug.
     pub(super) fn planned_passes(&self) -> u64 {
         self.required.or(required_passes(ASSUMED_RATE)).expect("the assumed rate is positive")
     }
@@ -100,9 +101,12 @@ impl Recheck {
         }
     }
 
-    /// The finding of the failed run. It is the saved one if the run has that.
+    /// Returns the failed run's finding, preferring one that matches the saved finding.
     fn finding(&self) -> Option<&Finding> {
-        let outcome = &self.kept.as_ref().filter(|_| self.verdict() == Verdict::Invalid)?.outcome;
+        if self.verdict() != Verdict::Invalid {
+            return None;
+        }
+        let outcome = &self.kept.as_ref()?.outcome;
         self.saved.recurrence_in(outcome).or(outcome.finding.as_ref())
     }
 
@@ -110,7 +114,7 @@ impl Recheck {
     fn synopsis(&self) -> Synopsis {
         if let Some(finding) = self.finding() {
             let mut synopsis = finding.synopsis();
-            // A headline may end with a message of the system.
+            // A headline with a colon ends with an error message, so separate the run number with a comma.
             let comma = if synopsis.headline.contains(':') { "," } else { "" };
             synopsis.headline = format!("{}{comma} in run {}", synopsis.headline, self.runs);
             if self.ending == Ending::OtherBug {

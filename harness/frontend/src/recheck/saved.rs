@@ -52,7 +52,7 @@ pub struct SavedFinding {
     /// The user's command, if the engine has no case file that replaces it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub command: Option<SavedCommand>,
-    /// Data that only its engine understands.
+    /// Engine-specific data for rerunning the case.
     #[serde(default, skip_serializing_if = "Value::is_null")]
     setup: Value,
 }
@@ -113,7 +113,7 @@ impl SavedFinding {
         let wrong = |why: &dyn Display| Refusal::wrong(format_args!("{}: {why}", path.display()));
         let text = history::read_text(&path).map_err(|error| wrong(&error))?;
 
-        // A newer format may have other keys, so its number is read first.
+        // Check the format number first, because a newer format may fail to parse with a confusing error.
         let fields: Value = serde_json::from_str(&text).map_err(|error| wrong(&error))?;
         if let Some(format) = fields["format"].as_u64().filter(|format| *format > FORMAT) {
             return Err(wrong(&format_args!(
@@ -147,8 +147,8 @@ impl SavedFinding {
             .map_err(|error| Refusal::wrong(format_args!("{}: `setup`: {error}", SavedFinding::FILE)))
     }
 
-    /// True if a finding of a run has this name, and the run had the same kinds of fault and, if needed, a
-    /// failover. The engine compares the [targets](SavedFinding::targets).
+    /// True if `finding` has the saved name, and `run` had the kinds of fault and the failover that the saved
+    /// finding needs. The caller must compare the [targets](SavedFinding::targets).
     pub fn explains(&self, finding: &Finding, run: &Outcome) -> bool {
         finding.verdict() == Verdict::Invalid && self.names(finding) && self.unmet_condition(run).is_none()
     }

@@ -5,10 +5,16 @@ use serde_json::Value;
 
 use super::*;
 
-/// One letter for each run, of which the last repeats: `p`assed, the `s`ame bug, an`o`ther bug, passed with
-/// `n`o effect of its fault, `i`nconclusive, `u`ndecided, or stopped (`x`). A run with `w` passes, but waits
-/// until the next has started. A capital letter adds a failover. `m` is a missed write, and `r` is the same
-/// bug after it was renamed.
+/// Fake variations with one letter per run. The last letter repeats, and a capital letter adds a failover.
+///
+/// - `p`: passes
+/// - `w`: passes, after waiting for the next run to start
+/// - `n`: passes, but its fault has no effect
+/// - `s`: has the same bug
+/// - `r`: has the same bug under a new name
+/// - `m`: has a missed write
+/// - `o`: has another bug
+/// - `i`, `u`, `x`: is inconclusive, undecided, or stopped
 struct Scripted(&'static str);
 
 impl Variations for Scripted {

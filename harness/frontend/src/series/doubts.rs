@@ -1,4 +1,5 @@
-//! Explains why a series without a suspicious run is still *unknown*, and what the user can change.
+//! Explains why a series as a whole is *unknown*, for example because parts are missing, and what the user
+//! can change.
 
 use engine::{Doubt, Synopsis, Totals};
 use itertools::Itertools as _;
@@ -35,10 +36,11 @@ impl Gap {
     }
 }
 
-/// Returns one synopsis for all doubts. `gaps` has the cause of each [`Doubt::Incomplete`], in the same
-/// order.
+/// Combines all reasons for an unknown verdict into one explanation. `gaps` holds the cause of each
+/// [`Doubt::Incomplete`], in the same order.
 pub(super) fn synopsis(doubts: &[Doubt], gaps: &[Gap], totals: &Totals) -> Option<Synopsis> {
-    // The first doubt often causes the others, so it provides the headline and the hint.
+    // Take the headline and the hint from the likeliest root cause: missing results, then a failed fault
+    // command, then inconclusive runs.
     let (headline, hint) = match (gaps.first(), doubts.first()?) {
         (Some(gap), _) => gap.headline_and_hint(),
         (None, _) if doubts.iter().any(|doubt| has_failed_command(doubt, totals)) => (
@@ -77,14 +79,14 @@ pub(super) fn synopsis(doubts: &[Doubt], gaps: &[Gap], totals: &Totals) -> Optio
     Some(synopsis)
 }
 
-/// True if a fault had no effect, and a note with the signature `FAULT:COMMAND` has the error of one of its
-/// commands.
+/// True if `doubt` is about a fault without effect, and one of that fault's commands failed. Such a failure
+/// leaves a note with the signature `FAULT:COMMAND`.
 fn has_failed_command(doubt: &Doubt, totals: &Totals) -> bool {
     let Doubt::NoEffect(kind) = doubt else { return false };
     totals.notes.keys().filter_map(|signature| signature.split_once(':')).any(|(fault, _)| fault == kind)
 }
 
-/// A doubt starts with a word of ours, a number, or the path of an unreadable part.
+/// Adds a period, and capitalizes the first word unless it is something like a path or a number.
 fn as_sentence(doubt: &str) -> String {
     let mut sentence = format!("{}.", doubt.trim_end_matches('.'));
     let first_word = doubt.split(' ').next().unwrap_or_default();

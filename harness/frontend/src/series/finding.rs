@@ -27,14 +27,15 @@ impl GroupedFinding<'_> {
     pub(super) fn synopsis(&self) -> Synopsis {
         let Example { kind, sentence, evidence, synopsis, .. } = self.example();
         let mut finding = Finding::new(kind.unwrap_or(Kind::History), self.signature, sentence);
-        // The evidence for a contradiction starts with its sentence.
+        // The evidence may start with the finding's sentence. Strip that, so that it isn't shown twice.
         let figure = evidence.strip_prefix(sentence.as_str()).unwrap_or(evidence);
         figure.trim_start_matches('\n').clone_into(&mut finding.evidence);
         finding.synopsis.clone_from(synopsis);
         finding.synopsis()
     }
 
-    /// Says what reducing has achieved. Earlier releases recorded only the final size.
+    /// Returns a sentence about the result of reducing. For files from earlier releases, it only gives the
+    /// final size.
     pub(super) fn reduction(&self) -> Option<String> {
         let Example { reduction, minimized, ops, faults, .. } = self.example();
         let size =
@@ -53,7 +54,7 @@ impl GroupedFinding<'_> {
     }
 }
 
-/// Such as `2 runs (seeds 4, 17)`.
+/// Formats a set of seeds as `2 runs (seeds 4, 17)`.
 pub(super) fn runs_of(seeds: &BTreeSet<u64>) -> String {
     let first = seeds.iter().take(MAX_SEEDS_SHOWN).join(", ");
     match seeds.len() {

@@ -1,4 +1,5 @@
-//! `harness merge`: joins the results of parts, and names those that are missing or do not belong.
+//! `harness merge`: combines the results of `--part` runs, and reports parts that are missing or from a
+//! different series.
 
 use std::cmp::Reverse;
 use std::fs;
@@ -17,7 +18,7 @@ use crate::Output;
 use crate::exit::{Exit, Refusal};
 use crate::flags::{count, writable_file};
 
-/// How many levels of folders are searched for parts.
+/// The maximum directory depth at which to search for parts.
 const MAX_DEPTH: usize = 4;
 
 /// Merge the parts of a series into one verdict, one HTML report and one JUnit file.
@@ -47,7 +48,7 @@ pub struct MergeArgs {
 /// Runs `harness merge`.
 pub fn merge(args: MergeArgs) -> Result<Exit, Refusal> {
     let MergeArgs { mut folders, html, mut output } = args;
-    // `results/*` also names the files of an earlier merge.
+    // Ignore plain files, because a glob such as `results/*` also matches the reports of an earlier merge.
     if folders.iter().any(|folder| folder.is_dir()) {
         folders.retain(|folder| !folder.is_file());
     }
@@ -70,7 +71,7 @@ pub fn merge(args: MergeArgs) -> Result<Exit, Refusal> {
     summary.conclude(&output)
 }
 
-/// The verdict on all parts in these folders.
+/// Finds all parts in these directories, and combines them into one summary.
 pub(super) fn summarize(folders: &[PathBuf]) -> Result<Summary, Refusal> {
     let mut summary = Summary::default();
     let mut records = Vec::new();
@@ -90,8 +91,8 @@ pub(super) fn summarize(folders: &[PathBuf]) -> Result<Summary, Refusal> {
     Ok(summary)
 }
 
-/// The file for a flag that was not given, if it can be written. Results that are only readable have a
-/// verdict, too.
+/// Returns the default path `file` for an omitted flag. If it isn't writable, prints a note and returns
+/// `None`, so that read-only results can still be merged.
 fn default_file(flag: &str, file: PathBuf) -> Option<PathBuf> {
     if writable_file(flag, &file).is_ok() {
         return Some(file);
@@ -101,11 +102,13 @@ fn default_file(flag: &str, file: PathBuf) -> Option<PathBuf> {
     None
 }
 
-/// Reads the parts in a folder. It does not look into the folder of a part, which may have one for each seed.
+/// Recursively collects the parts under a directory. It doesn't descend into a part, which may have a
+/// subdirectory for every seed.
 fn find(folder: &Path, depth: usize, records: &mut Vec<(Record, PathBuf)>, summary: &mut Summary) {
     match Record::read(folder) {
         Ok(record) => records.push((record, folder.to_owned())),
-        // Such as `lost+found` on a volume. If it is a part, that is reported as missing.
+        // Skip an unreadable directory, such as `lost+found`. If it held a part, that part is later reported
+        // as missing.
         Err(_) if fs::read_dir(folder).is_err() => {}
         Err(error) if error.kind() != ErrorKind::NotFound => {
             summary.add_gap(
@@ -123,8 +126,8 @@ fn find(folder: &Path, depth: usize, records: &mut Vec<(Record, PathBuf)>, summa
     }
 }
 
-/// Keeps the series and the version that most parts have. On a tie, prefers the version of this program. A
-/// failure that another version has found in the same series counts all the same.
+/// Returns the parts with the most common series definition and version, and reports the others. Ties favor
+/// this program's version. Failures that a different version found in the same series still count.
 fn of_one_series(mut records: Vec<(Record, PathBuf)>, summary: &mut Summary) -> Vec<(Record, PathBuf)> {
     fn identity(record: &Record) -> (&str, &Definition, u32) {
         (&record.version, &record.definition, record.part.count)
@@ -137,7 +140,7 @@ fn of_one_series(mut records: Vec<(Record, PathBuf)>, summary: &mut Summary) -> 
     let mut kept = vec![records.remove(usual.expect("there is a record"))];
     let mut numbers = vec![kept[0].0.part.number];
     for (record, folder) in records {
-        // A part that is named here is not named as missing, too.
+        // Count a mismatched part as present, so that it isn't also reported as missing.
         if record.part.count == kept[0].0.part.count {
             numbers.push(record.part.number);
         }
@@ -165,7 +168,7 @@ fn of_one_series(mut records: Vec<(Record, PathBuf)>, summary: &mut Summary) -> 
     kept
 }
 
-/// Names the parts that are not among these.
+/// Returns a message that lists the parts in `1..=count` that aren't in `numbers`, if there are any.
 fn missing(numbers: Vec<u32>, count: u32) -> Option<String> {
     let bounds = numbers.into_iter().map(u64::from).chain([0, u64::from(count) + 1]).sorted().tuple_windows();
     let gaps: Vec<(u64, u64)> =
@@ -180,8 +183,8 @@ fn missing(numbers: Vec<u32>, count: u32) -> Option<String> {
     }
 }
 
-/// Of several copies of a part, the one with the most runs counts. Real runs differ, so the failures of all
-/// count.
+/// Adds each part to the summary once, using its copy with the most runs. Failures from all copies count,
+/// because real runs aren't deterministic.
 fn add_each_once(mut records: Vec<(Record, PathBuf)>, summary: &mut Summary) {
     records.sort_by_key(|(record, _)| (record.part.number, Reverse(record.totals.runs)));
     for (part, mut copies) in &records.into_iter().chunk_by(|(record, _)| record.part) {

@@ -242,7 +242,7 @@ impl Series {
     /// Returns the path to store for a run directory. A part may be copied to another machine, so it stores
     /// paths relative to its own directory.
     pub fn recorded_path(&self, folder: &Path) -> PathBuf {
-        let relative = folder.strip_prefix(&self.out).ok().filter(|_| self.is_part());
+        let relative = if self.is_part() { folder.strip_prefix(&self.out).ok() } else { None };
         relative.unwrap_or(folder).to_owned()
     }
 

@@ -16,7 +16,7 @@ use crate::flags::{count, quote};
 use crate::page::{coverage_card, escape, frame};
 use crate::render::abridged;
 
-/// Further files of an example that the report links to.
+/// The files of a finding's example run that the report links to, besides its HTML report and bug report.
 const OTHER_FILES: [&str; 7] = [
     "small-trace.txt",
     "replay.json",
@@ -95,7 +95,7 @@ fn account(synopsis: &Synopsis) -> String {
     out
 }
 
-/// The reduced case of a finding, its files, and the command that repeats it.
+/// Renders a finding's reduced case, links to its files, and the command that repeats it.
 fn describe(summary: &Summary, finding: &GroupedFinding<'_>, page: &Path) -> String {
     let example = finding.example();
     let mut out = String::new();
@@ -123,7 +123,8 @@ fn describe(summary: &Summary, finding: &GroupedFinding<'_>, page: &Path) -> Str
 }
 
 fn all_runs(summary: &Summary, page: &Path) -> String {
-    // A simulated run gets its directory only when its failure is reduced.
+    // Also look for reports in the findings' examples, because a simulated run only gets a directory later,
+    // when it is reduced.
     let of_examples: BTreeMap<u64, PathBuf> = summary
         .findings()
         .filter_map(|finding| Some((finding.example().seed, file_of(finding.example(), Folder::PAGE)?)))
@@ -186,7 +187,8 @@ fn tallies(summary: &Summary) -> String {
     out + "</div>\n"
 }
 
-/// Returns None if the file doesn't exist. The label must not need escaping.
+/// Renders a link from the report at `page` to `file`, or returns `None` if the file doesn't exist. `label`
+/// is not escaped.
 fn link(label: &str, file: &Path, page: &Path) -> Option<String> {
     Some(format!("<a href=\"{}\">{label}</a>", address(file, page)?))
 }

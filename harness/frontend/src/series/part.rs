@@ -1,4 +1,5 @@
-//! Which part this process is, and which seeds belong to it.
+//! Determines this process's part of a series from `--part` or the job scheduler, and computes the part's
+//! seeds.
 
 use std::io::Write as _;
 use std::ops::Range;
@@ -9,7 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::exit::Refusal;
 
-/// The variable with the number of parts, where the scheduler does not tell it.
+/// The environment variable that sets the total number of parts, for schedulers that don't provide it.
 const COUNT: &str = "HARNESS_PARTS";
 const SLURM: &str = "SLURM_ARRAY_TASK_ID";
 const KUBERNETES: &str = "JOB_COMPLETION_INDEX";
@@ -37,8 +38,8 @@ impl Part {
         }
     }
 
-    /// Its share of these seeds. Shares differ by one seed at most, and how long a seed takes does not depend
-    /// on its size. So parts of many seeds take about equally long.
+    /// Returns this part's contiguous share of `all`. Shares differ in size by at most one seed, so parts
+    /// take about equally long.
     pub(crate) fn seeds(self, all: &Range<u64>) -> Range<u64> {
         let after = |parts: u32| {
             let seeds = u128::from(length(all)) * u128::from(parts) / u128::from(self.count);
@@ -90,7 +91,8 @@ impl PartArgs {
         self.part.as_deref().is_some_and(|text| text != "none")
     }
 
-    /// The part that the flag or the scheduler names. A scheduler does not divide a single seed.
+    /// Returns the part that `--part` or the job scheduler selects. The scheduler is ignored if there is only
+    /// one seed.
     pub fn part(&self, seeds: &Range<u64>) -> Result<Option<Part>, Refusal> {
         match self.part.as_deref() {
             None if length(seeds) > 1 => of_scheduler(&|name| env::var(name).ok()).map_err(Refusal::wrong),
@@ -115,8 +117,10 @@ fn of_scheduler(variable: &dyn Fn(&str) -> Option<String>) -> Result<Option<Part
         }
         (Some(task), _, None) => {
             let of_array = |what| number(&format!("SLURM_ARRAY_TASK_{what}"));
-            let (first, last, count, step) =
-                (of_array("MIN")?, of_array("MAX")?, of_array("COUNT")?, of_array("STEP")?);
+            let first = of_array("MIN")?;
+            let last = of_array("MAX")?;
+            let count = of_array("COUNT")?;
+            let step = of_array("STEP")?;
             let place = |task: u32| task.checked_sub(first?)?.checked_div(step.unwrap_or(1))?.checked_add(1);
             match (place(task), count) {
                 (Some(number), Some(count)) if last.is_none_or(|last| place(last) == Some(count)) => {

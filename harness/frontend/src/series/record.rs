@@ -15,7 +15,8 @@ use super::run_list::ListedRun;
 
 pub(crate) const FILE: &str = "part.json";
 const FORMAT: u32 = 1;
-/// A series with a time budget and this many seeds never reaches its last seed.
+/// With a time budget, a range of at least this many seeds is treated as unbounded, and shown as
+/// `--seed START`.
 const UNLIMITED_SEEDS: u64 = 1_000_000_000;
 
 /// The settings that all parts of a series share.
@@ -24,7 +25,7 @@ pub struct Definition {
     pub(crate) command: String,
     files: u32,
     pub(crate) seeds: Range<u64>,
-    // The parameters of the rule. Earlier releases wrote only the first.
+    // The parameters of the verdict `Rule`. Earlier releases wrote only `enough_runs`.
     enough_runs: u64,
     #[serde(default)]
     faults_are_optional: bool,
@@ -96,7 +97,7 @@ impl Definition {
     }
 }
 
-/// The content of the file.
+/// The contents of `part.json`.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Record {
     format: u32,

@@ -1,8 +1,8 @@
 //! The runs that the HTML report of a series lists.
 //!
 //! A series can have a million simulated runs, so its record lists only the first ones, and every run that
-//! has kept a directory. The totals have the seeds of all failures. They also stand in for the list in parts
-//! of earlier releases.
+//! has kept a directory. The totals have the seeds of all failures. Earlier releases saved no list, so it is
+//! reconstructed from their totals.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 
 use super::record::Record;
 
-/// The most runs without a directory that a part records, and that a report lists.
+/// The maximum number of runs to record and list, apart from runs that kept a directory.
 const MAX_LISTED: usize = 1000;
 /// A row has room for about this many characters of a finding.
 const MAX_FINDING_LENGTH: usize = 200;
@@ -22,7 +22,7 @@ const MAX_FINDING_LENGTH: usize = 200;
 pub(super) struct ListedRun {
     pub(super) seed: u64,
     pub(super) status: Status,
-    /// Only a search varies the workload, so other series have none.
+    /// The run's workload. Only set by `harness search`, which varies the workload.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) workload: Option<String>,
     /// The headlines of its findings, or the reason why it is inconclusive.
@@ -41,11 +41,11 @@ pub(super) struct ListedRun {
 pub(super) enum Status {
     Invalid,
     Unknown,
-    /// Invalid, but all its findings are known.
+    /// The run failed, but only with findings listed with `--known`.
     Known,
     Inconclusive,
     Valid,
-    /// Valid or inconclusive. Earlier releases only counted these runs.
+    /// Either valid or inconclusive. Earlier releases didn't record which.
     Passed,
 }
 
@@ -109,12 +109,12 @@ impl ListedRun {
     }
 }
 
-/// True if this run belongs in the list of a record.
+/// True if this run should be recorded: the list isn't full, or the run kept a directory.
 pub(super) fn has_room(listed: &[ListedRun], outcome: &Outcome) -> bool {
     listed.len() < MAX_LISTED || outcome.folder.is_some()
 }
 
-/// Returns the runs that a record lists, completed from its totals.
+/// Returns the runs that a record lists, plus runs reconstructed from its totals.
 pub(super) fn of_record(record: &Record) -> Vec<ListedRun> {
     let Totals { runs, failures, unknown, first_inconclusive, .. } = &record.totals;
     let mut by_seed: BTreeMap<u64, ListedRun> =
@@ -124,7 +124,7 @@ pub(super) fn of_record(record: &Record) -> Vec<ListedRun> {
     };
     for (status, groups) in [(Status::Invalid, failures), (Status::Unknown, unknown)] {
         for (signature, group) in groups {
-            // The example may have a report, however late its seed is.
+            // Always include the group's example, even beyond the limit, because it may have a report.
             let seeds = group.seeds.iter().take(MAX_LISTED).chain([&group.smallest.seed]);
             seeds.for_each(|seed| add(*seed, status, signature));
         }
@@ -133,15 +133,16 @@ pub(super) fn of_record(record: &Record) -> Vec<ListedRun> {
         add(first.seed, Status::Inconclusive, &first.sentence);
     }
 
-    // A part runs its seeds in order, so the other seeds at its start have passed.
+    // A part runs its seeds in order, so its first `runs` seeds have finished. Any of them that aren't listed
+    // yet were valid or inconclusive.
     let status = if record.totals.inconclusive_runs() > 1 { Status::Passed } else { Status::Valid };
     let first = record.seeds().start;
     (first..first + runs).take(MAX_LISTED).for_each(|seed| add(seed, status, ""));
     by_seed.into_values().collect()
 }
 
-/// Selects the rows of a report, in the order of their seeds: all runs with a report, and then the worst of
-/// the others.
+/// Selects the runs to list, sorted by seed: all that have a report, plus the [`MAX_LISTED`] others with the
+/// worst status.
 pub(super) fn select(runs: &[ListedRun], has_report: impl Fn(&ListedRun) -> bool) -> Vec<&ListedRun> {
     let (mut selected, mut others): (Vec<&ListedRun>, Vec<&ListedRun>) =
         runs.iter().partition(|run| has_report(run));

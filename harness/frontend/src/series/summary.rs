@@ -26,7 +26,7 @@ use crate::{Board, Output};
 /// The results of a series, or of some of its parts.
 #[derive(Default)]
 pub struct Summary {
-    /// The series and the version of the harness, once there is a part.
+    /// The series definition and the harness version. `None` until a part is added.
     origin: Option<(Definition, String)>,
     /// The running time of each part.
     durations: Vec<Duration>,
@@ -99,7 +99,8 @@ impl Summary {
         self.doubts.push(Doubt::Incomplete(sentence));
     }
 
-    /// Applies the series' rule, and records any doubts that it raises. Call this after adding all parts.
+    /// Applies the verdict rule, and records any reasons why the series is unknown. Call this after adding
+    /// all parts.
     pub(super) fn apply_rule(&mut self, is_whole: bool) {
         if let Some((definition, _)) = &self.origin {
             self.doubts.extend(definition.rule().doubts(&self.totals, is_whole));
@@ -162,8 +163,8 @@ impl Summary {
         self.doubts.iter().map(ToString::to_string).collect()
     }
 
-    /// Returns one line for each kind of note. Another line explains the first inconclusive run, unless a
-    /// doubt already does.
+    /// Returns one line for each kind of note. Another line explains the first inconclusive run, unless
+    /// [`Summary::doubts`] already does.
     pub fn notes(&self) -> Vec<String> {
         let line = |Note { runs, seed, sentence, .. }: &Note| match runs.saturating_sub(1) {
             0 => format!("seed {seed}: {sentence}"),
@@ -171,14 +172,16 @@ impl Summary {
         };
         let mut lines: Vec<String> = self.totals.notes.values().map(line).collect();
         let is_explained = self.doubts.iter().any(|doubt| matches!(doubt, Doubt::Inconclusive { .. }));
-        if let Some(first) = self.totals.first_inconclusive.as_ref().filter(|_| !is_explained) {
+        if let Some(first) = self.totals.first_inconclusive.as_ref()
+            && !is_explained
+        {
             lines.push(format!("seed {} was inconclusive: {}", first.seed, first.sentence));
         }
-        // A note can quote several lines of a program's output.
+        // Collapse whitespace, because a note can quote several lines of a program's output.
         lines.iter().map(|note| note.split_whitespace().join(" ")).collect()
     }
 
-    /// A line for each group of unknown runs, and for each doubt.
+    /// Returns one line for each group of unknown runs, followed by [`Summary::doubts`].
     pub fn reasons_for_unknown(&self) -> Vec<String> {
         let groups = self.totals.unknown.values();
         let lines = groups
@@ -207,7 +210,8 @@ impl Summary {
         self.findings().filter(|finding| finding.verdict == self.verdict()).collect()
     }
 
-    /// Explains the doubts about the series as a whole, if there are any.
+    /// Explains why the series as a whole is unknown, for example because parts are missing. Returns `None`
+    /// if there is no such reason.
     pub(super) fn synopsis_of_doubts(&self) -> Option<Synopsis> {
         doubts::synopsis(&self.doubts, &self.gaps, &self.totals)
     }
@@ -297,7 +301,7 @@ impl Summary {
         object
     }
 
-    /// The test case for the series as a whole, which is unknown if there are doubts.
+    /// Returns the CI test case for the series as a whole. It is unknown unless [`Summary::doubts`] is empty.
     pub fn case_of_series(&self) -> TestCase {
         let verdict = if self.doubts.is_empty() { Verdict::Valid } else { Verdict::Unknown };
         let mut case = TestCase::new("the series as a whole", verdict, &self.doubts().join("; "));
@@ -306,7 +310,8 @@ impl Summary {
         case
     }
 
-    /// One test case for the series as a whole, and one for each group.
+    /// Returns the CI test cases: one per finding, and one for the whole series unless it stopped at a
+    /// failure.
     pub fn cases(&self) -> Vec<TestCase> {
         let mut cases = Vec::new();
         if !self.ended_at_failure {
@@ -340,7 +345,7 @@ fn relocate(totals: &mut Totals, folder: &Path) {
     }
 }
 
-#[expect(clippy::cast_precision_loss, reason = "a figure for people has a few digits")]
+#[expect(clippy::cast_precision_loss, reason = "the percentage is rounded for display")]
 fn table(heading: [&str; 3], tallies: &BTreeMap<String, Tally>, runs: u64) -> Vec<[String; 3]> {
     let mut rows = vec![heading.map(str::to_owned)];
     for (name, tally) in tallies {

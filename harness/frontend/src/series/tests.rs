@@ -5,8 +5,13 @@ use tempfile::tempdir;
 
 use super::*;
 
-/// A letter for each seed: `v`alid, valid with `n`o effect of its fault, `i`nconclusive, `u`ndecided,
-/// `f`ailed, `s`topped by a signal, or an `e`rror.
+/// A fake engine with one letter per seed:
+///
+/// - `v`: valid
+/// - `n`: valid, but its fault had no effect
+/// - `i`, `u`, `f`: inconclusive, undecided, or failed
+/// - `s`: stopped by a signal
+/// - `e`: the engine returns an error
 struct Recorded(&'static str);
 
 impl Engine for Recorded {
@@ -45,7 +50,7 @@ fn open(out: &Path, engine: &Recorded, rule: Rule, part: Option<Part>) -> Series
     Series::open(out, definition, part).unwrap()
 }
 
-/// As the commands do, a series without parts ends at its first failure.
+/// Runs a series as the real commands do: without `--part`, it stops at the first failure.
 fn run(series: &mut Series, engine: &Recorded) -> Result<(), Refusal> {
     let is_part = series.is_part();
     series.run(engine, &mut |_, letter| {
@@ -53,7 +58,7 @@ fn run(series: &mut Series, engine: &Recorded) -> Result<(), Refusal> {
     })
 }
 
-/// The verdicts alone, as one part, and as three merged parts.
+/// Returns the verdicts of the same series when run unsplit, as part 1/1, and as three merged parts.
 fn verdicts(engine: &Recorded, rule: Rule) -> [Verdict; 3] {
     let in_folder = |out: &Path, part| {
         let mut series = open(out, engine, rule, part);

@@ -10,12 +10,12 @@ use crate::TerminalSummary;
 use crate::flags::quote;
 use crate::render::{Lines, abridged};
 
-/// A summary never shortens a sentence of this length.
+/// A sentence of at most this length fits in one summary row, so it is never shortened.
 const ROW_LENGTH: usize = 96;
 
 impl Summary {
-    /// Returns the summary for a terminal. Each finding has a section. A single one shares its section with
-    /// the totals.
+    /// Returns the terminal summary, with one section per finding. If there is only one finding, the totals
+    /// go in its section.
     pub fn terminal(&self) -> TerminalSummary {
         let verdict = self.verdict();
         let mut out = TerminalSummary::new(verdict);
@@ -44,8 +44,10 @@ impl Summary {
 
         if let Some(doubts) = self.synopsis_of_doubts() {
             doubts.sentences.iter().for_each(|sentence| out.sentence(sentence));
-            // A failure decides the verdict, whatever else is missing.
-            if let Some(hint) = doubts.hint.filter(|_| verdict == Verdict::Unknown) {
+            // Show the hint only for an unknown verdict. Missing results can't change an invalid one.
+            if let Some(hint) = doubts.hint
+                && verdict == Verdict::Unknown
+            {
                 out.field("hint", hint);
             }
         }
@@ -60,7 +62,7 @@ impl Summary {
             if let Some((tested, rest)) = self.totals().coverage.requests().tested() {
                 out.field("tested", format!("{tested} {rest}"));
             }
-            // Further bugs may be in the parts of the system that the search didn't get to.
+            // List the workloads and roles that the search didn't reach, since they may hide more bugs.
             let untried = self.totals().coverage.untried_workloads_and_roles();
             if !untried.is_empty() {
                 out.field("not tested", untried.join("; "));
@@ -99,7 +101,8 @@ impl Summary {
             out.set_badge("new");
         }
         let is_search = self.subcommand() == "search";
-        // The other engines reduce to a list of operations, which the synopsis already shows.
+        // Only `search` needs a list of steps. For other commands, the synopsis already shows the reduced
+        // operations.
         if is_search && !finding.example().steps.is_empty() {
             out.field("steps", finding.example().steps.join(" "));
         }
@@ -116,7 +119,8 @@ impl Summary {
         if is_search && finding.verdict == Verdict::Invalid {
             let flag = format!("--ignore {}", quote(&abridged(finding.signature)));
             let both = format!("{runs} To skip it: {flag}");
-            // Sharing a row leaves more room for the evidence, but a flag that is cut off is useless.
+            // Put the flag in the same row as the counts if both fit. Otherwise, add it as a command, which
+            // is never truncated.
             if !runs.is_empty() && both.len() <= ROW_LENGTH {
                 runs = both;
             } else {
@@ -158,7 +162,8 @@ impl Summary {
     }
 }
 
-/// Adds the best file of a finding. Returns true if that has the label `report`.
+/// Adds the path of a finding's bug report, or else its HTML report, or else its directory. Returns true if
+/// it added the HTML report.
 fn point_to_files(out: &mut TerminalSummary, finding: &GroupedFinding<'_>) -> bool {
     if let Some(bug_report) = finding.bug_report() {
         point_to(out, "bug report", &bug_report);

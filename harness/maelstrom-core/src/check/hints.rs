@@ -14,9 +14,11 @@ const MAX_CALM_RATE: u64 = 25;
 /// Returns a hint if the reply to the first request that matches `is_wanted` went to the wrong address.
 pub(crate) fn misaddressed_reply(journal: &Journal, is_wanted: impl Fn(&Sent) -> bool) -> Option<String> {
     let request = journal.messages().find(|sent| is_wanted(sent))?;
-    let (id, kind) = (field(request, "msg_id")?, format!("{}_ok", request.kind));
+    let id = field(request, "msg_id")?;
+    let kind = format!("{}_ok", request.kind);
 
-    // Message IDs are only unique per sender, so other senders may expect an identical reply.
+    // Message IDs are only unique per sender. Collect everyone who sent an identical request, because a reply
+    // to any of them isn't misaddressed.
     let is_alike = |sent: &&Sent| {
         sent.dest == request.dest && sent.kind == request.kind && field(sent, "msg_id") == Some(id)
     };

@@ -86,7 +86,7 @@ pub struct Results {
     pub remarks: Vec<String>,
     /// The first of the `stack_traces`.
     pub stack_trace: Option<String>,
-    /// A remark on each distinct stack trace in the logs of the nodes, by its signature.
+    /// A note for each distinct stack trace in the nodes' logs, keyed by the trace's signature.
     pub stack_traces: BTreeMap<String, String>,
     /// True if a checker gave up or had to ignore a response, so that an *unknown* verdict may hide a
     /// violation.
@@ -101,7 +101,7 @@ pub struct Results {
     pub by_f: BTreeMap<String, Counts>,
     /// Statistics for the `broadcast` and `g-set` workloads.
     pub set: Option<SetFigures>,
-    /// The fates of the acknowledged writes, if the checker tracks them.
+    /// What became of the acknowledged writes, such as how many were lost, if the checker tracks that.
     pub fates: Option<Fates>,
     /// The anomalies of transactions that the checks have found, each with its witness.
     pub isolation_anomalies: Vec<(Witness, IsolationAnomaly)>,
@@ -166,8 +166,8 @@ impl Results {
     fn add(&mut self, verdict: Verdict) {
         match (&self.verdict, verdict) {
             (Verdict::Invalid(_), Verdict::Invalid(finding)) => {
-                // Faults alone can keep every op from succeeding. A search rules that out only for the first
-                // finding.
+                // Don't report `no-success` as an additional finding. Faults alone can cause it, and a search
+                // only rules that out for the first finding.
                 let is_confirmed = finding.rule != "no-success";
                 if is_confirmed && self.findings().all(|known| known.rule != finding.rule) {
                     self.other_findings.push(finding);
@@ -244,8 +244,8 @@ pub fn check(settings: &Settings, record: &Record, budget: &Budget) -> Results {
         availability(settings, record, &results),
     ];
 
-    // A mistake in the protocol is easier to fix than the unanswered ops that it causes, so it replaces that
-    // finding.
+    // If a protocol error, such as a missing `in_reply_to`, explains most of a finding's failed ops, report
+    // that error instead. It is the root cause.
     let mut complaints: Vec<&Complaint> = record.complaints.iter().collect();
     for mut verdict in verdicts {
         if let Verdict::Invalid(finding) = &mut verdict {
@@ -332,7 +332,7 @@ fn kind_without_success(results: &Results) -> Option<(&String, &Counts)> {
     results.by_f.iter().find(|(f, counts)| counts.ok == 0 && *f != "crash")
 }
 
-/// Each kind of op must succeed once.
+/// Checks that each kind of op succeeded at least once.
 fn successes(settings: &Settings, record: &Record, results: &Results) -> Verdict {
     if !settings.needs_successes {
         return Verdict::Valid;
@@ -367,8 +367,8 @@ fn usual_failure<'a>(record: &Record, ops: impl IntoIterator<Item = &'a PlainAtt
     let mut by_reason: BTreeMap<_, Vec<&PlainAttempt>> = BTreeMap::new();
     for attempt in ops {
         if attempt.ret().is_none() {
-            // The message of an error may differ in each reply. An op with neither a code nor a complaint
-            // timed out.
+            // Group by error code and protocol error, because error messages may differ in each reply. An op
+            // with neither timed out.
             let index = attempt.invoked.index;
             let complaint = record.complaints.iter().position(|complaint| complaint.ops.contains(&index));
             by_reason.entry((record.error_codes.get(&index), complaint)).or_default().push(attempt);

@@ -1,12 +1,13 @@
-//! Whether the cluster still serves at the end of a run.
+//! Checks whether the cluster still serves ops at the end of a run.
 //!
-//! The other rules only forbid wrong answers, so a cluster that stops answering keeps them. A *stall* is the
-//! time after the last op of some kind that was served, if later ones were not. Each kind counts by itself,
-//! so reads do not make up for writes. All nodes count together, since a follower may refuse every op.
+//! The other rules only forbid wrong results, so a cluster that stops responding satisfies them. A *stall* is
+//! a period at the end of a run in which some kind of op is invoked but never served. Each kind is tracked
+//! separately, so reads don't make up for writes. Service by any node counts, since a follower may reject
+//! every op.
 //!
-//! A run can end in a stall because a fault is still active, or because recovery is slow. So after faults, or
-//! if progress is required, clients continue after the time limit until each kind is served again or
-//! [`RECOVERY_TIME`] has passed.
+//! A run can also end in a stall because a fault is still active, or because recovery is slow. So after
+//! faults, or if progress is required, clients continue past the time limit until each kind is served again
+//! or [`RECOVERY_TIME`] has passed.
 
 use std::collections::BTreeMap;
 
@@ -19,34 +20,37 @@ use crate::random::real;
 use crate::record::Record;
 use crate::settings::Settings;
 
-/// How long clients go on at most. A Raft leader that steps back one entry for each heartbeat needs tens of
-/// seconds.
+/// The maximum time for which clients continue past the time limit. A Raft leader that backtracks by one
+/// entry per heartbeat needs tens of seconds to recover.
 pub(crate) const RECOVERY_TIME: u64 = 60 * SECOND;
-/// A cluster is stuck if so many ops were not served, over so long a time without a fault. That is less than
-/// [`RECOVERY_TIME`], in which ops of one kind may be rare.
+/// The minimum number of unserved ops, and the minimum fault-free time that they span, for a cluster to count
+/// as stuck. The time is below [`RECOVERY_TIME`], because ops of one kind may be rare.
 const STUCK: (usize, u64) = (3, 30 * SECOND);
-/// A stall gets a note if it has lasted so long without a fault, or else for half of the run.
+/// A stall is reported if it lasts this long without a fault. Under faults, it must also last for half of the
+/// time limit.
 const NOTABLE: u64 = 3 * SECOND;
-/// Ops that were not served are a stall if there are so many, or if they span so long a time.
+/// The thresholds for a stall: a number of unserved ops, and the time that they span. Reaching either is
+/// enough.
 const SHORTEST: (usize, u64) = (10, 2 * SECOND);
 
-/// The end of a run, in which some kind of op was no longer served.
+/// A period at the end of a run in which some kind of op was no longer served.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub struct Stall {
-    /// When that kind was last served, in the time of the script; 0 if it never was.
+    /// The time at which the stalled kind of op was last served, relative to the end of setup. 0 if it never
+    /// was.
     pub since: u64,
-    /// What happened, for people.
+    /// A human-readable description of the stall.
     pub sentence: String,
-    /// Whether a fault near the end is not enough to explain it.
+    /// True if the stall is too long to be explained by a fault near the end of the run.
     pub is_notable: bool,
-    /// Whether it has lasted too long for a cluster that is only slow.
+    /// True if the stall lasted so long without a fault that the cluster is stuck rather than slow.
     pub(super) is_stuck: bool,
     /// The number of ops that were not served.
     pub(super) ops: usize,
 }
 
-/// Whether an op asks for a change of the data.
+/// True if the op may modify data.
 pub fn is_write(asked: &Asked) -> bool {
     match asked.f.as_str() {
         "broadcast" | "add" | "write" | "cas" | "send" => true,
@@ -55,7 +59,8 @@ pub fn is_write(asked: &Asked) -> bool {
     }
 }
 
-/// The kind of an op, in words. None for the ops of `kafka` that only move or replace its clients.
+/// Returns the label under which an op's progress is tracked. Returns `None` for the `kafka` ops `assign` and
+/// `crash`, which only manage clients.
 pub(crate) fn kind_of(asked: &Asked) -> Option<String> {
     match asked.f.as_str() {
         "assign" | "crash" => None,
@@ -65,8 +70,8 @@ pub(crate) fn kind_of(asked: &Asked) -> Option<String> {
     }
 }
 
-/// Whether an op has succeeded, or was refused because of the data. A conflict of transactions is no sign of
-/// progress: it needs another transaction that succeeds, and that one counts.
+/// True if an op succeeded, or failed with error 20 (key absent) or 22 (value differs). A transaction
+/// conflict doesn't count, because progress requires some transaction to commit.
 pub(crate) fn is_served<R>(asked: &Asked, outcome: &Outcome<R>, error_code: Option<i64>) -> bool {
     match outcome {
         Outcome::Ok(_) => true,
@@ -77,11 +82,11 @@ pub(crate) fn is_served<R>(asked: &Asked, outcome: &Outcome<R>, error_code: Opti
     }
 }
 
-/// The ops of one kind that were invoked after the last one was served.
+/// The ops of one kind that were invoked after that kind was last served.
 struct Unserved<'a> {
     kind: String,
     since: u64,
-    /// Not empty, and in the order of their invocations.
+    /// The unserved ops, in invocation order. Never empty.
     ops: Vec<&'a PlainAttempt>,
 }
 
@@ -97,10 +102,11 @@ pub(super) fn stall(settings: &Settings, record: &Record) -> Option<Stall> {
     let stalled: Vec<Unserved<'_>> =
         by_kind.into_iter().filter_map(|(kind, ops)| unserved(kind, ops, record)).collect();
 
-    // If nothing is served any more, the sentence is about all ops.
+    // If every kind of op has stalled, also describe them together as a single stall.
     let all_ops =
         record.history.attempts.iter().filter(|op| op.completed.is_some() && kind_of(&op.op.0).is_some());
-    let all = unserved("op".to_owned(), all_ops.collect(), record).filter(|_| stalled.len() == kinds);
+    let all =
+        if stalled.len() == kinds { unserved("op".to_owned(), all_ops.collect(), record) } else { None };
     let stalls = all.iter().chain(&stalled).map(|unserved| unserved.describe(settings, record));
     stalls.min_by_key(|stall| (!stall.is_stuck, !stall.is_notable))
 }
@@ -152,7 +158,7 @@ impl Unserved<'_> {
         }
     }
 
-    /// The ops of the longest time in which no fault was active.
+    /// Returns the consecutive unserved ops that span the longest fault-free period.
     fn longest_calm(&self, record: &Record) -> &[&PlainAttempt] {
         let has_fault = |from: u64, until: u64| {
             let mut faults = record.script.faults.iter();
@@ -190,7 +196,7 @@ mod tests {
         None,
     }
 
-    /// The ops of a workload, one after another, each with the reply for its time.
+    /// Builds a record of sequential ops. `reply` chooses each op's outcome from its time and request.
     fn recorded(workload: Workload, reply: impl Fn(u64, &Asked) -> Reply) -> (Settings, Record) {
         let mut settings = Settings::new(workload, 1);
         settings.needs_progress = true;
@@ -209,7 +215,9 @@ mod tests {
                 Reply::None => rpc::failed(workload, &op, None, "no reply".to_owned()),
             };
             for (step, kind) in (0..).zip([Kind::Invoke(Plain(op.asked.clone())), outcome.into()]) {
-                let (index, process, key) = (2 * number + step, Process(number), op.key.clone());
+                let index = 2 * number + step;
+                let process = Process(number);
+                let key = op.key.clone();
                 history.push(Line::Client(Observation {
                     index,
                     time: time + step,
@@ -307,7 +315,7 @@ mod tests {
         let line =
             LogLine { time: 0, node: settings.nodes[0], text: "thread 'a' panicked at a.rs".to_owned() };
         record.journal.entries.push(Entry::Log(line));
-        // Only the writes are left, whose answers cannot be wrong.
+        // Keep only the writes, so that the fake replies can't violate linearizability.
         record.history.attempts.retain(|op| op.op.0.f == "write");
 
         let verdict = check(&settings, &record, &Budget::default()).verdict;

@@ -35,7 +35,8 @@ pub(super) fn apply(
         Workload::UniqueIds => (job("duplicate-id").by_workload(name, &[]), None),
         Workload::Broadcast | Workload::GSet => {
             let (verdict, figures) = set_rule::check(history);
-            (results.workload, results.set) = (verdict, Some(figures));
+            results.workload = verdict;
+            results.set = Some(figures);
             let strict = job("eventual-set").by_workload(name, &[]);
             results.is_suspicious = strict.is_suspicious();
             results.fates = strict.assessment.fates;
@@ -141,7 +142,8 @@ fn transactions(settings: &Settings, job: Job<'_>, results: &mut Results) -> Ver
     for level in &settings.levels {
         let check = Check::new(*level);
         let whole = job.by_checker(&check);
-        // Filtering can only remove anomalies, so a valid history needs no second check.
+        // For registers, check again without the reads that Maelstrom's checker ignores. That can only remove
+        // anomalies, so skip it for a valid history.
         let of_level = if settings.workload == Workload::TxnRwRegister && whole.verdict != Verdict::Valid {
             let registers = Registers::of(job.history, *level);
             let lenient = Job { view: &|attempt| Some(registers.view(attempt)), ..job }.by_checker(&check);
@@ -181,7 +183,8 @@ impl Registers {
         };
 
         let is_kept = |position: &usize| {
-            let (key, value) = (&asked[*position][1], &answered[*position][2]);
+            let key = &asked[*position][1];
+            let value = &answered[*position][2];
             let is_invented = !value.is_null() && !self.written.contains(&(key.as_u64(), value.as_u64()));
             let follows_own_write = asked[..*position].iter().any(|step| step[0] == "w" && step[1] == *key);
             let is_ignored = if follows_own_write { !self.sees_own_writes } else { is_invented };

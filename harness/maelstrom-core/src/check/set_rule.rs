@@ -139,7 +139,8 @@ mod tests {
     /// One add, and a few reads that overlap with it and with each other. Each line takes a millisecond.
     fn random_history(seed: u64) -> PlainHistory {
         let rng = &mut Stream::Ops.of(seed);
-        let (mut pairing, mut open) = (Pairing::default(), Vec::new());
+        let mut pairing = Pairing::default();
+        let mut open = Vec::new();
         for index in 0..12 {
             let (process, kind) = if index == 2 || open.is_empty() || rng.random() {
                 open.push(index);
@@ -152,7 +153,8 @@ mod tests {
                     Kind::Ok(Answered { value, result: None }),
                 )
             };
-            let (time, process) = (index * MILLISECOND, Process(process));
+            let time = index * MILLISECOND;
+            let process = Process(process);
             pairing.push(Line::Client(Observation { index, time, process, node: None, key: None, kind }));
         }
         pairing.finish()

@@ -21,8 +21,8 @@ const MARKERS: [&str; 7] = [
     "UnhandledPromiseRejection",
 ];
 
-/// The start of the line that a runtime logs after an error that nothing has caught, and a later part of that
-/// line. A program may also log the trace of an error that it has handled, so these must be exact.
+/// The lines that runtimes log for an uncaught error, as `(prefix, substring)` pairs. The patterns are
+/// strict, because a program may also log the trace of an error that it handled.
 const UNCAUGHT_ERRORS: [(&str, &str); 7] = [
     // Python and Java
     ("Exception in thread ", ""),
@@ -48,7 +48,7 @@ impl Finding {
     }
 }
 
-/// Returns a remark on each distinct stack trace, by its signature.
+/// Returns a note for each distinct stack trace in the nodes' logs, keyed by the trace's signature.
 pub(super) fn remarks(record: &Record) -> BTreeMap<String, String> {
     let mut logs: BTreeMap<NodeId, Vec<&str>> = BTreeMap::new();
     for line in log_lines(&record.journal.entries) {
@@ -91,7 +91,8 @@ pub(super) fn dead_thread(record: &Record) -> Option<Finding> {
     let LogLine { node, time, .. } = **lines.peek()?;
     let log: Vec<&str> = lines.filter(|line| line.node == node).map(|line| line.text.as_str()).collect();
 
-    // A later trace in the log belongs to another error.
+    // Accept only a trace that starts at the uncaught error's heading. A later trace belongs to a different
+    // error.
     let is_at_start = |crash: &Crash| {
         let mut heading = log.iter().take(MAX_HEADING_LINES).map(|line| line.trim());
         heading.any(|line| crash.trace().lines().next().is_some_and(|first| first.trim() == line))

@@ -113,7 +113,8 @@ fn typed<O: Operation>(attempt: &PlainAttempt, mismatch: &mut Option<Finding>) -
 
 /// Creates a finding for a response that doesn't match its request.
 pub(super) fn mismatched(attempt: &PlainAttempt, answered: &Answered) -> Finding {
-    let (asked, answered) = (quoted(&attempt.op.0.value.to_string()), quoted(&answered.value.to_string()));
+    let asked = quoted(&attempt.op.0.value.to_string());
+    let answered = quoted(&answered.value.to_string());
     let sentence =
         format!("{} asked for {asked}, and the answer {answered} does not match that", named(attempt));
     finding("mismatch", sentence, &[attempt])

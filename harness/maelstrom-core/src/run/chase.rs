@@ -1,13 +1,12 @@
-//! Decides which node the `chase` fault cuts off next, and when.
+//! Plans the `chase` fault, a sequence of partitions (*strikes*) that mostly target the current leader.
 //!
-//! A protocol is most fragile while it changes its leader: a vote has arrived but no heartbeat has left, or
-//! one follower has an entry and the other does not. These moments last milliseconds, so a fault by the clock
-//! rarely hits one, and never three in a row. A chase counts changes of role, and then a few deliveries,
-//! instead.
+//! A protocol is most fragile during a leader change, for example after a node wins a vote but before its
+//! first heartbeat. Such windows last milliseconds, so timed faults rarely hit them. A chase instead triggers
+//! its next strike after a number of role changes and message deliveries.
 //!
-//! Some bugs also need the wrong node to win: an earlier leader with uncommitted entries, or a follower that
-//! is behind. So a strike can favor the target of the previous one, by making it the only node that can reach
-//! a majority. A [comeback] plans several strikes to that end.
+//! Some bugs also need a particular node to win: an earlier leader with uncommitted entries, or a lagging
+//! follower. A strike can therefore favor the previous strike's target, by making it the only node that can
+//! reach a majority. A [comeback] plans several strikes to re-elect a deposed leader.
 
 use rand::RngExt as _;
 use rand_chacha::ChaCha8Rng;
@@ -15,22 +14,24 @@ use rand_chacha::ChaCha8Rng;
 use super::comeback;
 use crate::SECOND;
 
-/// How long a chase waits for the first change of role. Some programs take seconds to miss their leader.
+/// How long a chase waits for the first role change. Some programs take seconds to notice that their leader
+/// is gone.
 const ELECTION_TIMEOUT: u64 = 4 * SECOND;
-/// With fewer nodes, any two connected followers are a majority, so a cut can't favor one of them.
+/// The minimum cluster size for [`Cut::Steered`]. With fewer nodes, any two connected followers are a
+/// majority, so a cut can't favor one of them.
 const MIN_NODES_TO_STEER: usize = 4;
 
-/// The links that a strike cuts.
+/// The shape of one partition in a chase.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Cut {
     Leader,
-    /// The leader can still send. It keeps its followers, and fills their logs without committing.
+    /// The leader can send but not receive. It keeps its followers, and fills their logs without committing.
     OneWay,
-    /// The leader keeps one follower, which acknowledges entries that can't be committed.
+    /// The leader is cut off together with one follower, which acknowledges entries that can't be committed.
     Minority {
         follower: usize,
     },
-    /// A follower falls behind, and asks for votes that it must not get.
+    /// A follower is cut off. It falls behind, and later requests votes that it must not get.
     Follower,
     /// The leader is cut off, and the followers can only reach the `favorite`.
     Steered {
@@ -38,7 +39,7 @@ pub(super) enum Cut {
     },
 }
 
-/// The event that ends a strike.
+/// The event that ends a partition of the chase and starts the next one.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Ending {
     /// A fraction of the interval has passed.
@@ -60,7 +61,7 @@ pub(super) struct Strike {
     /// True if the leader's clients all write concurrently, so that its log runs far ahead of the others.
     pub(super) has_burst: bool,
     pub(super) ending: Ending,
-    /// The earlier leader that a [comeback] will favor next.
+    /// The deposed leader that a later partition will help to get re-elected. See [comeback].
     pub(super) returning: Option<usize>,
 }
 
@@ -70,13 +71,13 @@ pub(super) struct Chase {
     pub(super) position: usize,
     pub(super) interval: u64,
     pub(super) strike: Strike,
-    /// The latest time of the next strike.
+    /// The deadline for moving on to the next partition.
     pub(super) due: u64,
-    /// The number of history lines when the strike began.
+    /// The number of history lines when the current partition began.
     first_line: u64,
 }
 
-/// The state of the cluster when a chase strikes.
+/// The state of the cluster from which a chase chooses its next partition.
 #[derive(Clone, Copy)]
 pub(super) struct Cluster {
     pub(super) size: usize,
@@ -94,7 +95,7 @@ impl Cluster {
 }
 
 impl Cut {
-    /// Cuts off the leader, and favors a node if that is possible.
+    /// Returns a cut that isolates the leader and, if possible, lets only `favorite` win the election.
     pub(super) fn favoring(favorite: usize, cluster: Cluster) -> Cut {
         let can_steer = cluster.size >= MIN_NODES_TO_STEER && favorite != cluster.leader;
         if can_steer { Cut::Steered { favorite } } else { Cut::Leader }
@@ -112,14 +113,16 @@ impl Strike {
         if let Some(previous @ Strike { returning: Some(favorite), .. }) = previous {
             return comeback::resume(previous, *favorite, cluster, rng);
         }
-        // Only a leader that has had time to settle has followers to fill.
+        // A comeback or a one-way cut needs an established leader, so use them only if the previous partition
+        // left time to settle.
         let is_settled = previous.is_none_or(|previous| previous.ending == Ending::Settled);
         if is_settled && cluster.has_writes && rng.random() {
             return comeback::begin(cluster, rng);
         }
 
         let cut = match rng.random_range(0..8) {
-            // The followers would stay with a leader that can still send.
+            // Follow a one-way cut with full isolation, because followers don't replace a leader whose
+            // heartbeats still arrive.
             _ if previous.is_some_and(|previous| previous.cut == Cut::OneWay) => Cut::Leader,
             0..4 if is_settled => Cut::OneWay,
             7 => Cut::Follower,
@@ -148,7 +151,8 @@ impl Strike {
 }
 
 impl Chase {
-    /// Samples the next strike of a chase. `previous` is the strike that has just ended.
+    /// Samples the next partition of a chase and its deadline. `previous` holds the partition that just
+    /// ended.
     pub(super) fn next(
         position: usize,
         interval: u64,
@@ -169,7 +173,7 @@ impl Chase {
     pub(super) fn on_change_of_role(&mut self, now: u64) {
         if let Ending::Messages { changes: changes @ 1.., .. } = &mut self.strike.ending {
             *changes -= 1;
-            // There may be no further change.
+            // Set a new deadline, in case no further role change happens.
             self.due = now + self.interval;
         }
     }
@@ -182,12 +186,12 @@ impl Chase {
         }
     }
 
-    /// True if a write that this node acknowledges would end the strike.
+    /// True if the current partition ends when this node acknowledges a write.
     pub(super) fn awaits_write_at(&self, node: usize) -> bool {
         self.strike.ending == Ending::FirstWrite && node != self.strike.target
     }
 
-    /// Handles the acknowledgement of the write that was invoked in this line of the history.
+    /// Handles an acknowledged write. `invocation` is the history index at which it was invoked.
     pub(super) fn on_write(&mut self, now: u64, node: usize, invocation: u64) {
         if self.awaits_write_at(node) && invocation >= self.first_line {
             self.end_strike(now);
@@ -195,8 +199,8 @@ impl Chase {
     }
 
     fn end_strike(&mut self, now: u64) {
-        // A replay injects a fault before all else that happens at its time, so it must not share this
-        // moment.
+        // Strike 1 ns later. A replay injects a fault before other events with the same timestamp, which
+        // would put it before its trigger.
         self.due = self.due.min(now + 1);
     }
 }

@@ -1,4 +1,4 @@
-//! A series of [strikes](super::chase) that deposes a leader and then helps it to win again.
+//! A series of partitions ([strikes](super::chase)) that deposes a leader and then helps it to win again.
 //!
 //! A leader that returns brings stale state with it: entries that were never committed, and its old view of
 //! the followers. Independent strikes rarely re-elect it before that state is gone, so a comeback plans the
@@ -6,7 +6,8 @@
 //!
 //! 1. The leader is cut off from the majority while its clients keep writing.
 //! 2. Its successor gets very little time. Sometimes the old leader may then catch up as a follower.
-//! 3. The successor is cut off, and the old leader is favored in the election. The two may take more turns.
+//! 3. The successor is cut off, and the old leader is favored in the election. The two may alternate several
+//!    times.
 //! 4. The last winner stays long enough for clients to read what was lost.
 
 use rand::RngExt as _;
@@ -15,10 +16,11 @@ use rand_chacha::ChaCha8Rng;
 
 use super::chase::{Cluster, Cut, Ending, Strike};
 
-/// With fewer nodes, cutting off the leader and one follower leaves no majority.
+/// The minimum cluster size for [`Cut::Minority`]. With fewer nodes, cutting off the leader and one follower
+/// leaves no majority.
 const MIN_NODES_FOR_MINORITY: usize = 5;
 
-/// Returns the first strike of a comeback.
+/// Returns the first partition of a comeback, which deposes the current leader.
 pub(super) fn begin(cluster: Cluster, rng: &mut ChaCha8Rng) -> Strike {
     let keeps_follower = cluster.size >= MIN_NODES_FOR_MINORITY && rng.random_ratio(2, 3);
     let cut =
@@ -32,9 +34,11 @@ pub(super) fn begin(cluster: Cluster, rng: &mut ChaCha8Rng) -> Strike {
     }
 }
 
-/// Returns the strike after `previous`, which has deposed the node `favorite` or let it catch up.
+/// Returns the next partition of a comeback. It either lets the deposed leader `favorite` catch up, or helps
+/// it to win the election.
 pub(super) fn resume(previous: &Strike, favorite: usize, cluster: Cluster, rng: &mut ChaCha8Rng) -> Strike {
-    // A correct system only elects a node that has all committed entries.
+    // Sometimes let the old leader catch up first, because a correct system only elects a node that has all
+    // committed entries.
     let catches_up = match previous.cut {
         Cut::Follower => false,
         Cut::Minority { .. } => rng.random_ratio(3, 4),
@@ -56,7 +60,7 @@ pub(super) fn resume(previous: &Strike, favorite: usize, cluster: Cluster, rng: 
     }
 }
 
-/// Samples an ending that leaves the next leader almost no time.
+/// Samples an end condition that cuts off the next leader during its election or right after its first write.
 fn early(rng: &mut ChaCha8Rng) -> Ending {
     if rng.random_ratio(3, 4) { Ending::FirstWrite } else { Ending::during_election(rng) }
 }

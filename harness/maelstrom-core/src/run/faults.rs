@@ -20,7 +20,8 @@ pub(super) struct Faults<'a> {
     planned: &'a [PlannedFault],
     /// The pending changes in time order, each with its time and its fault's index in `planned`.
     changes: VecDeque<(u64, Change, usize)>,
-    /// The active chases, each with the index of its current partition in the recorded script.
+    /// The active [`Fault::Chase`] faults, each with the index of its current partition in the recorded
+    /// script.
     chases: Vec<(Chase, usize)>,
     rng: ChaCha8Rng,
 }
@@ -121,7 +122,8 @@ impl Run<'_> {
 
     /// Heals the chase's previous partition, and cuts off its next target, which is usually the leader.
     fn strike(&mut self, position: usize, interval: u64, from: u64) {
-        // A node that is cut off from the majority keeps sending, but no longer leads.
+        // Look for the leader among the nodes that can reach a majority. An isolated node keeps sending, but
+        // no longer leads.
         let settings = self.settings;
         let nodes = &settings.nodes;
         let is_heard = |node: &usize| {
@@ -184,7 +186,8 @@ impl Run<'_> {
         }
         self.source.on_heal();
 
-        // Waiting for recovery takes extra ops, which a fixed list can't supply.
+        // Track recovery only if ops are generated. Waiting for it takes extra ops, which a replayed script
+        // can't supply.
         if self.settings.awaits_recovery && self.source.is_drawn() {
             let node = match fault {
                 Fault::Kill { node } | Fault::Pause { node } => {
@@ -201,7 +204,8 @@ impl Run<'_> {
     fn update_nodes(&mut self) -> Result<(), Stop> {
         for (position, &node) in self.settings.nodes.iter().enumerate() {
             let is_active = |fault: Fault| self.router.faults.values().any(|active| *active == fault);
-            let (is_killed, is_paused) = (is_active(Fault::Kill { node }), is_active(Fault::Pause { node }));
+            let is_killed = is_active(Fault::Kill { node });
+            let is_paused = is_active(Fault::Pause { node });
             match (self.nodes[position].is_down, is_killed) {
                 (false, true) => {
                     self.place.kill(position)?;

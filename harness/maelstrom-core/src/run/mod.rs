@@ -212,7 +212,7 @@ impl Run<'_> {
         let can_tell = self.settings.reads_back
             && !self.settings.workload.has_final_reads()
             && self.settings.workload != Workload::Echo;
-        // Each check reads the whole history, so the checks of a long run get rarer.
+        // Check less often as the run gets longer, because each check reads the whole history.
         let elapsed = self.now - self.began;
         let is_due = elapsed >= self.checked + CHECK_INTERVAL.max(self.checked / 2);
         if !can_tell || !is_due || !matches!(self.phase, Phase::Ops { .. }) || !self.source.is_drawn() {

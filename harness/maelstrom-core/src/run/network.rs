@@ -36,7 +36,8 @@ impl Run<'_> {
         self.observer.notice(self.now, Notice::Sent(&self.directory.line(id, &message)));
 
         let changes_role = self.observe(&message, &kind);
-        let (time, op) = (self.now, self.op_of(&message));
+        let time = self.now;
+        let op = self.op_of(&message);
         let message = Rc::new(message);
         for route in self.router.route(time, &message, changes_role).into_iter().flatten() {
             let [from, src, dest] = [message.from, message.src, message.dest]
@@ -56,7 +57,8 @@ impl Run<'_> {
                 })
             });
             self.journal.disturbed += u64::from(route.is_disturbed);
-            let (message, kind) = (Rc::clone(&message), Arc::clone(&kind));
+            let message = Rc::clone(&message);
+            let kind = Arc::clone(&kind);
             self.router.enqueue(time, route.arrival, Packet { id, message, kind, fate: route.fate, entry });
         }
 
@@ -80,7 +82,8 @@ impl Run<'_> {
         if changes_role {
             self.router.release(self.now, sender, kind);
             self.faults.on_change_of_role(self.now);
-            // If the sender has just been elected, this write is part of the first entries that it commits.
+            // Trigger a write at the sender. If it was just elected, that write is among the first entries
+            // that it commits.
             if self.faults.awaits_write_at(sender) {
                 self.begin_burst(sender, 1);
             }
@@ -96,7 +99,8 @@ impl Run<'_> {
                 fate = Fate::Down;
             }
             if let Some(sent) = self.journal.message_mut(entry) {
-                (sent.fate, sent.arrived) = (fate, Some(self.now));
+                sent.fate = fate;
+                sent.arrived = Some(self.now);
             }
             if !matches!(fate, Fate::Delivered | Fate::Duplicate) {
                 continue;
@@ -124,7 +128,8 @@ impl Run<'_> {
 
     fn on_service_request(&mut self, service: Service, request: &Message) -> Result<(), Stop> {
         let Some(reply) = self.services.answer(service, request.src, &request.body) else {
-            let (from, body) = (self.directory.name(request.from), quoted(&request.body));
+            let from = self.directory.name(request.from);
+            let body = quoted(&request.body);
             let sentence =
                 format!("{from} sent {body} to {service}, which answers only {}", service.requests());
             self.complain("unknown-request", sentence, request);
@@ -139,7 +144,8 @@ impl Run<'_> {
         self.send(Message::new(request.dest, request.src, reply))
     }
 
-    /// A node that has just been restarted gets no ops before its setup is complete.
+    /// True if the destination can receive this message. A node that is down receives nothing, and a
+    /// restarted node gets no client ops until its setup completes.
     fn is_listening(&self, message: &Message) -> bool {
         let Address::Node(node) = message.dest else { return true };
         let node = &self.nodes[node];

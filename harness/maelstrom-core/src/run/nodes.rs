@@ -38,7 +38,7 @@ pub(super) struct Node {
     pub(super) is_down: bool,
     /// The time at which the current pause began.
     pub(super) paused: Option<u64>,
-    /// The start of the last message that it was given.
+    /// The start of the last message written to the node, for crash reports.
     pub(super) last_input: String,
     /// Messages from other nodes, buffered until this node sends its first message and so shows that it knows
     /// its name. Otherwise, a node that starts late and uses a thread per message could handle them before
@@ -76,7 +76,10 @@ impl Node {
     /// Returns the time at which the node's setup starts or times out. A node that is down or paused has no
     /// deadline.
     pub(super) fn deadline(&self) -> Option<u64> {
-        self.init_due.or(self.setup.deadline()).filter(|_| !self.is_down && self.paused.is_none())
+        if self.is_down || self.paused.is_some() {
+            return None;
+        }
+        self.init_due.or(self.setup.deadline())
     }
 }
 
@@ -158,7 +161,8 @@ impl Run<'_> {
                 format!("expected `{}_ok`, not {}", request.kind, rpc::describe_error(code, &text))
             }
         };
-        let (name, body) = (self.settings.nodes[node], quoted(&message.body));
+        let name = self.settings.nodes[node];
+        let body = quoted(&message.body);
         Err(self.broken(
             node,
             Finding::new("setup", format!("{name} answered `{}` with {body}, but {why}", request.kind)),
@@ -202,7 +206,8 @@ impl Run<'_> {
     /// Returns the log of the current process of a node.
     fn log_of(&self, node: usize) -> String {
         let Node { last_words, journal_start, .. } = &self.nodes[node];
-        // A full journal lacks the end of the log, which is the part that explains a crash.
+        // If the journal has overflowed, use the node's last log lines instead, because the end of the log
+        // explains a crash.
         let lines: Vec<&str> = if self.journal.left_out > 0 {
             last_words.iter().map(String::as_str).collect()
         } else {
@@ -237,7 +242,9 @@ impl Run<'_> {
     }
 
     fn log(&mut self, node: usize, line: &[u8]) {
-        let (line, time, name) = (String::from_utf8_lossy(line), self.now, self.settings.nodes[node]);
+        let line = String::from_utf8_lossy(line);
+        let time = self.now;
+        let name = self.settings.nodes[node];
         self.observer.notice(time, Notice::Logged(node, &line));
         self.journal.add(&line, |text| Entry::Log(LogLine { time, node: name, text }));
 
@@ -270,7 +277,8 @@ impl Run<'_> {
             self.nodes[node].setup.waiting = Some((request, self.now + SETUP_TIMEOUT));
             return Ok(());
         }
-        let (name, kind) = (self.settings.nodes[node], request.kind);
+        let name = self.settings.nodes[node];
+        let kind = request.kind;
         let silence = format!("{name} did not answer `{kind}` within {} s", SETUP_TIMEOUT / SECOND);
 
         let Connection { name: client, last_msg_id, .. } = self.nodes[node].setup;

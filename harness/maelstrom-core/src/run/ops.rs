@@ -51,7 +51,8 @@ pub(super) struct Drawn<'a> {
 impl<'a> Source<'a> {
     pub(super) fn new(settings: &'a Settings, script: &'a Script) -> Source<'a> {
         if script.ops.is_none() && settings.rate > 0.0 {
-            let (generator, pace) = (Generator::new(settings), Stream::Pace.of(settings.seed));
+            let generator = Generator::new(settings);
+            let pace = Stream::Pace.of(settings.seed);
             return Source::Drawn(Box::new(Drawn { generator, pace, due: 0, burst: VecDeque::new() }));
         }
         let mut queues = vec![VecDeque::new(); settings.concurrency];
@@ -141,7 +142,8 @@ impl Run<'_> {
         Ok(())
     }
 
-    /// Extends the run until this kind of op is served. A run with a fixed list of ops can't be extended.
+    /// If progress is required, makes the run wait until this kind of op is served. A replay has a fixed list
+    /// of ops, and can't be extended.
     fn await_service(&mut self, op: &Op) {
         let can_go_on = matches!((self.phase, &self.source), (Phase::Ops { .. }, Source::Drawn(_)));
         if self.settings.needs_progress && can_go_on {
@@ -151,7 +153,8 @@ impl Run<'_> {
 
     /// The op that is due, and its client.
     fn take_op(&mut self) -> (usize, Op) {
-        let (idle, time) = (self.idle_clients().collect::<Vec<_>>(), self.now - self.began);
+        let idle = self.idle_clients().collect::<Vec<_>>();
+        let time = self.now - self.began;
         match &mut self.source {
             Source::Drawn(drawn) => {
                 if let Some(client) = drawn.burst.pop_front() {
@@ -247,7 +250,8 @@ impl Run<'_> {
         let is_unknown = matches!(outcome, Outcome::Info(_));
         self.record(client, &op, outcome.into());
 
-        // The op may still take effect, so its process can never invoke another one.
+        // After an unknown outcome, switch to a new process ID, because the old process's op may still take
+        // effect.
         if is_unknown {
             let client = &mut self.clients[client];
             client.process.0 += self.settings.concurrency as u64;
@@ -262,7 +266,8 @@ impl Run<'_> {
     fn record(&mut self, client: usize, op: &Op, kind: Kind<Plain, Answered>) -> u64 {
         let index = self.next_line();
         let Client { process, connection, .. } = &self.clients[client];
-        let (node, key) = (Some(self.settings.nodes[connection.node]), op.key.clone());
+        let node = Some(self.settings.nodes[connection.node]);
+        let key = op.key.clone();
         self.history.push(Line::Client(Observation {
             index,
             time: self.now,
@@ -307,15 +312,16 @@ impl Run<'_> {
             self.journal.to_closed_client =
                 Some((Arc::clone(self.directory.name(message.from)), name, self.now));
         }
-        // A late reply is not a protocol error.
+        // Ignore a reply that nobody is waiting for. Being late is not a protocol error.
         let Some(connection) = connection.filter(|connection| connection.waiting.is_some()) else {
             return Ok(());
         };
-        let (node, expected) = (connection.node, connection.last_msg_id);
+        let node = connection.node;
+        let expected = connection.last_msg_id;
         let in_reply_to = json::member(&message.body, "in_reply_to");
         let (rule, mistake) = match in_reply_to.map(str::parse::<u64>) {
             Some(Ok(id)) if id == expected => {
-                let (request, _) = connection.waiting.take().expect("it waits");
+                let (request, _) = connection.waiting.take().expect("the connection has a pending request");
                 return match client {
                     Some(client) => self.on_reply(client, &request, message),
                     None => self.on_setup_reply(node, &request, message),
@@ -325,7 +331,8 @@ impl Run<'_> {
             Some(_) => ("wrong-in-reply-to", "whose `in_reply_to` matches no request"),
             None => ("no-in-reply-to", "which has no `in_reply_to`"),
         };
-        let (from, body) = (self.directory.name(message.from), quoted(&message.body));
+        let from = self.directory.name(message.from);
+        let body = quoted(&message.body);
         let expected =
             format!(r#"expected `"in_reply_to": {expected}` in the body, the `msg_id` of the request"#);
         self.complain(rule, format!("{from} sent {body} to c{name}, {mistake}: {expected}"), message);
@@ -352,7 +359,8 @@ impl Run<'_> {
             }
             Reply::Error { code, text } => self.fail(client, code, rpc::describe_error(code, &text)),
             Reply::Malformed(why) => {
-                let (from, body) = (self.directory.name(message.from), quoted(&message.body));
+                let from = self.directory.name(message.from);
+                let body = quoted(&message.body);
                 self.complain(
                     "malformed-reply",
                     format!("{from} answered `{}` with {body}, but {why}", request.kind),

@@ -1,8 +1,8 @@
 //! Decides how long clients continue after the time limit.
 //!
-//! The time limit can come while clients still wait for a node that was killed. The restarted node would then
-//! never be asked, and nothing would show that it has lost its state. So after faults, clients continue until
-//! each kind of op that worked has worked again, and each node that was killed or paused has replied.
+//! The time limit can expire while clients still wait for a killed node. The restarted node would then get no
+//! requests, and nothing would show that it has lost its state. So after faults, clients continue until each
+//! kind of op that worked has worked again, and each node that was killed or paused has replied.
 
 use std::collections::BTreeSet;
 
@@ -10,17 +10,17 @@ use history::NodeId;
 
 #[derive(Default)]
 pub(super) struct Recovery {
-    /// The number of nodes that have a client. They are the first ones.
+    /// The number of nodes that have a client. Clients are assigned to the nodes with the lowest indexes.
     nodes_with_clients: usize,
     /// The kinds of op that were served at some time.
     served_kinds: BTreeSet<String>,
     /// The nodes that have replied to an op at some time.
     responsive_nodes: BTreeSet<usize>,
-    /// True if all nodes replied before the first heal, so that replying can't be a privilege of leaders.
+    /// True if every node with a client replied before the first heal, which shows that followers reply too.
     did_all_reply_at_first: bool,
     /// The index of the first history line after the latest heal.
     healed_at: u64,
-    /// The kinds that have not been served since then.
+    /// The kinds of op that worked earlier, but haven't been served since the latest heal.
     unproven_kinds: BTreeSet<String>,
     /// The nodes that were killed or paused, and have not replied since.
     unproven_nodes: BTreeSet<usize>,
@@ -44,7 +44,7 @@ impl Recovery {
         self.unproven_nodes.extend(node.filter(|node| *node < self.nodes_with_clients));
     }
 
-    /// Records any reply to the op that was invoked at this line.
+    /// Records a reply from `node`, even an error. `invoked` is the history index of the op's invocation.
     pub(super) fn on_reply(&mut self, invoked: u64, node: usize) {
         self.responsive_nodes.insert(node);
         if self.healed_at == 0 {
@@ -82,8 +82,8 @@ impl Recovery {
     }
 
     fn silent_node(&self) -> Option<usize> {
-        // If some node never replies, then followers may ignore clients, and a fault may have changed who
-        // leads.
+        // If some node has never replied, followers may ignore clients by design. Then don't wait for a
+        // restarted node, which may now be a follower.
         if self.responsive_nodes.len() < self.nodes_with_clients {
             return None;
         }
@@ -131,7 +131,8 @@ mod tests {
         serve(&mut recovery, 11, 1, "`write`");
         assert!(recovery.is_complete());
 
-        // Each node has led once. That doesn't make a silent follower a failure.
+        // Every node replies at some point, but only while it leads. A silent follower is still not an
+        // outage.
         recovery.on_heal(20, Some(1));
         serve(&mut recovery, 21, 2, "`write`");
         assert_eq!(recovery.outage(&NODES), None);

@@ -89,7 +89,8 @@ impl<'a> Generator<'a> {
         self.read_back.next(&mut self.rng)
     }
 
-    /// Each key has two clients per node: one that reads, and one that writes.
+    /// Generates a `lin-kv` op as Maelstrom does. Each key has two clients per node: one reads, and the other
+    /// writes.
     fn register_op(&mut self, client: usize, process: Process) -> Op {
         let nodes = self.settings.nodes.len();
         let group = client / (2 * nodes);
@@ -108,7 +109,8 @@ impl<'a> Generator<'a> {
         // write.
         let is_whole = (group + 1) * 2 * nodes <= self.settings.concurrency;
         let reads = if is_whole { client % (2 * nodes) < nodes } else { self.rng.random() };
-        let (from, to) = (self.rng.random_range(0..5), self.rng.random_range(0..5));
+        let from = self.rng.random_range(0..5);
+        let to = self.rng.random_range(0..5);
         let op = match self.rng.random_range(0..3) {
             _ if reads => Op::new("read", ()),
             0 => Op::new("write", to),
@@ -160,7 +162,7 @@ impl<'a> Generator<'a> {
         (*key, Some(*writes))
     }
 
-    /// Each active key is twice as likely as the one before it.
+    /// Picks a random index into `keys`. Each index is twice as likely as the previous one.
     fn active_slot(&mut self) -> usize {
         loop {
             let from_end = self.rng.random::<u64>().trailing_ones() as usize;

@@ -18,14 +18,14 @@ impl Positions {
         self.0.iter().map(|(key, offset)| (key.as_str(), *offset)).collect()
     }
 
-    /// Keeps the positions of these keys, and starts new ones at 0. Maelstrom, too, ignores the committed
-    /// offsets.
+    /// Replaces the assigned keys. Keys that were already assigned keep their positions, and new keys start
+    /// at 0. As in Maelstrom, committed offsets are ignored.
     pub(crate) fn assign(&mut self, keys: &Value) {
         let keys = keys.as_array().into_iter().flatten().filter_map(Value::as_str);
         self.0 = keys.map(|key| (key.to_owned(), self.0.get(key).copied().unwrap_or(0))).collect();
     }
 
-    /// Moves past the messages of a poll.
+    /// Advances each key's position past the messages that a poll returned.
     pub(crate) fn advance(&mut self, messages: &Value) {
         for (key, offset) in highest_offsets(messages) {
             let position = self.0.entry(key.to_owned()).or_default();
@@ -42,7 +42,7 @@ pub(super) fn highest_offsets(messages: &Value) -> impl Iterator<Item = (&str, i
     })
 }
 
-/// For each key, the highest offset that is known, and the highest one that was polled.
+/// Maps each key to the highest offset that any send or poll returned, and the highest that a poll returned.
 #[derive(Default)]
 pub(crate) struct Ends(BTreeMap<String, (i64, Option<i64>)>);
 

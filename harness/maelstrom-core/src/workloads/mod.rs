@@ -69,7 +69,7 @@ impl Workload {
         matches!(self, Broadcast | GSet | GCounter | PnCounter | Kafka)
     }
 
-    /// Whether a client keeps its name after an op without a known outcome.
+    /// True if a client keeps its address, such as `c3`, after an op with an unknown outcome.
     pub(crate) fn keeps_names(self) -> bool {
         use Workload::{LinKv, TxnListAppend, TxnRwRegister, UniqueIds};
         matches!(self, LinKv | UniqueIds | TxnListAppend | TxnRwRegister)

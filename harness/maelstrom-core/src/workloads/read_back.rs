@@ -1,8 +1,8 @@
-//! Ops of `lin-kv` that give a lost write no place to hide.
+//! Generates `lin-kv` ops that make lost writes visible.
 //!
-//! Maelstrom writes five values to one key, so the next write covers a loss, and a stale value often looks
-//! current. Here each value is written once. Half of the ops go to one busy key, which shows a wrong order.
-//! The other keys are written once, and after the next fault they are read until a node answers.
+//! Maelstrom reuses five values on one key, so the next write hides a loss, and a stale value often looks
+//! current. Here, every written value is unique. At least half of the ops go to one busy key, which exposes
+//! ordering bugs. The other keys are written once, and are read after the next fault until a read is served.
 
 use std::collections::VecDeque;
 
@@ -12,20 +12,22 @@ use rand_chacha::ChaCha8Rng;
 
 use super::Op;
 
-/// The busy key is replaced after so many ops, since each timeout makes its check harder.
+/// The number of ops after which the busy key is replaced, because each timed-out op makes a key harder to
+/// check.
 const OPS_PER_KEY: u32 = 30;
 
 #[derive(Default)]
 pub(crate) struct ReadBack {
     last_key: u64,
     last_value: u64,
-    /// The busy key, how many ops it has had, and the last value that one of them tried to write.
+    /// The key that most ops use. `busy_ops` counts its ops, and `busy_value` is the last value that an op
+    /// tried to write to it.
     busy_key: u64,
     busy_ops: u32,
     busy_value: u64,
     /// The keys that were written since the last fault ended.
     written: Vec<u64>,
-    /// The keys that were written before that, and not read since.
+    /// The keys that were written before the last fault ended, and haven't been read back yet.
     unread: VecDeque<u64>,
 }
 
@@ -34,12 +36,13 @@ impl ReadBack {
         match rng.random_range(0..10) {
             0..2 => self.write_once(),
             2..5 if !self.unread.is_empty() => {
-                // Its reply may get lost, so the key stays in the queue.
+                // Keep the key in the queue until `on_served` removes it, because this read may fail.
                 let key = self.unread[0];
                 self.unread.rotate_left(1);
                 read(key)
             }
-            // A later fault may still lose a write that was read back.
+            // Occasionally read any old key, because a later fault can still lose a write that was already
+            // read back.
             2 => read(rng.random_range(0..=self.last_key)),
             _ => self.use_busy_key(rng),
         }
@@ -104,10 +107,11 @@ mod tests {
 
     #[test]
     fn written_keys_are_read_after_a_fault_until_they_are_served() {
-        let (mut ops, rng) = (ReadBack::default(), &mut Stream::Ops.of(0));
+        let mut ops = ReadBack::default();
+        let rng = &mut Stream::Ops.of(0);
         let before: Vec<Op> = (0..50).map(|_| ops.next(rng)).collect();
         ops.on_heal();
-        // The reads of an outage do not count.
+        // Simulate an outage: none of these ops is served, so their keys must be read again.
         let during: Vec<Op> = (0..100).map(|_| ops.next(rng)).collect();
         let mut read = BTreeSet::new();
         for _ in 0..100 {

@@ -25,7 +25,7 @@ const DEFINITE_ERRORS: [(i64, &str); 9] = [
 pub(crate) struct Request {
     pub(crate) kind: &'static str,
     fields: Value,
-    /// The one field that its reply has besides `type`, `in_reply_to` and `msg_id`.
+    /// The name and type of the reply's result field, if it has one.
     answer: Option<(&'static str, Shape)>,
 }
 
@@ -104,7 +104,7 @@ impl Request {
         let mut answer = None;
         for (name, value) in json::members(body) {
             match (name, self.answer) {
-                // Maelstrom looks only at the type of this reply.
+                // Allow any field in `init_ok`, because Maelstrom only checks its `type`.
                 _ if self.kind == "init" => {}
                 ("type" | "in_reply_to", _) => {}
                 ("msg_id", _) if value.parse::<i128>().is_ok() => {}
@@ -229,7 +229,8 @@ pub(crate) fn succeeded(op: &Op, answer: Value, pending: Option<Value>, position
     let value = &op.asked.value;
     match op.asked.f.as_str() {
         "poll" => {
-            // The client moves on only after the commit, so that a failed commit does not look like a skip.
+            // Advance the positions only after the offset commit succeeds. Otherwise, a failed commit would
+            // look like skipped messages.
             if let Some(polled) = pending {
                 positions.advance(&polled[0][1]);
                 return ok(polled);

@@ -1,14 +1,14 @@
-//! Finds the frames of a program's own signal handler. They are the same for every crash, so they must not
-//! name one.
+//! Finds the frames of a program's own signal handler. They are the same for every crash, so they must be
+//! excluded from its signature.
 //!
 //! The kernel calls a handler through a *trampoline* in libc, so the frames up to the trampoline belong to
-//! the handler. If the stack doesn't show a trampoline, the names of the functions have to decide.
+//! the handler. If the stack doesn't show a trampoline, the handler is recognized by its function names.
 
 use super::{RawFrame, qualified_function};
 
 /// The number of frames that a signal handler may have above its trampoline.
 const MAX_FRAMES: usize = 24;
-/// The same limit for a handler whose end is only a guess.
+/// The maximum number of handler frames if the stack has no recognizable trampoline.
 const MAX_GUESSED_FRAMES: usize = 8;
 
 pub(super) const TRAMPOLINES: [&str; 4] =
@@ -18,10 +18,11 @@ pub(super) const TRAMPOLINES: [&str; 4] =
 const TRAMPOLINE_ALIASES: &str = "sigaction __sigaction __libc_sigaction __GI___sigaction killpg funlockfile \
     _L_unlock_13 sigwaitinfo __restore __kernel_sigreturn __default_sa_restorer __default_rt_sa_restorer";
 
-/// Parts of function names, in lowercase and without underscores, that only a handler of crashes has.
+/// Substrings that identify a crash handler's function name, in lowercase and without underscores.
 const CRASH_HANDLERS: &str = "fatalsig failuresig crashsig segvhandler segfaulthandler handlesegv handlesigsegv \
     handlesegfault onsegv onsigsegv crashhandler";
-/// These parts also occur in ordinary code, so they count only at the very top of a stack.
+/// Substrings that suggest a crash handler's function name. They also occur in ordinary code, so they count
+/// only at the very top of a stack.
 const HANDLER_HELPERS: &str = "backtrace stacktrace dumpstack printstack printtrace sighandler signalhandler handlesignal onsignal \
     handlecrash oncrash";
 
@@ -45,7 +46,8 @@ pub(super) fn count(stack: &[RawFrame<'_>]) -> usize {
     };
     let unnamed = top.iter().position(|frame| is_in_system(frame) && !is_helper(frame));
 
-    // The handler may also have called `abort`, so it can come after a frame in libc.
+    // Also look for the handler by name. If it called `abort`, the first libc frame is above the handler and
+    // isn't the trampoline.
     let handler = top.iter().rposition(|frame| is_named_like(frame, CRASH_HANDLERS));
     let leading = top.iter().take_while(|frame| frame.is_runtime() || is_helper(frame)).count();
     let helper = top[..leading].iter().rposition(is_helper);
@@ -54,7 +56,8 @@ pub(super) fn count(stack: &[RawFrame<'_>]) -> usize {
     ends.filter(|end| has_application_frame(&stack[*end..])).max().unwrap_or(0)
 }
 
-/// Counts the frames as release 0.1.5 did. Saved findings have the resulting names, so this must not change.
+/// Counts handler frames as release 0.1.5 did. This must not change, because saved findings have signatures
+/// that depend on it.
 pub(super) fn former_count(stack: &[RawFrame<'_>]) -> usize {
     let top = &stack[..stack.len().min(MAX_GUESSED_FRAMES)];
     let named = top.iter().position(|frame| TRAMPOLINES.contains(&frame.symbol));

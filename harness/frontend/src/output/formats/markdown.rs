@@ -1,4 +1,4 @@
-//! A table in Markdown, for the summary of a job.
+//! Writes verdicts as a Markdown table, for a CI job summary.
 
 use std::fmt::Write as _;
 
@@ -24,14 +24,14 @@ pub(super) fn render(title: &str, cases: &[TestCase]) -> String {
     for TestCase { name, verdict, reason, page, .. } in cases {
         let emphasis = if *verdict == Verdict::Invalid { "**" } else { "" };
         let reason = escape(&abridged(reason));
-        let page = page.as_ref().filter(|_| *verdict != Verdict::Valid);
+        let page = if *verdict == Verdict::Valid { None } else { page.as_ref() };
         let page = page.map(|page| escape(&format!("; page: {}", page.display()))).unwrap_or_default();
         let _ = writeln!(out, "| {} | {emphasis}{verdict}{emphasis} | {reason}{page} |", escape(name));
     }
     out + "\n"
 }
 
-/// Escapes text for a cell of a Markdown table. Invisible characters are written out.
+/// Escapes text for a Markdown table cell. Invisible characters become escape sequences.
 fn escape(text: &str) -> String {
     let mut out = String::with_capacity(text.len());
     for letter in text.chars() {

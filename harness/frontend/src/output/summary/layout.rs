@@ -1,7 +1,7 @@
 //! Fits a section of a summary into its rows, and colors it.
 //!
-//! What is left out is always decided for 100 columns, so a log and every terminal get the same words. The
-//! real width only decides where lines are wrapped.
+//! Text is always shortened as if the screen had 100 columns, so a log and every terminal get the same words.
+//! The real width only decides where lines are wrapped.
 
 use std::fmt::Write as _;
 
@@ -12,14 +12,16 @@ use textwrap::core::display_width;
 use textwrap::{Options, WordSplitter};
 
 const COLUMNS: usize = 100;
-/// A narrower terminal wraps the lines itself.
+/// The minimum terminal width at which we wrap lines. A narrower terminal has to wrap them itself.
 const MIN_COLUMNS: usize = 30;
-/// One row of the promised 10 and 16 is left for the line `verdict: …`.
+/// The row limits of a section. With the `verdict: …` line, a valid section takes 10 rows and any other
+/// takes 16.
 const MAX_ROWS_IF_VALID: usize = 9;
 const MAX_ROWS: usize = 15;
-/// A figure gets this many rows before any sentence gets its third.
+/// A preformatted figure gets up to this many rows before any text block gets a third row.
 const MIN_FIGURE_ROWS: usize = 4;
-/// Long paths and commands may exceed the limit, but they never displace the whole explanation.
+/// The minimum number of rows for text and figures, even if long paths and commands then make the section
+/// exceed its limit.
 const MIN_EXPLANATION_ROWS: usize = 5;
 const INDENT: &str = "  ";
 const HANGING_INDENT: &str = "    ";
@@ -27,20 +29,20 @@ const HANGING_INDENT: &str = "    ";
 const BOLD: Style = Style::new().bold();
 const DIM: Style = Style::new().dimmed();
 
-/// Where a summary is printed.
+/// The properties of the output that a summary is rendered for.
 #[derive(Clone, Copy)]
 pub(super) struct Screen {
     pub(super) is_terminal: bool,
     /// The width of the terminal. Without one, lines are not wrapped, so that `grep` finds whole sentences.
     pub(super) columns: Option<usize>,
-    /// True if nothing may be left out.
+    /// True to print everything without shortening, as `--verbose` does.
     pub(super) is_complete: bool,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Section {
     pub(super) verdict: Verdict,
-    /// The word that replaces the verdict.
+    /// A label to show instead of the verdict, such as `fixed`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) badge: Option<String>,
     pub(super) headline: String,
@@ -54,7 +56,7 @@ pub(super) enum Block {
         text: String,
     },
     Figure(Vec<String>),
-    /// A path or a command, which is useless unless it is complete.
+    /// A path or a command. It is never wrapped or shortened, so that it can be copied.
     Pointer {
         label: String,
         text: String,
@@ -95,11 +97,11 @@ impl Section {
         let mut free = limit.saturating_sub(1 + pointers).max(MIN_EXPLANATION_ROWS);
         let wanted: Vec<usize> = self.blocks.iter().map(Block::flexible_rows).collect();
 
-        // If not every block gets a row, one row has to say so.
+        // If some blocks must be omitted, reserve a row for the `… and N more` line.
         if wanted.iter().filter(|rows| **rows > 0).count() > free {
             free -= 1;
         }
-        // Raise the limits of texts and figures step by step, so that one long block can't displace the
+        // Hand out rows in rounds with rising limits per block, so that one long block can't displace the
         // others.
         let mut rows = vec![0; wanted.len()];
         let steps =
@@ -185,12 +187,12 @@ fn shortened(text: &str, max_rows: usize) -> String {
 
 fn render_figure(lines: &[String], max_rows: usize, screen: Screen) -> String {
     let shown = if lines.len() > max_rows { max_rows - 1 } else { lines.len() };
-    // A wrapped figure can't be read.
+    // Truncate long lines, because wrapping would make the figure unreadable.
     let columns = screen.columns.unwrap_or(COLUMNS).clamp(MIN_COLUMNS, COLUMNS);
     let max_width = if screen.is_complete { usize::MAX } else { columns - INDENT.len() };
     let mut out = String::new();
     for line in &lines[..shown] {
-        // A timeline marks the operation with the wrong result like this.
+        // Color the lines that start with an arrow, which marks the cause of the failure.
         let style = if line.starts_with('→') { AnsiColor::Red.on_default() } else { Style::new() };
         let _ = writeln!(out, "{INDENT}{style}{}{style:#}", truncated(line, max_width));
     }
