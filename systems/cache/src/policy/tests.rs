@@ -13,6 +13,7 @@ use bytes::Bytes;
 
 use super::*;
 use crate::bug::Bugs;
+use crate::map::{Incarnation, Map, Shard};
 use crate::replication::{Message, Outcome, Progress, Refused, Wait};
 use crate::slots::{SLOTS, slot};
 use crate::{Command, Millis};

@@ -1,6 +1,7 @@
 //! Tests of how evenly the shards of a failed or stopped node are spread.
 
 use super::*;
+use crate::policy::shards::spare_nodes;
 
 impl TestCluster {
     /// Returns how many shards each running node leads.
