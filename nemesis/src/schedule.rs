@@ -221,9 +221,9 @@ impl Schedule {
         self
     }
 
-    /// Deterministically adapts `packets` faults to a network that can affect individual packets. The default
-    /// TCP conditions become the simulator's defaults, and about half of the other faults are regenerated as
-    /// in the simulator.
+    /// Adapts the `packets` faults to a network that can drop or reorder individual packets. A fault with the
+    /// default conditions for TCP gets the simulator's defaults instead. About half of the other `packets`
+    /// faults are regenerated from `seed`.
     #[must_use]
     pub fn on_packets(mut self, seed: u64) -> Schedule {
         aim_at_packets(self.steps.iter_mut().map(|step| &mut step.aim), seed);
@@ -289,7 +289,7 @@ fn last_heal(
     ends.into_iter().max()
 }
 
-/// The old name, kept for compatibility.
+/// The old name of [`AppliedFault`], kept for compatibility.
 #[doc(hidden)]
 pub use AppliedFault as Deed;
 

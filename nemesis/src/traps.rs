@@ -1,9 +1,10 @@
-//! Decides which requests between roles get a fault.
+//! Decides which requests between roles, such as an application and its database, get a fault.
 //!
 //! A response reaches its process within microseconds, so the decision can't wait for the runner. The switch
-//! asks [`RequestTraps`] about every request and response, and holds the connection if the result is a
-//! [`RequestHit`]. The runner collects the hit, records the fault, and tells the switch to reset or resume
-//! the connection. A hit that can't become a fault is resumed immediately, and doesn't count.
+//! (the proxy between the nodes) asks [`RequestTraps`] about every request and response, and holds the
+//! connection if the result is a [`RequestHit`]. The runner collects the hit, records the fault, and makes
+//! the switch reset or resume the connection. If the fault can't be injected, the connection resumes
+//! immediately.
 //!
 //! Hits come from the due steps of a schedule, or from the [`planner`] of `--nemesis requests`. The
 //! [`catalog`] lists the requests that were seen. Time only advances when the runner calls
@@ -24,13 +25,14 @@ use crate::{
     Activity, AnyStep, Faults, Link, Moment, Nemesis, NodeId, Nodes, RequestFault, Roles, Sever, Span, Time,
 };
 
-/// The time for learning which requests are common, and which of them are polls.
+/// The end of the warm-up, during which the planner injects no faults and only learns which requests are
+/// common and which are polls.
 const WARM_UP: Time = Time(Span::seconds(3).0);
-/// A process is still starting for this long after its first request. A worker has no port that would show
-/// it.
+/// How long after its first request a process is assumed to be still starting up. This is a fixed time
+/// because a background worker has no port to probe for readiness.
 const STARTUP: Duration = Duration::from_secs(1);
 
-/// A request or response that the switch is holding.
+/// A request or response that was selected for a fault. The proxy between the nodes holds its connection.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct RequestHit {
@@ -46,25 +48,27 @@ pub struct RequestHit {
     pub name: String,
     /// The fault to inject.
     pub fault: RequestFault,
-    /// For a loss, whether the connection is reset immediately or stays silent until the heal.
+    /// For a lost request or response: whether the connection is reset immediately or stays silent until the
+    /// heal.
     pub sever: Option<Sever>,
     pub(crate) origin: Origin,
 }
 
-/// The reason for a hit.
+/// The source of a request's fault: the schedule step with this index, or the planner of
+/// `--nemesis requests`.
 #[derive(Clone, Debug)]
 pub(crate) enum Origin {
     Step(usize),
     Planner { pattern: String, lasting: Span },
 }
 
-/// The requests of a run, and the faults that wait for them.
+/// Observes the requests between roles, and selects the requests that get a fault.
 #[derive(Debug)]
 pub struct RequestTraps {
     roles: Roles,
     catalog: Catalog,
     planner: Planner,
-    /// The traps of the due steps, by step number.
+    /// The request that each due step is waiting for, by step index.
     steps: BTreeMap<usize, StepTrap>,
     hits: Vec<RequestHit>,
     next_id: u64,
@@ -86,8 +90,8 @@ struct StepTrap {
 }
 
 impl RequestTraps {
-    /// Prepares for a run that ends at `limit`. The faults that `earlier` runs have injected most often come
-    /// last.
+    /// Creates the state for a run that ends at `limit`. `earlier` holds the counts from previous runs, so
+    /// that the least-tested faults are injected first.
     pub fn new(
         faults: &Faults,
         roles: Roles,
@@ -114,8 +118,8 @@ impl RequestTraps {
         self.role_names(link).is_some_and(|(from, to)| from != to)
     }
 
-    /// Advances the time, and sets a trap for each due step. The nodes in `down` are dead, paused or
-    /// restarting.
+    /// Advances the time, and starts matching requests against the steps that are due. The nodes in `down`
+    /// are dead, paused or restarting.
     pub fn arm(&mut self, now: Time, nemesis: &Nemesis, down: Nodes) {
         let mut earlier = mem::take(&mut self.steps);
         for (index, step) in nemesis.due_request_steps() {
@@ -134,24 +138,26 @@ impl RequestTraps {
         self.is_armed = false;
     }
 
-    /// Observes a request. Returns the ID of a hit if the connection must be held.
+    /// Observes a request. If it gets a fault, returns the ID of a new [`RequestHit`], and the caller must
+    /// hold the connection.
     pub fn on_request(&mut self, link: Link, name: &str) -> Option<u64> {
         self.observe(link, name, Activity::Request, false)
     }
 
-    /// Observes the start of the response to a request that was sent on `link`. Returns the ID of a hit, if
-    /// any.
+    /// Observes the start of the response to a request that was sent on `link`. If it gets a fault, returns
+    /// the ID of a new [`RequestHit`].
     pub fn on_response(&mut self, link: Link, name: &str, is_empty: bool) -> Option<u64> {
         self.observe(link, name, Activity::Response, is_empty)
     }
 
-    /// Returns the new hits. The caller must release each of their connections.
+    /// Returns the requests and responses that were selected for a fault since the last call. The caller must
+    /// release each of their connections.
     pub fn take_hits(&mut self) -> Vec<RequestHit> {
         self.steps.retain(|_, trap| trap.matches < trap.moment.nth);
         mem::take(&mut self.hits)
     }
 
-    /// Counts the fault of a hit as tested.
+    /// Records that the fault for `hit` was injected.
     pub fn confirm(&mut self, hit: &RequestHit) {
         let key = self.catalog.key(&hit.from, &hit.to, &literal_pattern(&hit.name));
         if let Some(row) = self.catalog.rows.get_mut(&key) {
@@ -164,7 +170,8 @@ impl RequestTraps {
         self.planner.on_release(id);
     }
 
-    /// Returns the requests that were seen after the startup, and the faults at each.
+    /// Returns each distinct request that was seen after its sender's startup, with the number of faults
+    /// injected into it.
     pub fn counts(&self) -> Vec<RequestCounts> {
         self.catalog.counts()
     }
@@ -185,8 +192,7 @@ impl RequestTraps {
             return None;
         }
 
-        // A request that only occurs during startup, such as a migration, gets no row unless a step waits for
-        // it.
+        // Keep startup requests, such as migrations, out of the catalog unless a step is waiting for them.
         let (from, to) = self.role_names(link)?;
         let mut key = self.catalog.key(from, to, &literal_pattern(name));
         let is_awaited = self.steps.values().any(|trap| trap.moment.matches(name));
@@ -207,7 +213,8 @@ impl RequestTraps {
         if is_empty && may_have_content {
             return None;
         }
-        // A dead sender wouldn't notice the fault, and a starting one may rightly exit at its first error.
+        // Skip senders that are down. A dead node wouldn't notice the fault, and a restarting node may
+        // legitimately exit on its first error.
         if self.down.contains(&link.from) {
             return None;
         }
@@ -229,8 +236,8 @@ impl RequestTraps {
         Some(id)
     }
 
-    /// Counts a request or response for each step that waits for it. Returns the first step whose turn has
-    /// come.
+    /// Counts a request or response for each step whose pattern matches it. Returns the index of the first
+    /// step for which this is the `nth` match.
     fn match_steps(&mut self, sender: NodeId, peer: &str, name: &str, activity: Activity) -> Option<usize> {
         let mut fired = None;
         for (index, trap) in &mut self.steps {

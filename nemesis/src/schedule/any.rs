@@ -1,6 +1,8 @@
-//! The general form of a schedule, which supports roles, moments and user-defined faults.
+//! [`AnySchedule`], the general form of a schedule. Its steps can target a role such as `db`, wait for an
+//! event inside a node (a [`Moment`]), and inject user-defined faults.
 //!
-//! A [`Schedule`] has none of these, which is enough for the simulator. It converts into an [`AnySchedule`].
+//! The simulator needs none of these features and uses the simpler [`Schedule`], which converts into an
+//! [`AnySchedule`].
 
 use rand::SeedableRng as _;
 use rand::seq::SliceRandom as _;
@@ -37,27 +39,27 @@ pub struct AnyStep {
     /// For a lost request or response: whether the connection is reset immediately, or is silent until the
     /// heal.
     pub sever: Option<Sever>,
-    /// A cue that starts the step, overriding `start`.
+    /// If set, the step starts after an event such as the previous fault's heal, instead of at `start`.
     pub start_cue: Option<StartCue>,
-    /// A cue that heals the fault earlier than `end`.
+    /// If set, the fault is healed once the system has reacted to it, or at `end` if that comes first.
     pub heal_cue: Option<HealCue>,
     /// For a partition that isolates the leader: the node that should win the election.
     pub favorite: Option<Favorite>,
-    /// True if a fault on one node hits the node that the previous fault stopped or isolated, provided that
-    /// there is one.
+    /// True if the fault targets the node that the previous fault stopped or isolated (`nodes = "previous"`).
+    /// If there is no such node, `aim` selects the target.
     pub hits_previous: bool,
     /// The role to target, or `None` for the fault's default role.
     pub(crate) scope: Option<Scope>,
-    /// True if a chain added the step for specific nodes. Such a step is left out of the rotation of
-    /// requested targets.
+    /// True if the schedule generator has already chosen this step's nodes. `Faults::aim` skips the step when
+    /// it assigns the targets from `--nemesis`.
     pub(crate) keeps_target: bool,
-    /// The maximum number of times that a chain's step repeats. It repeats only while its moment keeps
-    /// occurring.
+    /// The maximum number of extra times that the step runs. It stops repeating as soon as its wait for
+    /// `moment` times out.
     pub(crate) repeats_at_moment: u32,
 }
 
 impl AnyStep {
-    /// A single fault in the default role.
+    /// Creates a step that injects one fault into the default role and doesn't repeat.
     pub fn once(start: Start, end: End, aim: impl Into<AnyAim>) -> AnyStep {
         AnyStep {
             start,
@@ -90,8 +92,8 @@ impl AnyStep {
             || self.hits_previous
     }
 
-    /// Returns the role that the step selects nodes from. If a node selector overrides a partition's shape,
-    /// also returns that selector.
+    /// Returns the name of the role that the step targets. For a partition that names the nodes to isolate
+    /// instead of a shape, as in `nodes = "db.leader"`, the second value selects those nodes.
     pub fn target_in(&self, roles: &Roles) -> (String, Option<&Who>) {
         let role = roles.role_for(self.aim.kind(), self.scope.as_ref());
         (role.name().to_owned(), self.scope.as_ref().and_then(|scope| scope.isolated.as_ref()))
@@ -173,7 +175,7 @@ impl AnySchedule {
                     };
                 }
             }
-            let aim = round.pop().expect("a round was just filled, and some fault was asked for");
+            let aim = round.pop().expect("an empty round was refilled above");
             let until = at.after(rhythm.on);
             steps.push(AnyStep::once(Start::At(at), End::Until(until), aim));
             at = until.after(rhythm.off);
@@ -181,7 +183,7 @@ impl AnySchedule {
         steps.into()
     }
 
-    /// Returns the aims of the steps with built-in faults.
+    /// Returns the [`Aim`] (fault and target) of each step that has a built-in fault.
     pub fn aims(&self) -> impl Iterator<Item = &Aim> {
         self.steps.iter().filter_map(|step| step.aim.built_in())
     }
@@ -191,7 +193,8 @@ impl AnySchedule {
         self.steps.iter_mut().filter_map(|step| built_in_mut(&mut step.aim))
     }
 
-    /// See [`Schedule::on_packets`].
+    /// Adapts the `packets` faults to a network that can affect individual packets. See
+    /// [`Schedule::on_packets`].
     #[must_use]
     pub fn on_packets(mut self, seed: u64) -> AnySchedule {
         aim_at_packets(self.aims_mut(), seed);
@@ -203,7 +206,8 @@ impl AnySchedule {
         last_heal(self.until, self.random.as_ref(), self.steps.iter().map(AnyStep::until))
     }
 
-    /// Returns a schedule of only the built-in faults, without roles or moments.
+    /// Converts to a plain [`Schedule`]. Steps without a built-in fault are dropped, and the other steps keep
+    /// only `start`, `every`, `end` and `aim`.
     pub fn built_in(&self) -> Schedule {
         let steps = self.steps.iter().filter_map(|AnyStep { start, every, end, aim, .. }| {
             Some(Step { start: *start, every: *every, end: *end, aim: aim.built_in()?.clone() })

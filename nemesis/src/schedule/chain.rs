@@ -1,11 +1,12 @@
-//! Generates a chain: a sequence of faults that [follow the system](super::cue).
+//! Generates a *chain*: a schedule in which faults start and end on [events](super::cue), such as a failover,
+//! instead of at fixed times.
 //!
 //! Replication bugs need many leader changes with operations in flight, so a chain has hardly any calm
 //! periods. It mostly leaves a majority running, because a cluster that is down can't return anything wrong.
 //!
-//! Each chain samples its own habits, such as how often it interrupts a recovery. If all chains had the
-//! average habits, they would rarely do the same thing five times in a row. A [`ChainStyle`] adapts the
-//! durations to the system.
+//! Each chain samples its own probabilities, such as how often it interrupts a recovery. If all chains used
+//! the average probabilities, they would rarely do the same thing five times in a row. A [`ChainStyle`]
+//! adapts the durations to the system.
 
 mod comebacks;
 mod interruptions;
@@ -32,21 +33,25 @@ use crate::request::Faults;
 use crate::roles::Roles;
 use crate::span::{Span, Wait};
 
-/// How often a chain does something, in percent.
+/// The probabilities, in percent, that guide the random choices of one chain of faults.
 struct Habits {
-    /// It aims at the leader.
+    /// The chance that a fault targets the leader.
     leader: u32,
-    /// It ends all nodes instead of some.
+    /// The chance that a kill or power failure hits all nodes.
     blackout: u32,
-    /// It begins a fault while the previous one is active.
+    /// The chance that a fault starts while the previous fault is still active.
     overlap: u32,
-    /// It begins a fault before the system has recovered from the previous one.
+    /// The chance that a non-overlapping fault starts right after the previous heal, without waiting for the
+    /// system to recover.
     rush: u32,
 }
 
 impl Faults {
-    /// Draws so many of these faults as a chain. `failover` is the longest wait for a new leader; none if a
-    /// run cannot see one.
+    /// Generates a *chain*: a schedule of `length` faults, each of which starts relative to the previous
+    /// fault. Extra steps may be added, such as a crash during a recovery.
+    ///
+    /// `failover` is the maximum time that a fault waits for a new leader, or `None` if the run can't observe
+    /// the leader.
     pub fn draw_chain(
         &self,
         length: u32,
@@ -62,7 +67,8 @@ impl Faults {
             rush: pick(rng, &[10, 40, 70]),
         };
 
-        // Choose the faults and their targets. Flipped bits stay, so they would add up to a majority.
+        // Choose the faults and their targets. Use at most one bit flip, because its damage is permanent and
+        // several could corrupt a majority.
         let nodes = roles.default_role().nodes().len();
         let own = self.own().into_iter().map(|name| roles.named_aim(name, Who::Leader));
         let mut pool: Vec<AnyAim> =
@@ -79,7 +85,8 @@ impl Faults {
             let aim = aim.kind().map_or(aim, |kind| habits.aim(kind, nodes, rng).into());
             steps.push(AnyStep::once(Start::After(0), lasting(1), aim));
         }
-        // Only another start reads what a recovery has written.
+        // After a power failure, only another restart reads back what the recovery wrote. So replace the last
+        // step with a power failure on all nodes, unless that step is the only one of its kind.
         if let [earlier @ .., last] = &mut steps[..]
             && earlier.iter().any(|step| step.aim.kind() == Some(Kind::Power))
             && earlier.iter().any(|step| step.aim.name() == last.aim.name())
@@ -92,24 +99,27 @@ impl Faults {
         }
         self.aim(&mut steps);
 
-        // Decide when each begins and ends.
+        // Decide when each step begins and ends.
         let mut previous: Option<&AnyStep> = None;
         for step in &mut steps {
             let start = match previous {
                 None => {
                     StartCue { trigger: Trigger::Serving, delay: Span::millis(magnitude(200, 1_500, rng)) }
                 }
-                // A command needs a node that is up, and new data to work on.
+                // Run maintenance only after a write has succeeded, because it needs a running node and new
+                // data.
                 Some(_) if step.aim.is_maintenance() => {
                     StartCue { trigger: Trigger::Serving, delay: Span::millis(magnitude(100, 800, rng)) }
                 }
                 Some(previous) => habits.start(previous, rng),
             };
             let follows_background = previous.is_some_and(|previous| is_background(&previous.aim));
-            // With two faults at once, there may be no majority that could elect a leader.
+            // Don't wait for a failover if two faults overlap, because there may be no majority to elect a
+            // leader.
             let may_lack_majority = start.trigger == Trigger::PreviousBegan && !follows_background;
             let is_watched = *roles.role_for(step.aim.kind(), step.scope.as_ref()) == *roles.default_role();
-            set_end(step, failover.filter(|_| is_watched && !may_lack_majority), self.style, rng);
+            let failover_wait = if is_watched && !may_lack_majority { failover } else { None };
+            set_end(step, failover_wait, self.style, rng);
             if step.aim.kind() == Some(Kind::Kill) && rng.random_ratio(1, 6) {
                 step.moment = Some(Moment::random_line(rng));
             }
@@ -119,7 +129,8 @@ impl Faults {
         let can_steer = self.style.steers_elections && self.may_hit_any_node(Kind::Partition, roles);
         let mut crashes = vec![Harm::Power, Harm::Kill];
         crashes.retain(|harm| self.may_hit_any_node(harm.kind(), roles));
-        // A returning node can either win an election or crash, so most chains concentrate on one of the two.
+        // A node that returns from a fault can be helped to win the next election or be crashed again, but
+        // not both. If power failures are allowed, choose the crashes three times out of four.
         let prefers_crashes = crashes.contains(&Harm::Power) && rng.random_ratio(3, 4);
         if can_steer
             && !prefers_crashes
@@ -137,7 +148,8 @@ impl Faults {
         }
         let patterns = interruptions::Patterns { faults: self, roles };
         steps = patterns.add_crashes(steps, rng);
-        // A short chain should stay short, and a long fault already keeps a node away.
+        // Sometimes add steps that keep one node down while the others restart. Skip them in a short chain,
+        // and if a long fault already makes a node fall behind.
         if length >= 3 && long_step.is_none() && !self.style.omits_recovery_crashes && rng.random() {
             patterns.add_absence(&mut steps, rng);
         }
@@ -167,8 +179,8 @@ impl Habits {
             Aim::Harm { harm, .. } if ends_all => Aim::Harm { who: Who::All, harm },
             Aim::Packets { .. } => Aim::random_on_connections(rng),
             Aim::Partition { shape, .. } if is_at_leader => {
-                // A leader that keeps a follower, or that still hears the others, collects more ops that it
-                // cannot commit.
+                // Sometimes isolate the leader only partly. A leader that keeps a follower, or still receives
+                // messages, accumulates more ops that it can't commit.
                 let shape = pick(rng, &[shape, shape, shape, Shape::Majority, Shape::OneWay]);
                 Aim::Partition { shape, sever: pick(rng, &[Sever::Hold, Sever::Cut]) }
             }
@@ -192,7 +204,8 @@ impl Habits {
     }
 }
 
-/// Decides how long a step lasts. It can wait so long for a `failover`, if it takes the leader away.
+/// Sets when a step's fault is healed. A fault that disables the leader usually lasts until there is a new
+/// leader, with `failover` as the timeout. Other faults get a random duration.
 fn set_end(step: &mut AnyStep, failover: Option<Duration>, style: ChainStyle, rng: &mut impl Rng) {
     if step.aim.is_maintenance() {
         step.end = lasting(magnitude(300, 1_500, rng));
@@ -203,9 +216,12 @@ fn set_end(step: &mut AnyStep, failover: Option<Duration>, style: ChainStyle, rn
     let is_blackout = matches!(step.aim.built_in(), Some(Aim::Harm { who: Who::All | Who::Majority, .. }));
     let takes_leader_away = step.aim.follows_leader() && !is_background && !is_replacement;
 
-    // Some faults end by the clock even so: a leader that returns in the middle of an election is a case of
-    // its own.
-    if let Some(limit) = failover.filter(|_| takes_leader_away && rng.random_ratio(5, 6)) {
+    // One time in six, don't wait for the failover, so that the old leader can also return in the middle of
+    // an election.
+    if let Some(limit) = failover
+        && takes_leader_away
+        && rng.random_ratio(5, 6)
+    {
         let (reaction, linger) = if rng.random_ratio(2, 3) {
             (Reaction::Failover, magnitude(50, 1_500, rng))
         } else {
@@ -222,7 +238,8 @@ fn set_end(step: &mut AnyStep, failover: Option<Duration>, style: ChainStyle, rn
     }
 }
 
-/// Whether a fault breaks little by itself, so that the next one should overlap it.
+/// True for mild faults (bad links, clock skew, slow syncs). They rarely expose a bug on their own, so the
+/// next fault should overlap them.
 fn is_background(aim: &AnyAim) -> bool {
     matches!(
         aim.built_in(),

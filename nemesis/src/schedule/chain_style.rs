@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-/// The durations of a chain's faults are chosen for a system that fails over within this time.
+/// Fault durations are tuned for a system that fails over within this time, and are scaled up for slower
+/// systems.
 const FAST_FAILOVER: Duration = Duration::from_secs(1);
 /// The minimum time that a fault waits for a failover.
 const MIN_FAILOVER_WAIT: Duration = Duration::from_secs(4);
@@ -10,15 +11,15 @@ const MIN_FAILOVER_WAIT: Duration = Duration::from_secs(4);
 const MIN_RECOVERY_WAIT: Duration = Duration::from_secs(10);
 /// The upper limit for a fault that was stretched to match a slow failover.
 const MAX_STRETCHED: Duration = Duration::from_mins(1);
-/// The extra time for a steered chain, which has additional steps and may wait for an election that has
-/// stalled.
+/// The time added to a chain's estimated duration if `steers_elections` is set. It covers the extra steps and
+/// stalled elections.
 const STEERING_TIME: Duration = Duration::from_secs(35);
-/// Waits last this many times as long as the typical duration, because that duration varies from one fault to
-/// the next.
+/// The ratio of a timeout to the typical failover or recovery time. It leaves room for variation between
+/// faults.
 const MARGIN: u32 = 2;
 
-/// How a chain fits the system. The default suits a system that fails over and recovers within a second or
-/// two.
+/// Settings that adapt a generated chain of faults to the system under test. The default suits a system that
+/// fails over and recovers within a second or two.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 #[non_exhaustive]
 pub struct ChainStyle {
@@ -31,8 +32,8 @@ pub struct ChainStyle {
     /// True if some partitions [favor](crate::Favorite) one node in the next election, and the chain has
     /// other patterns that test the return of a deposed leader.
     pub steers_elections: bool,
-    /// True if the chain gets no extra steps that crash a recovering node or stagger restarts. Crashes during
-    /// maintenance and the patterns of `steers_elections` remain.
+    /// True to omit the extra steps that crash a recovering node or stagger restarts. This doesn't affect
+    /// crashes during maintenance, or the steps that `steers_elections` adds.
     pub omits_recovery_crashes: bool,
 }
 
@@ -58,7 +59,7 @@ impl ChainStyle {
             .saturating_add(for_steering)
     }
 
-    /// True if the system fails over well within the default wait.
+    /// True if a typical failover takes at most half of `MIN_FAILOVER_WAIT`, or wasn't measured.
     pub(super) fn fails_over_quickly(&self) -> bool {
         self.failover_wait() == MIN_FAILOVER_WAIT
     }

@@ -1,4 +1,4 @@
-//! Steps that follow the system instead of the clock.
+//! *Cues*: events that start or heal a fault, as an alternative to fixed times.
 //!
 //! An election takes 100 ms in one system and 20 s in another, and longer on a busy machine. A fault of a
 //! fixed length either ends before the failover, or wastes the rest of its time. So a step can begin in
@@ -8,17 +8,17 @@ use std::fmt;
 
 use crate::span::Span;
 
-/// What a step waits for before it begins.
+/// The event that starts a step.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, strum::Display, strum::EnumString, strum::VariantNames)]
 #[strum(serialize_all = "kebab-case")]
 #[non_exhaustive]
 pub enum Trigger {
     /// The previous step has begun, so the two overlap.
     PreviousBegan,
-    /// The system has reacted to the previous step, so this one hits the new leader while the old one is
-    /// still away.
+    /// The previous fault has caused the failover that it was waiting for. This lets a step hit the new
+    /// leader while the old leader is still unavailable.
     PreviousReacted,
-    /// The previous step was healed, so this one hits the recovery.
+    /// The previous fault was healed. This lets a step interrupt the recovery.
     PreviousHealed,
     /// All earlier steps were healed, and a write has succeeded since.
     Serving,
@@ -26,44 +26,44 @@ pub enum Trigger {
     Recovered,
 }
 
-/// When a step begins.
+/// A step's start condition: an event, followed by a delay.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub struct StartCue {
-    /// What it waits for.
+    /// The event to wait for.
     pub trigger: Trigger,
-    /// How much longer it waits.
+    /// The time from the event to the start of the step.
     pub delay: Span,
 }
 
-/// What a fault is meant to cause.
+/// A response of the system to a fault, which the fault's heal can wait for.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, strum::Display, strum::EnumString, strum::VariantNames)]
 #[strum(serialize_all = "kebab-case")]
 #[non_exhaustive]
 pub enum Reaction {
     /// A new leader is seen.
     LeaderChanged,
-    /// A write succeeds after that.
+    /// A new leader is seen, and then a write succeeds.
     Failover,
 }
 
-/// When a fault is healed, unless its time is over before.
+/// A condition for healing a fault before its step's end time.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub struct HealCue {
-    /// What it waits for.
+    /// The reaction to wait for.
     pub reaction: Reaction,
-    /// How much longer it lasts.
+    /// The time from the reaction to the heal.
     pub linger: Span,
 }
 
-/// How far the system has come in its reaction to an active fault.
+/// Tracks whether the system has reacted to an active fault, so that the fault can be healed.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct AwaitedReaction {
     pub(super) cue: HealCue,
-    /// The changes of leadership before the fault.
+    /// The run's number of leader changes when the fault began.
     leader_changes: u64,
-    /// The successful writes when the new leader was seen.
+    /// The run's number of successful writes when the new leader was first seen.
     writes: Option<u64>,
 }
 
@@ -72,7 +72,8 @@ impl AwaitedReaction {
         AwaitedReaction { cue, leader_changes, writes: None }
     }
 
-    /// Whether the system has reacted, given the counts of the whole run.
+    /// Returns true if the awaited reaction has occurred. Both arguments are totals since the start of the
+    /// run.
     pub(super) fn has_come(&mut self, leader_changes: u64, writes: u64) -> bool {
         if leader_changes == self.leader_changes {
             return false;
@@ -83,7 +84,7 @@ impl AwaitedReaction {
 }
 
 impl fmt::Display for StartCue {
-    /// Such as `200ms after the previous fault began`.
+    /// Formats the cue as in `200ms after the previous fault began`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let event = match self.trigger {
             Trigger::PreviousBegan => "the previous fault began",
@@ -101,7 +102,7 @@ impl fmt::Display for StartCue {
 }
 
 impl fmt::Display for HealCue {
-    /// Such as `until 50ms after a new leader is seen`.
+    /// Formats the cue as in `until 50ms after a new leader is seen`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let event = match self.reaction {
             Reaction::LeaderChanged => "a new leader is seen",

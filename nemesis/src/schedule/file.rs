@@ -47,8 +47,8 @@
 //! node. With `on = { response = "COMMIT *", peer = "db" }`, it injects a [fault at a
 //! request](crate::RequestFault).
 //!
-//! With `when = "serving"` and `heal-when = "failover"`, it [follows the system](crate::StartCue) instead of
-//! the clock.
+//! With `when = "serving"` and `heal-when = "failover"`, a step starts and ends on [events](crate::StartCue)
+//! instead of at fixed times.
 //!
 //! In a cluster with [roles](Roles), `nodes`, `shape` and `links` can name one: `"etcd.majority"`,
 //! `"etcd.halves"`, `["app->db"]`. In lists, a role stands for all of its nodes, and `"db.2"` for its second

@@ -12,7 +12,8 @@ use rand::{Rng, RngExt as _};
 use crate::aim::random::magnitude;
 use crate::ids::NodeId;
 
-/// The timeout for a random moment, because a program may never make the chosen call.
+/// How long a fault waits for a randomly chosen call before it is injected anyway. A program may never make
+/// that call.
 const RANDOM_WAIT: Duration = Duration::from_secs(1);
 
 /// The escape sequence for a literal `*` in a request's name, as in `SELECT \* FROM orders`.
@@ -36,11 +37,12 @@ pub enum Activity {
     Rare,
     /// The node sends a request to a node of another role.
     Request,
-    /// The node is about to receive the response to such a request.
+    /// The node is about to receive a response from a node of another role.
     Response,
 }
 
-/// The n-th time that a node does something, counted from when the step is due.
+/// An event inside a node that triggers a fault, such as the third sync of `*.wal`. Occurrences are counted
+/// from when the step becomes due.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub struct Moment {
@@ -75,7 +77,8 @@ impl Moment {
         Moment { activity: Activity::Sync, nth: rng.random_range(1..=4), ..Moment::random(rng) }
     }
 
-    /// Picks one of the next ten rare file operations. Safely replacing a few files takes about that many.
+    /// Picks one of the next ten rare file operations. Ten is about the number of writes, syncs and renames
+    /// that it takes to replace a few files safely.
     pub(crate) fn random_rare(rng: &mut impl Rng) -> Moment {
         Moment { activity: Activity::Rare, nth: rng.random_range(1..=10), ..Moment::random(rng) }
     }

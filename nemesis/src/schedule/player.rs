@@ -42,8 +42,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(20);
 const MIN_WAIT: Duration = Duration::from_secs(1);
 /// The number of attempts to pick random nodes that no other fault has claimed, before the step has to wait.
 const RESOLVE_ATTEMPTS: usize = 8;
-/// The first of the per-step RNG streams that durations are sampled from. Nodes are chosen from separate
-/// streams.
+/// The RNG stream of step 0. Step `i` samples its durations from this stream plus `i`. The lower streams are
+/// used to choose nodes.
 const FIRST_STEP_STREAM: u64 = 1 << 40;
 
 /// The observed state of a cluster.
@@ -60,7 +60,7 @@ pub struct Seen {
 /// Why a step has not begun.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Obstacle {
-    /// No node has the role, or there are too few nodes.
+    /// The target can't be resolved, for example because no leader is known or there are too few nodes.
     Impossible(Impossible),
     /// This other fault is active on the same node or link.
     Clash(AnyFault),
@@ -100,7 +100,8 @@ pub struct Nemesis {
     watched: Vec<usize>,
     /// Steps that should have started, but have to wait.
     due: VecDeque<Due>,
-    /// The number of leader changes at the first call.
+    /// The number of leader changes when `decide` was first called. If the first step waits for a leader
+    /// change, it counts from here.
     baseline: Option<u64>,
     /// All faults injected so far, in order.
     pub(crate) applied: Vec<Applied>,
@@ -114,7 +115,7 @@ pub struct Nemesis {
     writes: u64,
     /// The time of the latest heal, and the number of successful writes at that time.
     latest_heal: (Time, u64),
-    /// The node that the latest fault stopped, isolated or maintained, if it hit exactly one.
+    /// The node that the latest fault stopped, isolated or ran maintenance on, if there was exactly one.
     latest_victim: Option<NodeId>,
     /// True if all nodes have been seen serving since the latest heal.
     has_recovered: bool,
@@ -131,7 +132,8 @@ pub(crate) struct Planned {
     rng: ChaCha8Rng,
     /// True if the step has been due at least once.
     started: bool,
-    /// The number of leader changes when the step first began or was skipped.
+    /// Set once the step has begun or been skipped, to the run's number of leader changes at that time. The
+    /// next step's start condition depends on it.
     settled: Option<u64>,
 }
 
@@ -143,19 +145,22 @@ pub(crate) struct Applied {
     pub(crate) fault: AnyFault,
     /// The index of the fault's step.
     step: usize,
-    /// The reaction that the heal is waiting for. Cleared once the system has reacted.
+    /// The leader change or failover that the heal is waiting for. Cleared once it has occurred.
     reaction: Option<AwaitedReaction>,
-    /// The fault's aim, in a form that a schedule without roles can express.
+    /// The fault and target to record for a replay. See `aim_to_repeat`.
     aim: AnyAim,
-    /// If a moment triggered the fault, the time at which the wait began and that moment.
+    /// If an event inside a node triggered the fault: the time at which the step started waiting, and the
+    /// event.
     waited: Option<(Time, Moment)>,
-    /// How long the step had been due, if it began without its moment occurring. Otherwise zero.
+    /// How long the step was delayed by waiting for a [`Moment`] that never occurred. Zero in all other
+    /// cases.
     missed_moment_wait: Duration,
-    /// True if the fault overlapped with a fault of the same name that targeted the leader.
+    /// True if the fault overlapped a fault of the same kind that targeted the leader. A replay must then
+    /// choose the nodes again, because the leader may differ.
     is_beside_leader: bool,
 }
 
-/// A step that is due.
+/// A step whose start condition holds, but whose fault hasn't been injected yet.
 #[derive(Clone, Debug)]
 struct Due {
     index: usize,
@@ -168,16 +173,16 @@ struct Due {
     is_extended: bool,
     /// The state in which the step last failed to begin.
     failed_in: Option<State>,
-    /// Set while the step is waiting only for its moment.
+    /// Set while the step is ready and only waits for its [`Moment`], an event inside a node.
     watch: Option<Watch>,
 }
 
-/// The state of a step that is waiting for its moment.
+/// The state of a step that is waiting for an event inside one of `nodes`.
 #[derive(Clone, Debug)]
 struct Watch {
     nodes: Nodes,
     since: Time,
-    /// The moment, once it has occurred.
+    /// The event, once it has occurred.
     come: Option<Moment>,
 }
 
@@ -239,7 +244,7 @@ impl Nemesis {
         nemesis
     }
 
-    /// Gives a slow system as much time to recover between faults as it needs according to `style`.
+    /// Sets the timeout for the recovery between faults from the failover and recovery times in `style`.
     #[must_use]
     pub fn with_waits_for(self, style: ChainStyle) -> Nemesis {
         Nemesis { recovery_wait: style.recovery_wait(), ..self }
@@ -267,7 +272,8 @@ impl Nemesis {
         self.latest_heal = (now, self.writes);
     }
 
-    /// Calls `all_nodes_serve` if a step is waiting for [`Trigger::Recovered`] and for nothing else.
+    /// Updates whether the cluster has recovered. The readiness check `all_nodes_serve` is only called if its
+    /// result could start a step that waits for [`Trigger::Recovered`].
     pub fn observe_recovery(&mut self, now: Time, all_nodes_serve: impl FnOnce() -> bool) {
         let is_waiting = |index: &usize| {
             let trigger = self.steps[*index].step.start_cue.map(|cue| cue.trigger);
@@ -278,7 +284,8 @@ impl Nemesis {
         }
     }
 
-    /// Returns the moments that steps are waiting for, each with its step's index and the nodes to watch.
+    /// Returns the events inside nodes that due steps are waiting for, as (step index, event, nodes to
+    /// watch).
     pub fn awaited_moments(&self) -> impl Iterator<Item = (usize, &Moment, Nodes)> {
         self.due.iter().filter(|due| !self.is_request_step(due.index)).filter_map(|due| {
             let moment = self.steps[due.index].step.moment.as_ref()?;
@@ -286,7 +293,8 @@ impl Nemesis {
         })
     }
 
-    /// The fault of a step with an [awaited moment](Nemesis::awaited_moments).
+    /// Returns the fault and target of the step with this index, such as an index from
+    /// [`Nemesis::awaited_moments`].
     pub fn aim_of_step(&self, step: usize) -> AnyAim {
         self.steps[step].step.aim.clone()
     }
@@ -298,7 +306,8 @@ impl Nemesis {
         }
     }
 
-    /// Like [`moment_has_come`](Nemesis::moment_has_come), with the moment that a replay should wait for.
+    /// Like [`moment_has_come`](Nemesis::moment_has_come), but records `moment` for the replay instead of the
+    /// step's own moment. For example, a wait for any rare operation is recorded as the rename that matched.
     pub fn moment_has_come_as(&mut self, step: usize, moment: Moment) {
         let due = self.due.iter_mut().find(|due| due.index == step);
         if let Some(watch) = due.and_then(|due| due.watch.as_mut()) {
@@ -306,8 +315,9 @@ impl Nemesis {
         }
     }
 
-    /// Adds the [awaited moments](Nemesis::awaited_moments) of the steps that the latest turn has unblocked.
-    /// Call this before executing the turn, so that a moment can't pass before it is watched.
+    /// Updates [`Nemesis::awaited_moments`] with the steps that the latest [`Turn`] has unblocked. Call this
+    /// before executing that action. Otherwise, a restarted node could make the awaited call before it is
+    /// being watched.
     pub fn await_due_moments(&mut self, now: Time, seen: &Seen) {
         self.follow_cues(now, seen);
         let ready: Vec<_> = self.timed.range(..=(now, usize::MAX)).copied().collect();
@@ -391,17 +401,17 @@ impl Nemesis {
         broken
     }
 
-    /// The start and the fault of each step that has neither begun nor been skipped.
+    /// Returns the start condition and the fault of each step that has neither begun nor been skipped.
     pub fn waiting_aims(&self) -> impl Iterator<Item = (Start, AnyAim)> {
         self.waiting_steps().map(|step| (self.steps[step].step.start, self.aim_of_step(step)))
     }
 
-    /// Describes each of the [waiting aims](Nemesis::waiting_aims) with its role.
+    /// Describes the fault and target role of each step in [`Nemesis::waiting_aims`].
     pub fn describe_waiting(&self) -> Vec<String> {
         self.waiting_steps().map(|index| self.roles.describe_step(&self.steps[index].step)).collect()
     }
 
-    /// Describes the aim of the step that began or was skipped last, with its role.
+    /// Describes the fault and target role of the step that most recently began or was skipped.
     pub fn describe_latest(&self) -> Option<String> {
         self.latest().map(|(index, _)| self.roles.describe_step(&self.steps[index].step))
     }
@@ -413,16 +423,19 @@ impl Nemesis {
         due.chain(unmet).filter(|index| !self.is_request_step(*index))
     }
 
-    /// The step that began or was skipped last, and what had kept it from beginning.
+    /// Returns the index of the step that most recently began or was skipped, and its last reason for
+    /// waiting.
     pub(crate) fn latest(&self) -> Option<(usize, &Obstacle)> {
         self.latest.as_ref().map(|due| (due.index, &due.why))
     }
 
     /// Returns a TOML schedule that replays the faults injected so far.
     ///
-    /// A replay on real processes may elect a different leader. Faults that targeted the leader therefore
-    /// keep that aim, with the original nodes in a comment. Concurrent faults of the same kind keep their
-    /// aims too, and steps with cues keep those cues. All other random choices are replaced by their results.
+    /// Random choices are replaced by their results. However, a replay on real processes may elect a
+    /// different leader, so some steps aren't fixed:
+    /// - A fault that targeted the leader still targets `leader`, with the original nodes in a comment.
+    /// - A fault of the same kind that overlapped it keeps its selector too, such as `minority`.
+    /// - A step that started or ended on an event still waits for that event.
     pub fn replay(&self) -> String {
         self.replay_from(Time::default())
     }
@@ -450,8 +463,8 @@ impl Nemesis {
                 let start = if start_cue.is_some() { start } else { step.start };
                 step = AnyStep { start, end, start_cue, heal_cue, ..step };
             }
-            // The replay omits a moment that never occurred. Add the time spent waiting for it to the delay,
-            // so that the fault doesn't begin earlier.
+            // If the step waited for an event that never occurred, the replay doesn't wait for it. Add the
+            // time spent waiting to the delay, so that the fault doesn't begin earlier.
             if let Some(cue) = &mut step.start_cue {
                 let millis = u64::try_from(done.missed_moment_wait.as_millis()).unwrap_or(u64::MAX);
                 cue.delay = Span(cue.delay.0.saturating_add(Span::millis(millis).0));
@@ -462,7 +475,7 @@ impl Nemesis {
         AnySchedule::from(steps).into_toml(begins, &comments, None)
     }
 
-    /// Schedules each start and heal whose cue has fired.
+    /// Sets a time for each start and heal that was waiting for an event, if that event has now occurred.
     fn follow_cues(&mut self, now: Time, seen: &Seen) {
         for index in &self.active {
             let applied = &mut self.applied[*index];
@@ -557,7 +570,8 @@ impl Nemesis {
                 let max_wait =
                     planned.step.moment.as_ref().map_or(Some(Duration::ZERO), |moment| moment.max_wait);
                 let wait = max_wait.map_or(Duration::MAX, |more| lasting.max(MIN_WAIT) + more);
-                // An election can take a long time, but the later steps of a chain must not wait forever.
+                // Give an event-triggered step at least `recovery_wait`, because an election can be slow.
+                // Keep the wait finite, because later steps depend on this step.
                 let wait = if planned.step.start_cue.is_some() {
                     lasting.max(self.recovery_wait) + max_wait.unwrap_or_default()
                 } else {
@@ -627,14 +641,17 @@ impl Nemesis {
         let is_hopeless = matches!(why, Obstacle::Impossible(why) if why != Impossible::NoLeader);
         let has_recovered = why != Obstacle::NotRecovered;
         if !has_recovered && !due.is_extended && matches!(due.end, DueEnd::Lasting(_)) {
-            (due.deadline, due.is_extended) = (due.deadline.max(now.after(self.recovery_wait)), true);
+            due.deadline = due.deadline.max(now.after(self.recovery_wait));
+            due.is_extended = true;
         }
-        (due.why, due.failed_in, due.watch) = (why, has_recovered.then_some(state), None);
+        due.why = why;
+        due.failed_in = has_recovered.then_some(state);
+        due.watch = None;
         is_hopeless.then(|| self.skip(turn, seen))
     }
 
-    /// Requeues the latest fault's step if its moment occurred and it has repetitions left. The next step
-    /// keeps waiting.
+    /// Requeues the latest fault's step if the event that it waited for occurred and it has repetitions left.
+    /// Clearing `settled` keeps the next step waiting.
     fn repeat_if_moment_came(&mut self) {
         let Some(latest) = self.applied.last() else { return };
         let planned = &mut self.steps[latest.step];
@@ -655,7 +672,8 @@ impl Nemesis {
         let aim = self.aim_to_repeat(step, &fault);
         let reaction = step.heal_cue.map(|cue| AwaitedReaction::new(cue, seen.leader_changes));
 
-        // A partition that steers an election cuts many links, but the node that it isolates is the leader.
+        // Remember which node this fault hits, so that the next step can target it. A partition with a
+        // `favorite` also cuts links between followers, but its victim is the leader.
         self.latest_victim = if step.favorite.is_some() {
             seen.leader
         } else if fault.command().is_some() {
@@ -695,25 +713,27 @@ impl Nemesis {
         self.view.take();
     }
 
-    /// True if a step that is otherwise ready is still waiting for its moment. The wait restarts if the nodes
-    /// to watch have changed.
+    /// True if a step that is otherwise ready must keep waiting for its [`Moment`], an event inside a node.
+    /// The wait restarts if the nodes to watch have changed.
     fn waits_for_moment(&mut self, turn: usize, now: Time, fault: &AnyFault) -> bool {
         let due = &mut self.due[turn];
         let Some(moment) = &self.steps[due.index].step.moment else { return false };
         let nodes = moment.node.map_or_else(|| fault.nodes(), |node| [node].into());
         due.watch.take_if(|watch| watch.nodes != nodes);
         let watch = due.watch.get_or_insert(Watch { nodes, since: now, come: None });
-        (due.why, due.failed_in) = (Obstacle::Late, None);
+        due.why = Obstacle::Late;
+        due.failed_in = None;
         watch.come.is_none() && moment.max_wait.is_none_or(|wait| now < watch.since.after(wait))
     }
 
-    /// Resolves an aim to a fault that does not clash with active ones.
+    /// Chooses specific nodes or links for a step's fault, avoiding those that active faults have claimed.
     fn resolve(&self, step: &AnyStep, seen: &Seen) -> Result<AnyFault, Obstacle> {
         let AnyStep { aim, scope, favorite, .. } = step;
         let role = self.roles.role_for(aim.kind(), scope.as_ref());
         let is_default = *role == *self.roles.default_role();
         let mut leader = if is_default { seen.leader } else { self.leaders.get(role.name()).copied() };
-        // A lone node isn't reported as the leader during startup, but the moment may occur then.
+        // Treat a role's only node as its leader. It isn't reported as the leader during startup, and the
+        // step may be waiting for an event in that phase.
         if step.moment.is_some() && role.nodes().len() == 1 {
             leader = role.nodes().first().copied();
         }
@@ -742,8 +762,8 @@ impl Nemesis {
         Err(clash.map_or(Obstacle::Late, Obstacle::Clash))
     }
 
-    /// Returns the aim to record for a replay. A recorded schedule names no roles, so "the leader" can only
-    /// be kept for the default role.
+    /// Returns the fault and target to record for a replay. A recorded schedule names no roles, so a selector
+    /// such as `leader` is only kept for the default role. Other roles get exact nodes.
     fn aim_to_repeat(&self, step: &AnyStep, fault: &AnyFault) -> AnyAim {
         let role = self.roles.role_for(step.aim.kind(), step.scope.as_ref());
         let own = self.roles.named_fault(step.aim.name());

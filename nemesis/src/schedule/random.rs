@@ -122,7 +122,7 @@ impl Generator {
                 let kind = match ready {
                     Some(turn) => pending.remove(turn),
                     None => {
-                        weights.choose_weighted(&mut self.rng, |(_, weight)| *weight).expect("some weigh").0
+                        weights.choose_weighted(&mut self.rng, |(_, weight)| *weight).expect("weight > 0").0
                     }
                 };
                 if self.is_allowed(kind, now) {
@@ -165,7 +165,8 @@ impl Generator {
         let mut weights = Vec::new();
         for kind in random.kinds.as_slice() {
             let chance_in_ten = if *kind == Kind::Power { 9 } else { 7 };
-            let (present, weight) = (self.rng.random_ratio(chance_in_ten, 10), self.rng.random_range(1..=6));
+            let present = self.rng.random_ratio(chance_in_ten, 10);
+            let weight = self.rng.random_range(1..=6);
             match random.weights.get(kind) {
                 Some(0) => {}
                 Some(weight) => weights.push((*kind, *weight)),
@@ -237,7 +238,7 @@ impl Generator {
         meanwhile.map(|outage| outage.count).sum()
     }
 
-    /// Generates a random aim, biased towards the leader.
+    /// Generates a random fault of this kind and its target, biased towards the leader.
     fn aim(&mut self, kind: Kind) -> Aim {
         let rng = &mut self.rng;
         let to_leader = rng.random_ratio(1, 2);
@@ -248,7 +249,7 @@ impl Generator {
             Aim::Packets { weather, route } => {
                 Aim::Packets { route: if to_leader { Route::Leader } else { route }, weather }
             }
-            // Other nodes have no leadership to transfer.
+            // A leadership transfer always targets the leader.
             Aim::Harm { harm: Harm::Transfer, .. } => Aim::Harm { who: Who::Leader, harm: Harm::Transfer },
             Aim::Harm { harm, .. } if to_leader => Aim::Harm { who: Who::Leader, harm },
             Aim::Harm { harm, .. } => {
@@ -262,7 +263,7 @@ impl Generator {
     }
 }
 
-/// Returns the number of nodes that this aim makes unavailable in the worst case.
+/// Returns the number of nodes that a fault makes unavailable in the worst case.
 fn unavailable_by(aim: &Aim, nodes: usize) -> usize {
     let minority = nodes.saturating_sub(1) / 2;
     match aim {
@@ -295,6 +296,6 @@ fn looks_like_a_failure(weather: &LinkConditions) -> bool {
     weather.loss > 25 || weather.delay.0.saturating_add(weather.jitter.0) > Span::millis(150).0
 }
 
-/// The old name, kept for compatibility.
+/// The old name of [`RandomFaults`], kept for compatibility.
 #[doc(hidden)]
 pub use RandomFaults as Storm;

@@ -32,8 +32,8 @@ pub enum Favorite {
     One,
 }
 
-/// Turns a partition that isolates the leader into one that favors a follower. It picks a random follower if
-/// `favorite` is not one.
+/// Extends a partition that isolates the leader, so that only `favorite` can reach the other followers. If
+/// `favorite` isn't a follower, a random follower is used. Returns `None` if the cluster is too small.
 pub(super) fn steer(isolation: &Fault, favorite: Option<NodeId>, rng: &mut impl Rng) -> Option<Fault> {
     let Fault::Partition { grudge: grudge @ Grudge::Blocks(blocks), sever } = isolation else { return None };
     let followers: &Nodes = blocks.get(1)?;

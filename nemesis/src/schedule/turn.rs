@@ -41,7 +41,8 @@ pub(crate) enum Resolved {
 pub(crate) enum Name {
     /// A kind from the `KindSpec` table. A maintenance fault also has a command name, once one is chosen.
     Table(&'static KindSpec, Option<String>),
-    /// A loss or delay at a request, with the ID of its hit. A node can have several at the same time.
+    /// A fault that loses or delays one request or response. The number is its `RequestHit::id`, because a
+    /// node can have several of these faults at the same time.
     Hit(&'static KindSpec, u64),
     User(String),
 }
@@ -73,7 +74,8 @@ pub(crate) enum AnyClaim {
 }
 
 impl AnyFault {
-    /// `None` for a user-defined or table-only kind, which the caller injects by its [name](AnyFault::name).
+    /// Returns the [`Fault`], or `None` for a kind that has no variant in it, such as `maintenance` or a
+    /// user-defined fault. The caller injects those by [name](AnyFault::name).
     pub fn built_in(&self) -> Option<&Fault> {
         match &self.0 {
             Resolved::BuiltIn(fault) => Some(fault),
@@ -89,7 +91,7 @@ impl AnyFault {
         }
     }
 
-    /// Returns the row in the table of faults, or `None` for a user-defined fault.
+    /// Returns the static properties of the fault's kind, or `None` for a user-defined fault.
     pub fn spec(&self) -> Option<&'static KindSpec> {
         match &self.0 {
             Resolved::BuiltIn(fault) => Some(fault.kind().spec()),
@@ -175,7 +177,8 @@ impl AnyAim {
         }
     }
 
-    /// `None` for a user-defined or table-only kind.
+    /// Returns the [`Aim`], or `None` for a kind that it can't represent, such as `maintenance` or a
+    /// user-defined fault.
     pub fn built_in(&self) -> Option<&Aim> {
         match &self.0 {
             Aimed::BuiltIn(aim) => Some(aim),
@@ -183,7 +186,7 @@ impl AnyAim {
         }
     }
 
-    /// `None` for a user-defined or table-only kind.
+    /// Returns the fault's [`Kind`], or `None` if it has none, like `maintenance` and user-defined faults.
     pub fn kind(&self) -> Option<Kind> {
         self.built_in().map(Aim::kind)
     }
@@ -196,7 +199,7 @@ impl AnyAim {
         }
     }
 
-    /// Returns the row in the table of faults, or `None` for a user-defined fault.
+    /// Returns the static properties of the fault's kind, or `None` for a user-defined fault.
     pub fn spec(&self) -> Option<&'static KindSpec> {
         match &self.0 {
             Aimed::BuiltIn(aim) => Some(aim.kind().spec()),
@@ -205,12 +208,14 @@ impl AnyAim {
         }
     }
 
-    /// Returns the targeted nodes of a fault that has no [`Aim`].
+    /// Returns the node selector of a fault that is identified by name, such as a user-defined fault. Returns
+    /// `None` if the fault has an [`Aim`].
     pub fn who(&self) -> Option<&Who> {
         if let Aimed::Named { who, .. } = &self.0 { Some(who) } else { None }
     }
 
-    /// Returns the name of the command that a `maintenance` step runs, unless the run chooses it.
+    /// Returns the name of the command that a `maintenance` step runs, or `None` if the step doesn't specify
+    /// one.
     pub fn command(&self) -> Option<&str> {
         if let Aimed::Named { name, .. } = &self.0 { name.command() } else { None }
     }

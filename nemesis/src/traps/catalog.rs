@@ -30,7 +30,7 @@ pub struct RequestCounts {
     pub from: String,
     /// The peer's role.
     pub to: String,
-    /// The request without its values.
+    /// The request's name, with IDs and other values removed, such as `GET /users/*`.
     pub name: String,
     /// The number of times the request was sent.
     pub seen: u64,
@@ -79,7 +79,8 @@ impl Row {
         self.has_response = true;
         if !is_empty && !self.has_content {
             self.has_content = true;
-            // The request has turned out to be a poll, so the faults at its empty responses don't count.
+            // This is the first non-empty response, so any earlier responses were empty polls. Forget the
+            // faults injected into them, so that those faults are tried again.
             self.injected.retain(|fault, _| fault.activity() == Activity::Request);
         }
     }
@@ -88,8 +89,8 @@ impl Row {
         *self.injected.entry(fault).or_default() += 1;
     }
 
-    /// Returns each wanted fault that is possible at this request, with its count in this run and earlier
-    /// ones.
+    /// Returns each fault that the planner should inject into this request, with its total count in this run
+    /// and earlier runs. Faults on the response are omitted until a response has been seen.
     pub(super) fn tries(&self) -> impl Iterator<Item = (RequestFault, u64)> {
         let possible = self
             .wanted
@@ -112,7 +113,7 @@ impl Row {
 pub(super) struct Catalog {
     pub(super) rows: BTreeMap<Key, Row>,
     pub(super) overflows: BTreeSet<(String, String)>,
-    /// The prefixes that are followed by a value.
+    /// The prefixes whose next word is a value and is replaced by `*`, such as `GET /users/`.
     families: BTreeSet<Key>,
     /// The faults that the planner should inject, by the sender's role.
     wanted: BTreeMap<String, Vec<RequestFault>>,
@@ -144,8 +145,8 @@ impl Catalog {
         key
     }
 
-    /// Adds a row if the key is new and there is room. Returns the row's key, which differs if it starts a
-    /// family.
+    /// Adds a row if the key is new and there is room. Returns the row's key, which differs from `key` if the
+    /// new row caused a merge, as from `GET /users/alice` to `GET /users/*`.
     pub(super) fn learn(&mut self, key: Key) -> Key {
         if self.rows.contains_key(&key) {
             return key;
@@ -203,7 +204,8 @@ impl Catalog {
             let mut faults: BTreeMap<String, u64> =
                 row.tries().map(|(fault, _)| (fault.name().to_owned(), 0)).collect();
             faults.extend(row.injected.iter().map(|(fault, times)| (fault.name().to_owned(), *times)));
-            // A row can begin with the response to a request that was sent during startup.
+            // Report at least one request. If the request was sent during startup, only its response was
+            // counted.
             let seen = row.seen.max(1);
             all.push(RequestCounts {
                 from: key.from.clone(),

@@ -1,9 +1,9 @@
-//! Works through every pair of request and fault, for `--nemesis requests`.
+//! Injects every kind of fault into every distinct request, for `--nemesis requests`.
 //!
-//! In round *n*, every pair with fewer than *n* tries is armed, and the first request to arrive gets its
-//! fault. A round ends when nothing has fired for a while, which also gives the system a calm period. So the
-//! planner never waits for a particular request. Rare requests go first, because they may fire in the gaps
-//! that common ones must leave.
+//! The planner works in rounds. In round *n*, an arriving request can get any fault that it has had fewer
+//! than *n* times. A round ends when no fault has been injected for a while, so the planner never waits for a
+//! particular request. Faults at common requests are spaced further apart, which gives rare requests
+//! priority.
 //!
 //! A kill is slow, and would hide a wrong reaction to the previous fault. Kills therefore have their own
 //! rounds, which alternate with the rounds of network faults. A run ends with network faults, because a
@@ -23,32 +23,36 @@ use super::WARM_UP;
 use super::catalog::{Catalog, Key, RequestCounts, Row};
 use crate::{Activity, NodeId, RequestFault, Sever, Span, Time};
 
-/// The time between two network faults at common requests.
+/// The minimum time after a network fault begins before a common request gets the next fault.
 const NETWORK_GAP: Duration = Duration::from_millis(200);
-/// Holding more connections would exhaust a small pool. Rare requests may use twice as many.
+/// The maximum number of connections that faults hold concurrently, so that a small connection pool isn't
+/// exhausted. The limit is doubled for rare requests.
 const MAX_HELD: usize = 4;
 /// The calm periods before successive kills. The long one lets the timers of a restarted process fire.
 const KILL_GAPS_MS: [u64; 4] = [1_200, 1_200, 1_200, 3_000];
 const RARE_KILL_GAP: Duration = Duration::from_millis(500);
 /// The time that an application gets to react to a fault, for example with a retry.
 const REACTION: Duration = Duration::from_secs(1);
-/// A longer round is interrupted, so that the other class of faults gets a turn.
+/// The maximum time spent on one class of faults (network faults or kills) before the class is chosen again.
 const MAX_TURN: Duration = Duration::from_mins(1);
 /// The calm period at the end of a run.
 const COOL_DOWN: Duration = Duration::from_secs(3);
-/// Only requests that were seen this recently decide the number of the next round.
+/// Requests that haven't been seen for this long are ignored when counting the completed rounds.
 const RECENT: Duration = Duration::from_secs(6);
 const REVIEW_INTERVAL: Duration = Duration::from_millis(50);
 
 /// A request is rare if the median request is this many times more frequent.
 const RARITY: u64 = 3;
-/// Unnamed traffic stands for many requests, so it gets this many faults of each kind per round.
+/// The number of faults of each kind that unnamed traffic (TLS or an unknown protocol) gets per round. It is
+/// more than one, because that traffic mixes many different requests.
 const UNNAMED_WEIGHT: u32 = 4;
-/// The limit for each request and turn.
+/// How often a fault may be repeated to trigger a particular error-handling request. The count is reset in
+/// `take_turns`.
 const MAX_PROVOCATIONS: u32 = 4;
 const MAX_CAUSES: usize = 32;
 
-/// The durations of successive tries. They lie on both sides of common timeouts and leases.
+/// The delays for successive `delay-request` faults on the same request. Some are shorter and some are longer
+/// than common timeouts and leases.
 const DELAYS_MS: [u64; 5] = [3_500, 1_500, 6_000, 400, 11_000];
 const SILENCES_MS: [u64; 3] = [6_000, 3_500, 1_500];
 const RESET: Span = Span::millis(10);
@@ -65,7 +69,8 @@ pub(super) struct Plan {
     pub(super) lasting: Span,
 }
 
-/// The faults that may have caused a request.
+/// The faults that may have triggered a request, such as a refund after a failed payment, scored by
+/// likelihood.
 #[derive(Debug, Default)]
 pub(super) struct Causes {
     scores: BTreeMap<(Key, Plan), u32>,
@@ -85,7 +90,7 @@ impl Class {
         (self == Class::Kills) == (fault == RequestFault::Kill)
     }
 
-    /// Returns the calm period that ends a round.
+    /// Returns how long no fault must be active for a round of this class to end.
     fn idle_timeout(self) -> Duration {
         Duration::from_secs(if self == Class::Kills { 5 } else { 2 })
     }
@@ -107,10 +112,10 @@ pub(super) struct Planner {
     rng: ChaCha8Rng,
     now: Time,
     end: Time,
-    /// The start of the final turn of network faults.
+    /// The time after which only network faults are injected, unless only kills were requested.
     kills_end: Time,
     max_turn: Duration,
-    /// The class whose turn it is, or `None` during the warm-up.
+    /// The class of faults that is currently being injected, or `None` during the warm-up.
     class: Option<Class>,
     turn_began: Time,
     /// The current round of each class.
@@ -121,9 +126,11 @@ pub(super) struct Planner {
     kills_by_role: BTreeMap<String, u64>,
     next_review: Time,
     median_seen: u64,
-    /// The faults to repeat, by their request, each with the request that it should provoke.
+    /// Faults to repeat in order to trigger an error handler. Maps the request that gets the fault to that
+    /// fault and the request that the handler is expected to send.
     provocations: BTreeMap<Key, (Plan, Key)>,
-    /// A request that was just provoked, and the time until which no other request gets a fault.
+    /// The request that a repeated fault is expected to trigger, and the deadline for it. Until then, no
+    /// other request gets a fault.
     provoked: Option<(Key, Time)>,
 }
 
@@ -180,7 +187,8 @@ impl Planner {
             causes.scores.clear();
             return;
         }
-        // An error is the likeliest cause, especially the latest one in the same process.
+        // Score the three likeliest causes. Prefer faults in the same process, then losses over delays, then
+        // the most recent.
         let suspects = self.recent.iter().filter(|fault| fault.plan.fault != RequestFault::Kill);
         let suspects =
             suspects.sorted_by_key(|fault| (fault.sender == sender, fault.plan.fault.is_loss(), fault.ended));
@@ -193,7 +201,8 @@ impl Planner {
         }
     }
 
-    /// Returns the fault for this request or response, if it gets one. The hit will have this `id`.
+    /// Returns the fault for this request or response, if it gets one. `id` identifies the fault in the later
+    /// call to `on_release`.
     pub(super) fn decide(
         &mut self,
         id: u64,
@@ -203,9 +212,11 @@ impl Planner {
         catalog: &mut Catalog,
     ) -> Option<Plan> {
         let waits_for_other = self.provoked.as_ref().is_some_and(|(provoked, _)| provoked != key);
-        // Let a retry succeed, because a duplicate only shows if it does.
-        // Unnamed traffic is an exception while a connection is held, because that would block the whole
-        // link.
+        // Spare a request that recently got a fault. This may be its retry, which must succeed to expose a
+        // duplicate write.
+        //
+        // For unnamed traffic, only faults that have ended count. All of it shares one key, so one held
+        // connection would otherwise exempt the whole link.
         let is_named = key.pattern != RequestCounts::UNNAMED;
         let may_cause_retry = |fault: &RecentFault| fault.key == *key && (is_named || fault.ended.is_some());
         let may_be_retry = self.provoked.is_none() && self.recent.iter().any(may_cause_retry);
@@ -231,13 +242,15 @@ impl Planner {
         if self.provoked.is_none() && !self.is_ready(is_rare) {
             return None;
         }
-        // Without this, the fault would mostly hit the first request of a transaction.
+        // Skip unnamed requests at random. Otherwise, the fault would mostly hit the first request of a
+        // transaction.
         if key.pattern == RequestCounts::UNNAMED && !self.rng.random_ratio(1, UNNAMED_WEIGHT) {
             return None;
         }
         let (now, other): (Vec<_>, Vec<_>) =
             self.armed(key, row).into_iter().partition(|(fault, _)| fault.activity() == activity);
-        // A request comes before its response, so it would otherwise always get its faults first.
+        // If the response needs faults too, let half of the requests pass. Otherwise, the faults on the
+        // request would always come first.
         if activity == Activity::Request && !other.is_empty() && self.rng.random_ratio(1, 2) {
             return None;
         }
@@ -251,7 +264,7 @@ impl Planner {
         row.tries().filter(|(fault, tries)| class.includes(*fault) && *tries < quota).collect()
     }
 
-    /// True if the previous fault was long enough ago.
+    /// True if the rate limits allow another fault now. The limits are looser for a rare request.
     fn is_ready(&self, is_rare: bool) -> bool {
         let calm = self.now.since(self.last_busy);
         match self.class {
@@ -273,7 +286,8 @@ impl Planner {
         self.recent.iter().filter(|fault| fault.ended.is_none()).count()
     }
 
-    /// Chooses the parameters of a fault. The first loss is a reset, because that takes no time.
+    /// Chooses the parameters of a fault that this request has had `tries` times. The first lost request or
+    /// response resets the connection, which is faster than waiting for a timeout.
     fn vary(&mut self, fault: RequestFault, tries: u64, role: &str) -> Plan {
         let (sever, lasting) = match fault {
             RequestFault::Kill => {
@@ -288,7 +302,8 @@ impl Planner {
         Plan { fault, sever, lasting }
     }
 
-    /// Repeats an earlier fault at this request, if that may provoke a request that still needs a fault.
+    /// Repeats an earlier fault on this request, if that is likely to trigger an error-handling request that
+    /// still needs testing.
     fn provoke(&mut self, key: &Key, activity: Activity, catalog: &mut Catalog) -> Option<Plan> {
         let (plan, target) = self.provocations.get(key)?.clone();
         if plan.fault.activity() != activity || self.provoked.is_some() || !self.is_ready(true) {
@@ -296,7 +311,8 @@ impl Planner {
         }
         let causes = &mut catalog.rows.get_mut(&target)?.causes;
         causes.provocations += 1;
-        // The score recovers if the request follows. Otherwise, another suspect soon gets its turn.
+        // Halve this cause's score, so that another cause is tried if the expected request doesn't follow. If
+        // it does follow, `note_causes` raises the score again.
         *causes.scores.get_mut(&(key.clone(), plan))? /= 2;
         self.provoked = Some((target, self.now.after(plan.lasting.duration() + REACTION)));
         Some(plan)
@@ -315,7 +331,8 @@ impl Planner {
         }
     }
 
-    /// Ends the current turn if its round is over or has taken too long, and chooses the next class.
+    /// Chooses whether network faults or kills come next, once the current round is over or has taken too
+    /// long.
     fn take_turns(&mut self, catalog: &mut Catalog) {
         let idle = self.now.since(self.last_busy.max(self.turn_began));
         let is_round_over = self.class.is_none_or(|class| idle >= class.idle_timeout());
@@ -338,7 +355,7 @@ impl Planner {
         if self.now >= self.kills_end && candidates.contains(&Class::Network) {
             candidates = vec![Class::Network];
         }
-        // The class that is behind goes next. If they are level, they alternate.
+        // Choose the class with the lower round number. On a tie, switch classes.
         let next = candidates
             .into_iter()
             .min_by_key(|class| (self.rounds[*class as usize], self.class == Some(*class)));
@@ -349,8 +366,8 @@ impl Planner {
         }
     }
 
-    /// Returns the number of rounds that all recent requests have had, or `None` if none wants a fault of
-    /// this class.
+    /// Returns the number of rounds that every recently seen request has completed, or `None` if no fault of
+    /// this class applies to those requests.
     fn completed_rounds(&self, class: Class, catalog: &Catalog) -> Option<u64> {
         let recent = catalog.rows.iter().filter(|(_, row)| self.now.since(row.last_seen) <= RECENT);
         let rounds = recent.filter_map(|(key, row)| {

@@ -1,4 +1,4 @@
-//! Steps that follow the system, and chains of them.
+//! Tests of steps that start or end on events, and of generated chains of such steps.
 
 use std::time::Duration;
 
@@ -29,7 +29,8 @@ fn roles() -> Roles {
     Roles::single(cluster(3))
 }
 
-/// What happens in each second, if the leader changes and writes succeed at these seconds.
+/// Plays a schedule in which the leader changes at second `leader_change`, and writes succeed at the seconds
+/// in `writes`. Returns the injections and heals, and the TOML for a replay.
 fn play(text: &str, leader_change: u64, writes: &[u64]) -> (Vec<String>, String) {
     let mut nemesis = Nemesis::playing(
         AnySchedule::parse(text, &roles()).expect("it is a schedule"),
@@ -59,7 +60,7 @@ fn play(text: &str, leader_change: u64, writes: &[u64]) -> (Vec<String>, String)
 
 #[test]
 fn fault_lasts_until_a_write_under_the_new_leader() {
-    // The write at 4 came before the change.
+    // The write at 4 s precedes the leader change at 5 s, so only the write at 7 s completes the failover.
     let (turns, replay) = play(TWO_LEADERS, 5, &[2, 4, 7]);
     assert_eq!(turns, ["3: pause n1", "9: heal", "9: kill n2", "10: heal"]);
     assert_eq!(AnySchedule::parse(&replay, &roles()), AnySchedule::parse(TWO_LEADERS, &roles()));
@@ -226,7 +227,8 @@ fn chain_steers_only_on_request_and_with_a_visible_leader() {
 fn paused_leader_resumes_before_its_isolation_ends() {
     let mut steering = ChainStyle::default();
     steering.steers_elections = true;
-    // A chain for a slow system gets no other extra steps.
+    // Setting a recovery time suppresses the other extra steps, so any added step is the partition under
+    // test.
     steering.recovery = Some(Duration::from_secs(9));
     let roles = Roles::single(cluster(5));
     let mut isolated_returns = 0;
@@ -296,7 +298,8 @@ fault = "pause"
 nodes = "leader"
 "#;
 
-/// Plays this schedule on five nodes, where n4 replaces n2 as leader. All nodes serve only at these seconds.
+/// Plays `RETURNING_LEADER_CRASHES` on five nodes, where n4 replaces n2 as leader, and returns the injected
+/// faults. The readiness check only passes at the seconds in `recoveries`.
 fn play_with_recoveries(seed: u64, recoveries: &[u64]) -> Vec<String> {
     let roles = Roles::single(cluster(5));
     let schedule = AnySchedule::parse(RETURNING_LEADER_CRASHES, &roles).expect("it is a schedule");
@@ -335,7 +338,7 @@ fn previous_is_rejected_where_it_would_be_ignored() {
     assert_eq!(error.to_string(), "line 12: `membership` doesn't support `nodes = \"previous\"`");
 }
 
-/// Returns the steps of some steered chains of these faults.
+/// Generates 20 chains with `steers_elections` from a `--nemesis` list, and returns the steps of each chain.
 fn steered_steps(list: &str, mut style: ChainStyle) -> Vec<Vec<AnyStep>> {
     style.steers_elections = true;
     let faults = Faults::parse(list, &roles(), &Kind::ALL).expect("the list is valid").with_style(style);

@@ -1,4 +1,4 @@
-//! The evidence that each kind of fault needs, and evidence that is not sufficient.
+//! Tests which evidence `effect_of` accepts as proof that a fault had an effect.
 
 use std::time::Duration;
 
@@ -18,7 +18,8 @@ fn kept(refused: u64, held: u64, bytes: u64) -> Evidence {
     Evidence { links: [(link, counts)].into(), ..Evidence::default() }
 }
 
-/// Five seconds with this many ops, all of which were still open at the end.
+/// Returns the client activity for a five-second fault that overlapped `ops` operations, all still pending at
+/// the heal.
 fn met(ops: u64) -> Met {
     Met { ops, outlived: ops, lasted: Duration::from_secs(5) }
 }
@@ -265,7 +266,8 @@ fn read(before: Offsets, after: Offsets, jumps: u64) -> Evidence {
     Evidence { clocks: [(NodeId(1), reading)].into(), ..Evidence::default() }
 }
 
-/// The evidence of the heal, for a node that used its clocks.
+/// Adds clock usage to the evidence: the node read its wall clock `stamps` times, and `timers` timers
+/// expired.
 fn used(stamps: u64, timers: u64, mut read: Evidence) -> Evidence {
     for reading in read.clocks.values_mut() {
         (reading.stamps, reading.timers) = (stamps, timers);

@@ -314,7 +314,7 @@ fn pause_reads_states_before_it_resumes() {
     assert_eq!(model.calls, ["states", "resume"]);
 }
 
-/// A target with the required methods only, like real processes.
+/// A target that implements only the trait's required methods.
 struct Bare;
 
 impl Target for Bare {

@@ -66,7 +66,7 @@ proptest! {
     }
 }
 
-/// The examples in the documentation of `schedule::file`.
+/// Returns the TOML examples in the module documentation of `schedule::file`.
 fn examples() -> Vec<String> {
     let text = include_str!("../../src/schedule/file.rs");
     let lines = text.lines().filter_map(|line| line.strip_prefix("//!")).map(str::trim_start);
@@ -143,7 +143,7 @@ fn every_kind_round_trips_with_its_fields() {
     }
 }
 
-/// The error for a step of this kind with these lines, which begin at line 5.
+/// Returns the parse error for a step of this kind that ends with `lines`. They start at line 5 of the file.
 fn error_for(kind: Kind, lines: &str) -> String {
     let text = format!("[[step]]\nat = \"2s\"\nuntil = \"7s\"\nfault = \"{kind}\"\n{lines}\n");
     match Schedule::parse(&text, &cluster(3)) {

@@ -1,4 +1,4 @@
-//! Steps that wait for a moment inside a node.
+//! Tests of steps that wait for an event inside a node, such as a sync.
 
 use nemesis::{Action, Fault, Moment, Nemesis, NodeId, Roles, Schedule, Seen, Targets, Time, cluster};
 use rand::SeedableRng as _;

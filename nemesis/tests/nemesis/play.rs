@@ -95,8 +95,8 @@ fn replay_leaves_the_others_to_faults_beside_the_leader() {
     let again = injected(&play(&mut Nemesis::new(again, cluster(3), 99, LIMIT), led_by(3)));
     assert_eq!((&*again[0].1, &*again[1].1), ("clock n3 (drift -50%)", "clock n1 n2 (drift +50%)"));
 
-    // The same applies if the other nodes' drift starts first, unless it ends before the leader's drift
-    // starts.
+    // A drift that starts before the leader's drift also keeps its `minority` selector in the replay, but
+    // only if the two overlap.
     let others_for = |seconds| {
         let others = Step { end: End::Until(Time::seconds(seconds)), ..drift(Who::Minority, 50) };
         let leader = Step {
@@ -273,7 +273,7 @@ fn fault_waits_until_the_system_has_recovered() {
     assert!(matches!(action, Action::Inject(_)), "a longer fault waits for longer: {action:?}");
 }
 
-/// Any step, with roles, triggers and repetitions.
+/// Generates a step with a random start condition, repetition, duration and fault.
 fn any_step() -> impl Strategy<Value = Step> {
     let start = prop_oneof![
         (0_u64..20_000).prop_map(|at| Start::At(Time(at * 1_000_000))),

@@ -55,7 +55,8 @@ fn random_schedule_depends_on_the_seed() {
     assert_eq!(Schedule::overlapping(7, &Kinds::default(), 3, MINUTE), Schedule::default());
 }
 
-/// Each fault kind must occur in at least half of the schedules, because not every fault has an effect.
+/// Each fault kind must occur in at least half of the schedules. A kind needs many attempts, because some
+/// injected faults have no effect.
 #[test]
 #[ignore = "night: takes long"]
 fn every_kind_is_in_at_least_half_of_the_schedules() {
@@ -91,7 +92,7 @@ fn schedule_of_single_kind_injects_a_fault() {
     }
 }
 
-/// Whether a majority of nodes works and is connected in both directions.
+/// True if, under these faults, some working node can exchange messages with a majority of the cluster.
 fn able(nodes: &Nodes, faults: &[&Fault]) -> bool {
     let mut working = nodes.clone();
     let mut cut: BTreeSet<Link> = BTreeSet::new();
@@ -173,7 +174,7 @@ fn kinds_overlap_and_calm_phases_exist() {
 #[test]
 fn leaders_are_hit_more_often_than_others() {
     let steps = (0..50).flat_map(|seed| Schedule::overlapping(seed, &all(), 5, MINUTE).steps);
-    // Slow disks before a power failure affect all nodes.
+    // Ignore slow disks, because those that precede a power failure always target all nodes.
     let harm = steps.filter_map(|step| match step.aim {
         Aim::Harm { who, harm } if harm.kind() != Kind::SlowDisk => Some(who),
         _ => None,
@@ -227,7 +228,8 @@ fn power_failures_usually_hit_slow_disks() {
     assert!(cuts > 100 && upon_slow * 10 > cuts * 6, "{upon_slow} of {cuts}");
 }
 
-/// A flipped bit may keep a node down for good, so it comes late and leaves a majority.
+/// A bit flip may disable a node permanently, so flips must occur in the second half of a run, and only on a
+/// minority.
 #[test]
 fn flipped_bits_come_late_and_on_few_nodes() {
     for (seed, nodes) in (0..200).flat_map(|seed| [(seed, 3_u16), (seed, 5)]) {

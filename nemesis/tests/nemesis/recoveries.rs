@@ -8,8 +8,8 @@ use nemesis::{
     Turn, cluster,
 };
 
-/// Returns a nemesis that has just asked to restart the only node at 2 s. Its next step is a kill with these
-/// keys.
+/// Returns a nemesis that has just asked to restart the only node at 2 s. Its next step is a kill, with the
+/// extra TOML lines in `keys`.
 fn at_restart(keys: &str) -> Nemesis {
     let kill = "[[step]]\nfault = 'kill'\nlasting = '1s'";
     let text = format!("{kill}\nat = '1s'\nnodes = 'all'\n{kill}\n{keys}");
@@ -188,6 +188,6 @@ fn lagging_node_is_crashed_until_it_has_no_further_rare_operation() {
         crashes
     };
     let most_crashes = |operations| steps.iter().map(|step| crashes(step, operations)).max();
-    // The last crash comes when the wait for another operation is over.
+    // Expect one crash per rare operation and a final crash when the wait times out, up to 16 in total.
     assert_eq!([0, 5, 99].map(most_crashes), [Some(1), Some(6), Some(16)]);
 }

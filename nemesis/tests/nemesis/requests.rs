@@ -1,4 +1,5 @@
-//! Faults at requests: their steps, and the planner against a scripted application.
+//! Tests of faults that are triggered by requests, both from schedule steps and from `--nemesis requests`. A
+//! scripted application sends the requests.
 
 use std::time::Duration;
 
@@ -24,7 +25,7 @@ fn step(fields: &str) -> AnySchedule {
     AnySchedule::parse(&format!("[[step]]\nnodes = 'app'\n{fields}"), &roles()).expect("the step is valid")
 }
 
-/// Does the work of the runner and the switch.
+/// A simulated run, which replaces the real runner and the proxy between the nodes.
 struct Run {
     nemesis: Nemesis,
     traps: RequestTraps,
@@ -34,7 +35,7 @@ struct Run {
 }
 
 impl Run {
-    /// Calls the application with the number of each tick. There are ten ticks per second.
+    /// Simulates a run of `seconds` seconds. Calls `application` every 100 ms with the number of the tick.
     fn play(
         faults: &Faults,
         earlier: &[RequestCounts],
@@ -58,7 +59,7 @@ impl Run {
         run
     }
 
-    /// Sends a request, and returns its fault.
+    /// Simulates a request and its response. Returns the fault that was injected into them, if any.
     fn call(&mut self, name: &str, is_empty: bool) -> Option<RequestFault> {
         self.traps.on_request(LINK, name).or_else(|| self.traps.on_response(LINK, name, is_empty))?;
         let hit = self.traps.take_hits().remove(0);

@@ -1,5 +1,5 @@
 //! Faults in a cluster with several kinds of nodes.
-#![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
+#![expect(clippy::unwrap_used, reason = "tests may panic")]
 
 use std::time::Duration;
 
@@ -17,7 +17,7 @@ fn roles() -> Roles {
 
 const SEEN: Seen = Seen { leader: Some(NodeId(2)), ops: 0, leader_changes: 0 };
 
-/// All faults of a schedule, while n2 leads.
+/// Plays a schedule with n2 as the leader, and returns the injected faults.
 fn injected(schedule: AnySchedule) -> Vec<String> {
     let mut nemesis = Nemesis::playing(schedule, roles(), 1, Time::seconds(20));
     let mut now = Time::default();

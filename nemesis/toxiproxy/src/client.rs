@@ -32,7 +32,7 @@ const MAX_REPLY: usize = 16 * 1024 * 1024;
 /// The maximum number of characters that an error quotes from a non-JSON response.
 const MAX_QUOTE: usize = 200;
 
-/// Servers reject browser user agents, which some HTTP libraries send by default.
+/// The `User-Agent` header. It must not look like a browser's, because Toxiproxy servers reject browsers.
 const AGENT: &str = concat!("harness/", env!("CARGO_PKG_VERSION"));
 
 /// Why a request failed.
@@ -99,8 +99,8 @@ pub struct Client {
 }
 
 impl Client {
-    /// A client of the server at this address: `http://127.0.0.1:8474`, or without `http://`. Does not
-    /// connect yet.
+    /// Creates a client for the server at an address such as `http://127.0.0.1:8474`. The `http://` is
+    /// optional. Doesn't connect yet.
     pub fn new(address: &str) -> Result<Client, Error> {
         let url = if address.contains("://") { address.to_owned() } else { format!("http://{address}") };
         let url = url.trim_end_matches('/').to_owned();
@@ -134,7 +134,7 @@ impl Client {
         self.get(&["proxies"]).await
     }
 
-    /// One proxy.
+    /// Returns the proxy with this name.
     pub async fn proxy(&self, name: &str) -> Result<Proxy, Error> {
         self.get(&["proxies", name]).await
     }
@@ -151,7 +151,7 @@ impl Client {
         self.post(&["proxies", name], update).await
     }
 
-    /// Opens or closes a proxy.
+    /// Enables or disables a proxy.
     pub async fn enable(&self, name: &str, enabled: bool) -> Result<Proxy, Error> {
         self.update(name, &ProxyUpdate { enabled: Some(enabled), ..ProxyUpdate::default() }).await
     }
@@ -176,7 +176,7 @@ impl Client {
         self.send(Method::DELETE, &["proxies", proxy, "toxics", toxic], None::<&()>).await.map(drop)
     }
 
-    /// Opens all proxies, and removes all toxics.
+    /// Enables all proxies, and removes all toxics.
     pub async fn reset(&self) -> Result<(), Error> {
         self.send(Method::POST, &["reset"], None::<&()>).await.map(drop)
     }
@@ -200,7 +200,8 @@ impl Client {
         self.exchange(method, joined(path), body).await
     }
 
-    /// Boxed, since an `async fn` is compiled again in each crate that awaits it.
+    /// Sends a request. The future is boxed, because an `async fn` is compiled again in each crate that
+    /// awaits it.
     fn exchange(
         &self,
         method: Method,
@@ -211,7 +212,8 @@ impl Client {
     }
 
     async fn ask(&self, method: Method, path: String, body: Vec<u8>) -> Result<Reply, Error> {
-        let (url, name) = (self.url.clone(), format!("{method} {path}"));
+        let url = self.url.clone();
+        let name = format!("{method} {path}");
         let no_answer = |cause: String| Error::NoAnswer { url: self.url.clone(), cause };
         let request = Request::builder()
             .method(method)
@@ -230,7 +232,8 @@ impl Client {
                 handshake(TokioIo::new(stream)).await.map_err(|error| no_answer(cause(&error)))?;
             let _connection = AbortOnDropHandle::new(tokio::spawn(connection));
             let reply = requests.send_request(request).await.map_err(|error| no_answer(cause(&error)))?;
-            let (status, body) = (reply.status(), Limited::new(reply.into_body(), MAX_REPLY));
+            let status = reply.status();
+            let body = Limited::new(reply.into_body(), MAX_REPLY);
             let body = body.collect().await.map_err(|error| no_answer(cause(&*error)))?.to_bytes();
             Ok((status, body))
         };
@@ -294,7 +297,8 @@ fn joined(names: &[&str]) -> String {
     path
 }
 
-/// The innermost cause: `Connection refused`, not `client error`.
+/// Returns the message of the innermost source of `error`, such as `Connection refused` instead of
+/// `client error`.
 fn cause(error: &(dyn StdError + 'static)) -> String {
     let mut innermost = error;
     while let Some(source) = innermost.source() {

@@ -61,7 +61,7 @@ impl Server {
     /// Closes everything. All ports are free when this returns.
     pub async fn stop(self) {
         self.task.abort();
-        // The result only says that the task was aborted.
+        // Wait for the task to stop, and ignore its cancellation error.
         let _aborted = self.task.await;
         self.proxies.close().await;
     }

@@ -8,13 +8,13 @@ use crate::refusal::Refusal;
 /// A proxy, which forwards connections from one address to another.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub struct Proxy {
-    /// Its name, which is unique and cannot change.
+    /// The proxy's name, which is unique and can't change.
     pub name: String,
     /// The address to listen on, such as `127.0.0.1:6380`. Port 0 selects a free port.
     pub listen: String,
     /// The address to forward connections to, such as `127.0.0.1:6379`.
     pub upstream: String,
-    /// Whether it is open. A closed proxy accepts no connections, and keeps its toxics.
+    /// True if the proxy accepts connections. A disabled proxy keeps its toxics.
     #[serde(default = "yes")]
     pub enabled: bool,
     /// The toxics, upstream before downstream, and oldest first within each direction.
@@ -27,7 +27,7 @@ fn yes() -> bool {
 }
 
 impl Proxy {
-    /// An open proxy without toxics, as [`Client::create`](crate::Client::create) takes it.
+    /// Returns an enabled proxy without toxics, to pass to [`Client::create`](crate::Client::create).
     pub fn new(name: &str, listen: &str, upstream: &str) -> Proxy {
         let (name, listen, upstream) = (name.to_owned(), listen.to_owned(), upstream.to_owned());
         Proxy { name, listen, upstream, enabled: true, toxics: Vec::new() }
@@ -44,7 +44,7 @@ pub enum Stream {
 }
 
 impl Stream {
-    /// Its name in the API.
+    /// Returns the direction's name in the API.
     pub fn name(self) -> &'static str {
         match self {
             Stream::Upstream => "upstream",
@@ -63,7 +63,7 @@ impl Stream {
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 #[serde(try_from = "ToxicFields", into = "ToxicFields")]
 pub struct Toxic {
-    /// Its name, which is unique within the proxy.
+    /// The toxic's name, which is unique within its proxy.
     pub name: String,
     /// The direction.
     pub stream: Stream,
@@ -146,7 +146,7 @@ const TYPES: [&str; 8] =
     ["noop", "latency", "bandwidth", "slow_close", "timeout", "reset_peer", "slicer", "limit_data"];
 
 impl Attributes {
-    /// The type of the toxic, and its settings.
+    /// Returns the toxic's `type` and `attributes` fields in JSON.
     fn to_json(self) -> (String, Map<String, Value>) {
         let named = serde_json::to_value(self).ok().and_then(|value| match value {
             Value::Object(named) => named.into_iter().next(),
@@ -167,7 +167,7 @@ impl Attributes {
     }
 }
 
-/// A toxic in JSON. In a request, every field but the type of a new toxic may be missing.
+/// The JSON form of a toxic. All fields are optional in a request, except that a new toxic needs a `type`.
 #[derive(Clone, Default, Debug, Serialize, Deserialize)]
 pub(crate) struct ToxicFields {
     attributes: Option<Map<String, Value>>,

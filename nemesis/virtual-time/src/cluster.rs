@@ -15,8 +15,8 @@ use nix::mount::{MsFlags, mount};
 use nix::sched::{CloneFlags, unshare};
 use nix::unistd::{getegid, geteuid};
 
-/// A program that is executed with this variable runs on the host with that address, and so do its
-/// descendants.
+/// The environment variable that assigns a program to a virtual host. Its value is the host's IP address, and
+/// it also applies to the program's descendants.
 pub const HOST_VARIABLE: &str = "VIRTUAL_TIME_HOST";
 /// An initially empty tmpfs that lasts as long as the cluster. Only files in it have virtual timestamps.
 pub const FILES: &str = "/dev/shm";
@@ -31,7 +31,8 @@ const HOSTS: &str = "/etc/hosts";
 pub struct Cluster {
     /// The host names. The first program runs on the host with the highest address.
     pub names: BTreeMap<Ipv4Addr, String>,
-    /// The link latency between the other hosts, in addition to a base of 0.1 ms.
+    /// The extra latency between hosts, on top of a base of 0.1 ms. It doesn't apply to the host of the first
+    /// program.
     pub delay: Duration,
     /// The duration of an `fsync`.
     pub sync_time: Duration,
@@ -47,9 +48,11 @@ impl Cluster {
         }
     }
 
-    /// Continues as process 1 of new namespaces, where
-    /// [`Process::start_cluster`](crate::Process::start_cluster) can be called once. The original process
-    /// only waits, and exits with the same code. It must have a single thread.
+    /// Creates new namespaces and forks. Returns only in the child, which is PID 1 there and can call
+    /// [`Process::start_cluster`](crate::Process::start_cluster) once. The parent waits for the child and
+    /// exits with the same code.
+    ///
+    /// The calling process must be single-threaded.
     pub fn enter(&self) -> io::Result<()> {
         self.try_to_enter().map_err(|error| {
             io::Error::new(io::ErrorKind::Unsupported, format!("cannot create namespaces ({error})"))

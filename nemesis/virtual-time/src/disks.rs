@@ -1,4 +1,4 @@
-//! The data directories of a cluster's hosts, for power failures.
+//! Tracks changes to each host's data directory, so that a simulated power failure can discard unsynced data.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -20,7 +20,7 @@ pub struct Disks {
 }
 
 impl Disks {
-    /// Starts to follow a directory, which must be below [`FILES`](crate::FILES).
+    /// Starts mirroring a host's data directory, which must be below [`FILES`](crate::FILES).
     pub fn open(&mut self, host: Ipv4Addr, directory: &Path, settings: Settings) -> io::Result<()> {
         self.mirrors.insert(host, Mirror::open(directory, settings, self.now)?);
         Ok(())
@@ -31,7 +31,7 @@ impl Disks {
         self.mirrors.get_mut(&host)
     }
 
-    /// Keeps the syncs of a host from completing, or lets them complete again.
+    /// Blocks the syncs on a host if `is_held` is true, and unblocks them otherwise.
     pub fn hold_syncs(&mut self, host: Ipv4Addr, is_held: bool) {
         if is_held {
             self.held.insert(host);
@@ -40,7 +40,7 @@ impl Disks {
         }
     }
 
-    /// Says why a mirror has missed a change, if one has.
+    /// Returns the first error that kept a mirror from recording a change, if any.
     pub fn failure(&self) -> Option<&str> {
         self.failure.as_deref()
     }
@@ -49,7 +49,7 @@ impl Disks {
         self.held.contains(&host)
     }
 
-    /// True if a mirror follows the file with this inode number.
+    /// True if the file with this inode number is in a mirrored directory.
     pub(crate) fn contains(&self, file: u64) -> bool {
         self.mirrors.values().any(|mirror| mirror.contains(file))
     }
@@ -66,7 +66,7 @@ impl Disks {
         self.record(|mirror| mirror.advance_to(now));
     }
 
-    /// Reports a change to all mirrors. Each of them ignores the files of the others.
+    /// Reports a change to all mirrors. Each mirror ignores files outside its own directory.
     pub(crate) fn record(&mut self, mut change: impl FnMut(&mut Mirror) -> io::Result<()>) {
         if let Err(error) = self.mirrors.values_mut().try_for_each(&mut change) {
             self.failure.get_or_insert(error.to_string());

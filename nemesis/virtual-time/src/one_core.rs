@@ -1,7 +1,7 @@
-//! Keeps a tracer and its programs on one core.
+//! Pins a tracer and the programs that it traces to one CPU core.
 //!
-//! They never run at the same time, and hand over twice for each traced call. On one core that is a context
-//! switch. On two it wakes an idle core, which costs several times as much.
+//! They never run at the same time, and control passes between them twice per traced call. On one core, each
+//! handoff is a context switch. Across two cores, it wakes an idle core, which costs several times as much.
 
 use std::marker::PhantomData;
 use std::os::linux::net::SocketAddrExt as _;
@@ -25,12 +25,14 @@ pub struct OneCore {
 }
 
 impl OneCore {
-    /// Pins this thread to a core with few claims. Returns `None` on failure, which only affects speed.
+    /// Pins this thread to a core that few other tracers are using. Returns `None` on failure, which only
+    /// affects speed.
     pub fn claim() -> Option<OneCore> {
         let allowed = sched_getaffinity(THIS_THREAD).ok()?;
         let current = sched_getcpu().ok()?;
 
-        // On a tie, stay where the kernel has put this thread: it knows the load of other programs.
+        // Among equally used cores, prefer the current one, because the kernel chose it based on the
+        // machine's load.
         let mut cores: Vec<usize> =
             (0..CpuSet::count()).filter(|core| allowed.is_set(*core) == Ok(true)).collect();
         cores.sort_by_key(|core| *core != current);
@@ -49,7 +51,7 @@ impl OneCore {
 
 impl Drop for OneCore {
     fn drop(&mut self) {
-        // This fails only if all of those cores have gone offline.
+        // Restore the original affinity. This only fails if all of its cores have gone offline.
         let _ = sched_setaffinity(THIS_THREAD, &self.allowed);
     }
 }

@@ -24,7 +24,7 @@ pub struct Program {
 }
 
 impl Program {
-    /// An executable or a script. A name without a slash is looked up in `PATH`.
+    /// Describes an executable or script to run. A name without a slash is looked up in `PATH`.
     pub fn new(path: impl Into<PathBuf>, arguments: impl IntoIterator<Item: Into<OsString>>) -> Program {
         let arguments = arguments.into_iter().map(Into::into).collect();
         Program { path: path.into(), arguments, directory: env::temp_dir() }
@@ -61,13 +61,13 @@ pub struct Output {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub enum End {
-    /// It exited, or a signal ended it.
+    /// The program exited, or was killed by a signal.
     Exited(ExitStatus),
-    /// It was killed for using several seconds of CPU time without a blocking system call.
+    /// The tracer killed the program for using several seconds of CPU time without a traced system call.
     Computing,
-    /// It was killed for blocking in this system call, in a way that the tracer can't emulate.
+    /// The tracer killed the program for blocking in the named system call, in a way that it can't emulate.
     Blocked(&'static str),
-    /// It was killed because it made too many system calls for the virtual time that passed.
+    /// The tracer killed the program for making too many system calls per second of virtual time.
     Busy,
 }
 
@@ -94,19 +94,19 @@ pub(crate) struct Record {
     pub(crate) calls: u64,
 }
 
-/// A program and its descendants, which run only during [`Process::run`]. To pause them, do not call it.
+/// A traced program and its descendants. They only run during [`Process::run`], and are paused between calls.
 ///
 /// Times count from an origin that the caller chooses. Processes with the same origin have the same wall
 /// clock.
 pub struct Process {
     tracer: Tracer,
-    /// The kernel accepts requests only from the thread that began to trace.
+    /// Makes the type `!Send`, because the kernel only accepts ptrace requests from the thread that attached.
     same_thread: PhantomData<*const ()>,
 }
 
 impl Process {
-    /// Starts a program, and stops it before its first instruction. If it cannot be executed, it exits as in
-    /// a shell.
+    /// Starts a program, and stops it before its first instruction. If it can't be executed, it exits with a
+    /// shell's error code, such as 127.
     ///
     /// Several threads can start and run programs concurrently. While they do, don't spawn child processes by
     /// other means: until its `exec`, such a child keeps the programs' pipes open, so a program can miss the
@@ -123,12 +123,13 @@ impl Process {
         Ok(Process { tracer: Tracer::start(program, seed, 0, Some(cluster))?, same_thread: PhantomData })
     }
 
-    /// The links between the hosts, if it is a cluster.
+    /// Returns the simulated network, or `None` unless this was started with [`Process::start_cluster`].
     pub fn network(&mut self) -> Option<&mut Network> {
         self.tracer.network()
     }
 
-    /// The data directories of the hosts, if it is a cluster.
+    /// Returns the hosts' data directories, or `None` unless this was started with
+    /// [`Process::start_cluster`].
     pub fn disks(&mut self) -> Option<&mut Disks> {
         self.tracer.disks()
     }
@@ -152,8 +153,8 @@ impl Process {
         self.tracer.record().obstacle.as_deref()
     }
 
-    /// Describes a process of a cluster that has been silent ever since it used an [unsupported
-    /// feature](Self::gaps).
+    /// Describes a host that may be hanging, because it stopped sending right after it requested an
+    /// [unsupported feature](Self::gaps).
     pub fn suspected_hang(&self) -> Option<String> {
         self.tracer.suspected_hang()
     }
@@ -189,7 +190,8 @@ impl Process {
         Duration::from_nanos(self.tracer.now())
     }
 
-    /// Sets the clock, and runs the program until all its threads wait, or it has used up a millisecond.
+    /// Advances the virtual clock to `now`, and runs the program until all its threads are blocked or 1 ms of
+    /// virtual time has passed.
     pub fn run(&mut self, now: Duration) -> io::Result<()> {
         self.tracer.run(nanoseconds(now))
     }

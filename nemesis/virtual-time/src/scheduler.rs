@@ -27,7 +27,7 @@ pub(crate) type ThreadId = i32;
 /// The startup time. It varies so that programs that seed a generator from the clock get different seeds.
 const START_COST: Range<Time> = 0..500_000;
 const CALL_COST: Range<Time> = 500..1_500;
-/// How late a timeout fires. Linux allows itself 50 µs.
+/// How late a timeout fires, in nanoseconds. Linux's default timer slack is 50 µs.
 const TIMER_SLACK: Range<Time> = 1_000..50_000;
 /// The number of calls after which another thread may run.
 const TURN_LENGTH: Range<u32> = 1..100;
@@ -37,14 +37,16 @@ const SPIN_WEIGHT: u32 = 2_000;
 /// The weight of a poll that finds nothing. Other calls weigh 1. Event loops normally poll a few times before
 /// blocking.
 const EMPTY_POLL_WEIGHT: u32 = 250;
-/// The weight that a nap removes. It is small because the thread will probably keep spinning.
+/// After a forced sleep, a thread's weight is this far below `SPIN_WEIGHT`. The gap is small because the
+/// thread will probably keep spinning.
 const NAP_WEIGHT: u32 = 100;
 const MIN_BACKOFF: Time = 20_000;
 const MAX_BACKOFF: Time = 4_000_000;
 
-/// The load of one call, as the virtual time needed to drain it. This allows 250,000 calls per second.
+/// The amount that one call adds to the load counter, which drains by 1 per virtual nanosecond. This sustains
+/// 250,000 calls per virtual second.
 const CALL_LOAD: Time = 4_000;
-/// The load of one second of real time in which a thread made no traced call.
+/// The amount added to the load counter when a thread makes no traced call for one second of real time.
 const INTERRUPTION_LOAD: Time = 500_000_000;
 const MAX_LOAD: Time = 2_000_000_000;
 
@@ -53,7 +55,7 @@ const PAGE_SIZE: u64 = 4096;
 /// A word of memory that threads wait on.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Futex {
-    /// None if processes share the word.
+    /// The process that owns a private futex, or `None` for a futex in shared memory.
     pub(crate) process: Option<ThreadId>,
     pub(crate) address: u64,
 }
@@ -70,7 +72,7 @@ impl Futex {
 /// Why a thread can run.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Wakeup {
-    /// It was woken, or did not wait.
+    /// The thread was woken, or wasn't waiting.
     Ready,
     TimedOut,
 }
@@ -86,7 +88,7 @@ struct Thread {
     state: State,
     weight: u32,
     next_nap: Time,
-    /// Whether a signal has stopped its process.
+    /// True while the thread's process is stopped by SIGSTOP.
     is_suspended: bool,
     is_in_futex_queue: bool,
 }
@@ -95,9 +97,9 @@ pub(crate) struct Scheduler {
     now: Time,
     random: ChaCha8Rng,
     threads: Vec<Thread>,
-    /// The position of the thread whose turn it is, which most lookups ask for.
+    /// The running thread's index in `threads`. Lookups by ID check it first.
     current: usize,
-    /// The sorted positions of the threads that can run. With this index and the next, a turn scans no idle
+    /// The sorted indexes of the runnable threads. Together with `deadlines`, this avoids scanning idle
     /// threads.
     runnable: Vec<usize>,
     /// The sorted deadlines of the waiting threads, each with the thread's position.
@@ -105,7 +107,8 @@ pub(crate) struct Scheduler {
     /// The threads that wait on a futex, the longest waiting first.
     futex_queue: Vec<(Futex, ThreadId)>,
     calls_left: u32,
-    /// The time at which the load will have drained.
+    /// The load counter, stored as the virtual time at which it will have drained to zero. See
+    /// `is_overloaded`.
     loaded_until: Time,
     call_load: Time,
 }
@@ -128,13 +131,13 @@ impl Scheduler {
         }
     }
 
-    /// Stops counting calls as load, since a busy server makes them continuously. Each call still advances
-    /// the clock, so the run still ends.
+    /// Removes the limit on system calls per virtual second, which a busy server would exceed. Each call
+    /// still advances the clock, so the run still ends.
     pub(crate) fn allow_any_load(&mut self) {
         self.call_load = 0;
     }
 
-    /// Reseeds the random number generator and resets the spin weights.
+    /// Reseeds the random number generator, and resets each thread's spin detection.
     pub(crate) fn reseed(&mut self, seed: u64) {
         self.random = ChaCha8Rng::seed_from_u64(seed);
         for thread in &mut self.threads {
@@ -183,7 +186,7 @@ impl Scheduler {
         }
     }
 
-    /// Begins the turn of a random thread among those that can run.
+    /// Picks a random runnable thread to run next. Returns its ID and the reason that its last wait ended.
     pub(crate) fn next_turn(&mut self) -> Option<(ThreadId, Wakeup)> {
         while let Some(&(deadline, position)) = self.deadlines.first()
             && deadline <= self.now
@@ -209,7 +212,8 @@ impl Scheduler {
         if self.runnable.is_empty() { deadline } else { Some(deadline.unwrap_or(Time::MAX).min(self.now)) }
     }
 
-    /// Charges the running thread for a call.
+    /// Accounts for one system call of the running thread: advances the clock, and uses up part of the
+    /// thread's time slice.
     pub(crate) fn charge(&mut self, id: ThreadId) {
         self.now += self.random.random_range(CALL_COST);
         self.calls_left = self.calls_left.saturating_sub(1);
@@ -217,7 +221,7 @@ impl Scheduler {
         self.add_load(self.call_load);
     }
 
-    /// Charges for a thread that had to be interrupted.
+    /// Adds to the load counter for a thread that the watchdog interrupted after a second of real time.
     pub(crate) fn charge_interruption(&mut self) {
         self.add_load(INTERRUPTION_LOAD);
     }
@@ -231,7 +235,8 @@ impl Scheduler {
         self.loaded_until = self.loaded_until.max(self.now).saturating_add(load);
     }
 
-    /// Whether the running thread has to stop before its next call. If it spins, it is put to sleep.
+    /// Returns true if the running thread must stop before its next call, because its time slice is over, it
+    /// is suspended, or it is spinning. A spinning thread is also put to sleep.
     pub(crate) fn preempts(&mut self, id: ThreadId) -> bool {
         if self.thread(id).weight < SPIN_WEIGHT {
             return self.calls_left == 0 || self.thread(id).is_suspended;
@@ -373,7 +378,7 @@ mod tests {
         scheduler
     }
 
-    /// The positions in `ids` of the threads that get the first turns.
+    /// Returns the first 40 threads that the scheduler picks, as indexes into `ids`.
     fn turns(seed: u64, ids: &[ThreadId]) -> Vec<usize> {
         let mut scheduler = with_threads(seed, ids);
         let turns = std::iter::from_fn(|| scheduler.next_turn()).take(40);

@@ -1,5 +1,5 @@
 //! Wrappers for system calls that have no safe API in `nix`.
-#![expect(unsafe_code, reason = "this file holds all of the crate's")]
+#![expect(unsafe_code, reason = "all of the crate's unsafe code is in this file")]
 
 use std::io;
 use std::os::fd::{AsRawFd as _, FromRawFd as _, OwnedFd};
@@ -30,10 +30,9 @@ pub(crate) fn trace_child(command: &mut Command, mut filter: Vec<libc::sock_filt
         // detects later.
         // SAFETY: the call takes no pointer.
         unsafe { libc::personality(libc::ADDR_NO_RANDOMIZE.unsigned_abs().into()) };
-        // A descriptor that the user's shell or `make` has left open would shift the numbers of the program's
-        // own.
-        // SAFETY: the call takes no pointer. It fails before Linux 5.11, which leaves the descriptors as they
-        // are.
+        // Close inherited descriptors on `exec`. Any left open by the user's shell or `make` would change the
+        // descriptor numbers that the program gets.
+        // SAFETY: the call takes no pointer. It fails before Linux 5.11, which leaves the descriptors open.
         unsafe { libc::syscall(libc::SYS_close_range, 3, libc::c_uint::MAX, libc::CLOSE_RANGE_CLOEXEC) };
         prctl::set_no_new_privs()?;
         ptrace::traceme()?;
@@ -60,8 +59,8 @@ pub(crate) fn continue_in_child() -> io::Result<()> {
     std::process::exit(code)
 }
 
-/// Waits until a thread of this process group stops or ends, and returns its id and wait status. The group 1
-/// stands for all threads. Unlike `nix`, it accepts real-time signals.
+/// Waits until a thread in this process group stops or exits, and returns its ID and wait status. A `group`
+/// of 1 matches all threads. Unlike the `waitpid` in `nix`, this supports real-time signals.
 pub(crate) fn wait(group: i32) -> Result<(i32, i32), Errno> {
     let mut status = 0;
     loop {
@@ -74,8 +73,8 @@ pub(crate) fn wait(group: i32) -> Result<(i32, i32), Errno> {
     }
 }
 
-/// Lets a traced thread continue, and delivers this signal unless it is 0. It can be made to stop again at
-/// the end of its current system call.
+/// Resumes a traced thread, and delivers `signal` unless it is 0. With `stops_at_return`, the thread stops
+/// again when its current system call returns.
 pub(crate) fn resume(thread: i32, signal: i32, stops_at_return: bool) -> Result<(), Errno> {
     let request = if stops_at_return { libc::PTRACE_SYSCALL } else { libc::PTRACE_CONT };
     // SAFETY: this request takes no pointer.
@@ -153,7 +152,7 @@ pub(crate) fn raise_file_limit(wanted: libc::rlim_t) -> Result<(), Errno> {
     // SAFETY: `limit` is valid during the call.
     Errno::result(unsafe { libc::getrlimit(libc::RLIMIT_NOFILE, &raw mut limit) })?;
     limit.rlim_cur = wanted.clamp(limit.rlim_cur, limit.rlim_max);
-    // SAFETY: as above.
+    // SAFETY: `limit` is valid during the call.
     Errno::result(unsafe { libc::setrlimit(libc::RLIMIT_NOFILE, &raw const limit) }).map(drop)
 }
 
@@ -195,8 +194,9 @@ pub(crate) fn clock_code() -> &'static [u8; CLOCK_CODE_SIZE] {
     &VIRTUAL_TIME_CLOCK_CODE
 }
 
-// Both functions put the clock's origin into r8, the unit of the fraction into r9, and the result's address
-// into r10.
+// Replacements for the vDSO's `clock_gettime` and `gettimeofday`. Before their shared code at label 2, both
+// load the clock's value at time 0 into r8, the nanoseconds per sub-second unit into r9, and the result's
+// address into r10.
 std::arch::global_asm!(
     r#"
     .pushsection .rodata.virtual_time_clock_code, "a"

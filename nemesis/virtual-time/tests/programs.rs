@@ -227,8 +227,8 @@ fn crash_of_one_thread_ends_the_program() {
     assert!(has_aborted, "{end:?} at {:?}, with {:?}", run.now, run.process.leaks());
 }
 
-/// Between `fork` and `exec`, a program that is being started holds the write end of every other program's
-/// input.
+/// Guards against a race: between `fork` and `exec`, a new program holds the write end of every other
+/// program's input pipe, which could hide the end of that input.
 #[test]
 #[expect(clippy::disallowed_methods, reason = "the race needs a second thread")]
 fn end_of_input_arrives_while_another_thread_starts_programs() {
@@ -395,7 +395,7 @@ fn drop_ends_the_descendants() {
     if is_skipped() {
         return;
     }
-    // Only `/proc` tells the real id.
+    // Read the real PID from `/proc`, because `$$` would be a virtual ID.
     let script = "setsid sh -c 'read id rest < /proc/self/stat; echo $id; exec sleep 99999' & wait";
     let mut run = Run::start(&shell(script), 0);
     run.until(HOUR);

@@ -1,4 +1,4 @@
-//! The file that a clock shares with the programs that read it.
+//! A skewed clock, stored in a memory-mapped file that is shared with the programs that read it.
 
 use std::ffi::{OsStr, OsString};
 use std::fs::File;
@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use crate::helper::Scope;
 use crate::sys::Mapping;
 
-/// The content of the file. The stubs use it, too.
+/// The layout of the clock file. The assembly in `stubs.s` accesses these fields too.
 #[repr(C)]
 pub(crate) struct Shared {
     /// How far the clock is ahead, in nanoseconds.
@@ -58,7 +58,8 @@ impl Clock {
     /// Returns the read statistics.
     pub fn readings(&self) -> Readings {
         let Shared { count, last_offset, .. } = self.shared.get();
-        // A stub writes in the opposite order, so the offset is never older than the count.
+        // Load the count first. Programs store the offset before the count, so the offset is then at least as
+        // recent as the count.
         let count = count.load(Ordering::SeqCst);
         Readings { count, last_offset: last_offset.load(Ordering::SeqCst) }
     }

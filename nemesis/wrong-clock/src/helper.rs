@@ -29,7 +29,8 @@ const THIS_PROGRAM: &str = "/proc/self/exe";
 /// The exit code if the program can't be started. This workspace uses the same code for usage errors.
 const NOT_STARTED: u8 = 254;
 
-/// Whether `main` has called [`helper`]. Any other program would run its own `main` in place of a helper.
+/// True once `main` has called [`helper`]. Without that call, re-executing this program would run its normal
+/// `main` instead of the helper.
 static HAS_HELPER: AtomicBool = AtomicBool::new(false);
 
 /// Selects the programs that get the skewed clock, among those that a helper starts directly or through
@@ -39,7 +40,8 @@ static HAS_HELPER: AtomicBool = AtomicBool::new(false);
 pub enum Scope {
     /// All programs.
     All,
-    /// Only those that [bypass libc](crate::bypasses_libc), since a library changes the clock of the others.
+    /// Only programs that [bypass libc](crate::bypasses_libc). Use this when a preloaded library skews the
+    /// other programs.
     BypassingLibc,
 }
 

@@ -8,7 +8,7 @@ use std::path::Path;
 pub fn bypasses_libc(program: &Path) -> io::Result<bool> {
     /// The marker that precedes Go's build information.
     const GO: &[u8] = b"\xff Go buildinf:";
-    /// A dynamically linked program names its loader at the beginning.
+    /// Part of the dynamic loader's path, which appears near the start of a dynamically linked executable.
     const LOADER: &[u8] = b"/ld-";
     let mut begin = Vec::new();
     fs::File::open(program)?.take(4096).read_to_end(&mut begin)?;

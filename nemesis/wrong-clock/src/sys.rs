@@ -1,5 +1,5 @@
 //! Wrappers for system calls that have no safe API in `nix`, and the stubs' machine code.
-#![expect(unsafe_code, reason = "this file holds all of the crate's")]
+#![expect(unsafe_code, reason = "all of the crate's unsafe code is in this file")]
 
 use std::fs::File;
 use std::os::fd::AsRawFd as _;
@@ -24,14 +24,14 @@ pub(crate) mod stubs {
     pub(crate) const CLOCK_ADDRESS: u64 = 0;
     pub(crate) const REAL_CLOCK_GETTIME: u64 = 8;
     pub(crate) const REAL_GETTIMEOFDAY: u64 = 16;
-    /// Functions.
+    /// The offsets of the injected functions.
     pub(crate) const CLOCK_GETTIME: u64 = 24;
     pub(crate) const GETTIMEOFDAY: u64 = 136;
     pub(crate) const TIME: u64 = 208;
     pub(crate) const MAP_CLOCK: u64 = 256;
     pub(crate) const SIZE: usize = 320;
 
-    /// One bit for each clock that counts from 1970.
+    /// A bit mask of the clock IDs that report wall-clock time.
     const WALL_CLOCKS: u32 = 1 << libc::CLOCK_REALTIME
         | 1 << libc::CLOCK_REALTIME_COARSE
         | 1 << libc::CLOCK_REALTIME_ALARM
@@ -54,7 +54,7 @@ pub(crate) mod stubs {
         last_offset = const offset_of!(Shared, last_offset),
     );
 
-    // SAFETY: `stubs.s` defines this symbol as that many read-only bytes.
+    // SAFETY: `stubs.s` defines this symbol as `SIZE` read-only bytes.
     unsafe extern "C" {
         #[link_name = "wrong_clock_stubs"]
         pub(crate) safe static CODE: [u8; SIZE];
@@ -67,12 +67,13 @@ pub(crate) struct Mapping(*mut Shared);
 
 // SAFETY: the mapping belongs to no thread, and holds only atomics.
 unsafe impl Send for Mapping {}
-// SAFETY: the same.
+// SAFETY: the mapping holds only atomics, so threads can share it.
 unsafe impl Sync for Mapping {}
 
 impl Mapping {
     pub(crate) fn of(file: &File) -> io::Result<Mapping> {
-        let (size, access) = (size_of::<Shared>(), libc::PROT_READ | libc::PROT_WRITE);
+        let size = size_of::<Shared>();
+        let access = libc::PROT_READ | libc::PROT_WRITE;
         file.set_len(size as u64)?;
         // SAFETY: the kernel chooses an unused address.
         let address =
@@ -114,7 +115,8 @@ pub(crate) fn allow_tracer(tracer: Pid) {
     unsafe { libc::prctl(libc::PR_SET_PTRACER, libc::c_long::from(tracer.as_raw())) };
 }
 
-/// Waits until a traced thread stops or ends, and returns its wait status. `nix` fails on real-time signals.
+/// Waits until a traced thread stops or exits, and returns its ID and wait status. Calls libc directly,
+/// because the `waitpid` in `nix` fails on real-time signals.
 pub(crate) fn wait() -> Result<(Pid, i32), Errno> {
     let mut status = 0;
     // SAFETY: `status` is valid during the call.

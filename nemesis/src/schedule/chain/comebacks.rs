@@ -24,26 +24,29 @@ use crate::span::Span;
 /// The longest time that a frozen leader stays isolated after it resumes, in milliseconds.
 const MAX_ISOLATION: u64 = 600;
 
-/// Replaces some steps by partitions that favor the node which the previous step took away. When several of
-/// them follow each other, two leaders take turns, and each is cut off soon after its election.
+/// Replaces some steps with partitions that isolate the leader and influence who wins the next election. They
+/// usually favor the node that the previous step stopped or isolated. In a series of these partitions, two
+/// nodes alternate as leader, and each is cut off soon after its election.
 pub(super) fn steer_elections(steps: &mut [AnyStep], failover_wait: Duration, rng: &mut impl Rng) {
     for index in 1..steps.len() {
         let (earlier, rest) = steps.split_at_mut(index);
         let Some(previous) = earlier.last_mut().filter(|step| takes_one_node_away(step)) else { continue };
         let is_repeated_kind = rest[0].aim.kind() == Some(Kind::Partition)
             || rest[1..].iter().any(|step| step.aim.name() == rest[0].aim.name());
-        // Clients can't write during a long series of elections, and then the leaders' logs hardly differ.
+        // Make back-to-back forced elections less likely. Clients can't write during a long series of
+        // elections, so the leaders' logs would hardly differ.
         let percent = if previous.favorite.is_some() { 35 } else { 75 };
         if !is_repeated_kind || !rng.random_ratio(percent, 100) {
             continue;
         }
 
-        // The node must not catch up in between. Traffic that was held back would reach it at the heal.
+        // Make the previous partition drop traffic instead of holding it. Held traffic would be delivered at
+        // the heal and let the isolated node catch up.
         if let Some(Aim::Partition { shape, .. }) = previous.aim.built_in() {
             previous.aim = Aim::Partition { shape: *shape, sever: Sever::Cut }.into();
         }
-        // If the new leader gets little time, the old leader's uncommitted entries may outnumber the new
-        // ones.
+        // Usually heal the previous fault right after the failover, so that the old leader's uncommitted
+        // entries may outnumber the new leader's entries.
         if let Some(cue) = &mut previous.heal_cue
             && rng.random_ratio(2, 3)
         {
@@ -51,7 +54,8 @@ pub(super) fn steer_elections(steps: &mut [AnyStep], failover_wait: Duration, rn
             cue.linger = Span::millis(magnitude(1, 30, rng));
         }
 
-        // A correct system often denies the favorite its votes, so don't wait for the whole timeout.
+        // Wait for only half of the failover timeout, because a correct system often won't elect the favored
+        // node.
         let aim = Aim::Partition { shape: Shape::IsolateLeader, sever: Sever::Cut };
         let reaction = pick(rng, &[Reaction::LeaderChanged, Reaction::Failover]);
         rest[0] = AnyStep {
@@ -81,7 +85,8 @@ pub(super) fn isolate_frozen_leaders(
             continue;
         }
 
-        // The successor needs time for a few writes, or the old leader's state would still be current.
+        // Keep the old leader frozen until its successor has handled a few writes, so that the old leader's
+        // state is stale.
         let frozen = magnitude(100, 500, rng);
         let isolated = frozen + magnitude(MAX_ISOLATION / 3, MAX_ISOLATION, rng);
         let after_failover =

@@ -1,7 +1,7 @@
-//! Patterns that crash a node while it replays its log, repairs its files, catches up or runs maintenance.
+//! Adds steps that crash a node while it replays its log, repairs its files, catches up or runs maintenance.
 //!
-//! By default, a chain with `kill` or `power` gets them, because they need neither a visible leader nor
-//! several nodes. They only use the kinds of fault that were requested for a role.
+//! These steps work on a single node and without knowing the leader, so any chain with `kill` or `power`
+//! faults can get them by default. They only use the fault kinds that the user requested for the node's role.
 
 use std::time::Duration;
 
@@ -26,7 +26,8 @@ use crate::span::Span;
 
 /// The time that a recovery is assumed to take, unless a longer one was measured.
 const MIN_RECOVERY: Duration = Duration::from_secs(1);
-/// Bounds the crashes during one catch-up, for a system with many kinds of file.
+/// The maximum number of extra crashes while one node catches up. The node is crashed at each kind of rare
+/// file operation, and some systems have many kinds.
 const MAX_REPEATED_CRASHES: u32 = 15;
 
 pub(super) struct Patterns<'a> {
@@ -35,7 +36,8 @@ pub(super) struct Patterns<'a> {
 }
 
 impl Patterns<'_> {
-    /// Follows some steps with a crash of the nodes that they hit.
+    /// After randomly chosen steps, inserts a step that crashes the affected nodes during their recovery or
+    /// maintenance.
     pub(super) fn add_crashes(&self, steps: Vec<AnyStep>, rng: &mut impl Rng) -> Vec<AnyStep> {
         let percent = pick(rng, &[25, 50, 75]);
         let mut extended = Vec::new();
@@ -68,7 +70,8 @@ impl Patterns<'_> {
             Aim::Harm { who, .. } if matches!(who, Who::Leader | Who::One) || role.nodes().len() == 1 => {
                 Who::One
             }
-            // A steered chain has decided which of its partitions a crash may follow.
+            // With `steers_elections`, `recoveries::test_recoveries` adds the crashes after partitions
+            // instead.
             Aim::Partition { shape: Shape::IsolateLeader | Shape::One, .. }
                 if !self.faults.style.steers_elections =>
             {
@@ -82,19 +85,22 @@ impl Patterns<'_> {
         Some(AnyStep { hits_previous, scope: step.scope.clone(), ..crash })
     }
 
-    /// Returns a crash at some point of the work that begins with the `trigger`.
+    /// Returns a step that crashes a node during the recovery or maintenance that starts at `trigger`. The
+    /// crash is timed by a file operation, a line of output or a delay.
     fn interruption(&self, aim: Aim, trigger: Trigger, rng: &mut impl Rng) -> AnyStep {
-        // Only a run with power failures is certain to see the node's file operations.
+        // File operations are only guaranteed to be observable if the run includes `power` faults.
         let sees_files = self.faults.kinds.as_slice().contains(&Kind::Power);
         let moment = if sees_files && rng.random_ratio(2, 3) {
             Moment::random_rare(rng)
         } else if rng.random() {
-            // Output follows the node's progress even on a busy machine. Some programs print only one line.
+            // Crash at a line of output, which tracks the node's progress even on a busy machine. Prefer the
+            // first line, because some programs print only one.
             let nth = if rng.random() { 1 } else { magnitude(2, 32, rng) };
             Moment { nth, ..Moment::random_line(rng) }
         } else {
             let longest = u64::try_from(self.recovery().as_millis()).unwrap_or(u64::MAX);
-            // Short delays suit a fast node, but would kill a slow one before it opens a file.
+            // Mix mostly short delays with uniform ones. A short delay suits a fast node, but would kill a
+            // slow node before it opens a file.
             let delay =
                 if rng.random() { magnitude(10, longest, rng) } else { rng.random_range(10..=longest) };
             return brief_step(aim, trigger, delay, rng);
@@ -103,12 +109,14 @@ impl Patterns<'_> {
         AnyStep { moment: Some(moment), ..brief_step(aim, trigger, 0, rng) }
     }
 
-    /// Keeps one node away while the others restart, and may crash it while it catches up.
+    /// Inserts steps that keep one node down or isolated while the others restart, and may then crash it
+    /// while it catches up.
     ///
-    /// If all go down together, this is a staggered restart. If the others first work for some seconds, they
-    /// may discard the log that the node needs, so that it has to install a snapshot.
+    /// If all nodes go down together, this is a staggered restart. If the others first run for a few seconds,
+    /// they may discard log entries that the absent node needs, which forces it to install a snapshot.
     pub(super) fn add_absence(&self, steps: &mut Vec<AnyStep>, rng: &mut impl Rng) {
-        // The pattern needs a healthy cluster, and the next step must wait for its end.
+        // Insert the new steps before a step that waits for a healthy cluster. They take over its start
+        // condition, and that step then waits until they are healed.
         let cues = steps.iter().enumerate().filter_map(|(index, step)| Some((index, step.start_cue?)));
         let calm = cues.filter(|(_, cue)| matches!(cue.trigger, Trigger::Serving | Trigger::Recovered));
         if let Some((index, cue)) = calm.choose(rng)
@@ -142,9 +150,9 @@ impl Patterns<'_> {
         let others = Aim::Exactly(harm.on(role.nodes() - &absent));
         let mut steps = vec![leave, brief_step(others, Trigger::PreviousBegan, lag, rng)];
 
-        // It takes seconds to make a node fall behind, so crash it at each rare file operation of its
-        // catch-up. The moment skips the kinds of operation that it has already caught, so each attempt gets
-        // further.
+        // It takes seconds to make a node fall behind, so crash it repeatedly during the same catch-up. Each
+        // crash waits for a kind of rare file operation that hasn't been hit yet, so the node gets further
+        // each time.
         let max_wait = Some(head_start + 2 * self.recovery());
         if lag > 0 && self.crashes(role).contains(&Harm::Power) {
             let moment = Some(Moment { nth: 1, max_wait, ..Moment::random_rare(rng) });
@@ -153,8 +161,9 @@ impl Patterns<'_> {
             return Some(steps);
         }
 
-        // This step is due before the node returns, so only a moment can time it. A node that is cut off
-        // keeps printing, but has no reason for a rare file operation.
+        // This crash becomes due before the absent node returns, so keep it only if it waits for an event in
+        // that node. For an isolated node, the event must be a rare file operation, because the node also
+        // prints output while it is cut off.
         let mut crash = self.interruption(Aim::Exactly(harm.on(absent)), Trigger::PreviousHealed, rng);
         if let Some(moment) = &mut crash.moment
             && (!is_cut_off || moment.activity == Activity::Rare)

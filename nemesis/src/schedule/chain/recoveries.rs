@@ -21,11 +21,12 @@ use crate::schedule::cue::{HealCue, Reaction, StartCue, Trigger};
 use crate::schedule::moment::Moment;
 use crate::span::Span;
 
-/// Adds these patterns to a chain. A slow system gets fewer of them, so that there is time for the chain's
-/// own faults.
+/// Adds steps that crash returning nodes, and steps that isolate the leader of a recovered cluster to check
+/// that it can fail over again.
 ///
-/// If a failover takes more than 2 s, the leader of a recovered cluster is isolated only once, at the end of
-/// the chain. If the style has a recovery time, no step waits for every node, and that isolation is left out.
+/// A slow system gets fewer extra steps, to leave time for the original faults:
+/// - If `style.recovery` is set, only the crashes are added.
+/// - If a failover takes more than 2 s, the leader is isolated at most once, at the end.
 pub(super) fn test_recoveries<R: Rng>(
     mut steps: Vec<AnyStep>,
     crashes: &[Harm],
@@ -37,7 +38,7 @@ pub(super) fn test_recoveries<R: Rng>(
         return crash_returning_nodes(steps, crashes, rng);
     }
 
-    // A cluster has only recovered if it can also fail over again.
+    // Force a failover after recoveries, because a cluster has only recovered if it can elect a leader again.
     let recovers_at_end = wait_for_all_nodes(&mut steps);
     if style.fails_over_quickly() {
         steps = insert_between_recoveries(steps, rng, |rng| brief_failover(failover_wait, rng));
@@ -46,7 +47,8 @@ pub(super) fn test_recoveries<R: Rng>(
         steps.push(brief_failover(failover_wait, rng));
     }
 
-    // The interruptions are added last, because a crash right after one would erase its effect.
+    // Add the crashes before the interrupted elections. In the opposite order, a crash could follow an
+    // interrupted election and erase its effect.
     steps = crash_returning_nodes(steps, crashes, rng);
     if style.fails_over_quickly() {
         steps = insert_between_recoveries(steps, rng, |rng| interrupted_election(style, rng));
@@ -54,12 +56,13 @@ pub(super) fn test_recoveries<R: Rng>(
     steps
 }
 
-/// After a step that takes a node away, adds a step that hits the returning node with one of the `crashes`.
+/// After a step that stops or isolates one node, adds a step that crashes the node as it returns. The kind of
+/// crash is chosen from `crashes`.
 fn crash_returning_nodes(steps: Vec<AnyStep>, crashes: &[Harm], rng: &mut impl Rng) -> Vec<AnyStep> {
     let mut extended = Vec::new();
     let mut steps = steps.into_iter().peekable();
     while let Some(step) = steps.next() {
-        // A step that builds on this one must stay next to it.
+        // Don't insert a crash if the next step overlaps this step or steers the election after it.
         let has_room = !steps.peek().is_some_and(builds_on_previous);
         let adds_crash = has_room && takes_one_node_away(&step);
         extended.push(step);
@@ -75,7 +78,8 @@ fn crash_previous(harm: Harm, rng: &mut impl Rng) -> AnyStep {
     let mut step = AnyStep::once(Start::After(0), end, Aim::Harm { who: Who::One, harm });
     step.hits_previous = true;
 
-    // Only a run with power failures is certain to see the node's file operations.
+    // Time a power failure by one of the node's syncs. A kill uses a delay instead, because syncs may not be
+    // observable in a run without power failures.
     let mut delay = Span::millis(0);
     if harm == Harm::Power {
         step.moment = Some(Moment::random_sync(rng));
@@ -86,8 +90,10 @@ fn crash_previous(harm: Harm, rng: &mut impl Rng) -> AnyStep {
     step
 }
 
-/// Makes the steps that wait for a successful write also wait for every node, so that they can't revive a
-/// stuck node. Returns true if all nodes should be able to serve at the end of the chain too.
+/// Makes the steps that wait for a successful write also wait until every node is ready. Otherwise, their
+/// faults could revive a stuck node and hide the bug.
+///
+/// Stops and returns false at the first step that may legitimately leave a node down.
 fn wait_for_all_nodes(steps: &mut [AnyStep]) -> bool {
     for step in steps {
         if let Some(cue) = &mut step.start_cue

@@ -38,7 +38,8 @@ impl AnySchedule {
         }
         let mut schedule = AnySchedule::parse(&self.into_toml(Time::default(), &[], Some(old)), new)?;
 
-        // A node that is in no block reaches both sides, so a new node would bridge the partition.
+        // Add each new node to the largest suitable block of each partition. A node that is in no block can
+        // reach both sides, and would bridge the partition.
         let old_size = |role: &Role| old.get(role.name()).map_or(0, |role| role.nodes().len());
         for aim in schedule.aims_mut() {
             let Aim::Exactly(Fault::Partition { grudge: Grudge::Blocks(blocks), .. }) = aim else { continue };
@@ -93,7 +94,8 @@ impl Roles {
         self.as_slice().iter().find_map(in_role).unwrap_or_else(|| node.to_string())
     }
 
-    /// Returns the names that include a node, with the nodes that each stands for. The widest name is first.
+    /// Returns the names that can select `node`, each with all the nodes that it selects: first its role
+    /// (`db`), then the node alone (`db.2`).
     fn names_including(&self, node: NodeId) -> Vec<(String, Nodes)> {
         let roles = self.as_slice().iter().filter(|role| role.nodes().contains(&node));
         let names = roles.map(|role| (role.name().to_owned(), role.nodes().clone()));
@@ -118,7 +120,7 @@ impl Roles {
         quoted(links.iter().filter_map(widest).map(|((from, _), (to, _))| format!("{from}->{to}")).unique())
     }
 
-    /// Returns the field that says where the fault of a step is injected.
+    /// Returns the TOML line for a step's target, using role names, such as `nodes = "db.leader"`.
     pub(super) fn target_field(&self, step: &AnyStep) -> String {
         let role = self.role_for(step.aim.kind(), step.scope.as_ref());
         let name = role.name();

@@ -1,4 +1,5 @@
-//! Parses the fields by which a step follows the system.
+//! Parses the fields that tie a step to events or to the previous step: `when`, `delay`, `heal-when`,
+//! `linger`, `elect` and `nodes = "previous"`.
 
 use strum::VariantNames as _;
 use toml::Spanned;
@@ -61,7 +62,7 @@ impl Reader<'_> {
 
     pub(super) fn hits_previous(&self, entry: &Entry, aim: &AnyAim) -> Result<bool, BadSchedule> {
         let Some(nodes) = &entry.nodes else { return Ok(false) };
-        // A system file may have a role with this name.
+        // If the system defines a role named `previous`, the role takes precedence over the keyword.
         if !matches!(nodes.get_ref(), RoleOrList::Role(name) if name == PREVIOUS)
             || self.roles.is_role(PREVIOUS)
         {

@@ -62,7 +62,8 @@ impl Reader<'_> {
         let kind = Kind::Membership;
         let who = self.who(entry, kind)?;
         let place = entry.get_ref().nodes.as_ref().map_or_else(|| entry.span(), Spanned::span);
-        let (needs, there) = (kind.needs_nodes(), self.nodes.len());
+        let needs = kind.needs_nodes();
+        let there = self.nodes.len();
         if there < needs {
             return Err(
                 self.error(&place, format!("fault `{kind}` needs {needs} nodes, but there are {there}"))

@@ -1,4 +1,4 @@
-//! Parses the field `on`: the moment inside a node for which a step waits.
+//! Parses a step's `on` field, which delays the fault until an event inside a node, such as a sync.
 
 use itertools::Itertools as _;
 use serde::Deserialize;

@@ -19,7 +19,7 @@ use crate::fault::{Fault, Grudge, Sever};
 use crate::ids::{Link, NodeId, Nodes};
 use crate::roles::{OwnFault, Roles, Target};
 
-/// A role, or a list of names.
+/// The value of `nodes` or `links`: a single selector such as `"leader"`, or a list such as `["n1", "n2"]`.
 #[derive(Deserialize)]
 #[serde(untagged, expecting = "expected a role such as \"leader\" or a list such as [\"n1\"]")]
 pub(super) enum RoleOrList {
@@ -49,7 +49,7 @@ impl Field {
         self.into()
     }
 
-    /// The position of the field, if it is present.
+    /// Returns the field's byte range in the schedule file, or `None` if the step doesn't set it.
     fn place(self, entry: &Entry) -> Option<Range<usize>> {
         match self {
             Field::Shape => entry.shape.as_ref().map(Spanned::span),
@@ -122,7 +122,8 @@ impl Reader<'_> {
     pub(super) fn partition(&self, spanned: &Spanned<Entry>) -> Result<Aim, BadSchedule> {
         let entry = spanned.get_ref();
         let sever = self.sever(entry)?;
-        // This shape is a placeholder until the step's target is applied.
+        // If the step names a role instead of a shape, return this placeholder. `Target::apply` completes it
+        // later.
         let for_target = Aim::Partition { shape: Shape::One, sever };
         let nodes = entry.nodes.as_ref();
         let grudge = match (&entry.shape, &entry.blocks, &entry.links, nodes) {
@@ -162,7 +163,8 @@ impl Reader<'_> {
         };
         let shape = self.read::<Shape>(&Spanned::new(field.span(), name.to_owned()))?;
         let role = role.unwrap_or_else(|| self.roles.role_for(Some(Kind::Partition), None));
-        // The only node of a role can still be cut off from the other roles.
+        // Count a single-node role as two nodes if there are other roles, because its node can still be cut
+        // off from them.
         let there = role.nodes().len().max(self.nodes.len().min(2));
         let least = shape.least();
         if there < least {
@@ -186,7 +188,8 @@ impl Reader<'_> {
             RoleOrList::Role(_) if self.nodes.len() < 2 => {
                 return Err(self.error(&place, "a single node has no links"));
             }
-            // This route is a placeholder until the step's target is applied.
+            // `Route::All` is a placeholder. `Target::apply` later narrows the step to the named role or
+            // links.
             RoleOrList::Role(name) if self.is_target(name) => Aim::Packets { route: Route::All, weather },
             RoleOrList::Role(role) => {
                 let route = role.parse::<Route>().map_err(|error| self.error(&place, error.to_string()))?;
@@ -238,7 +241,7 @@ impl Reader<'_> {
                 }
                 nodes => Ok(Who::These(nodes)),
             },
-            // `Who::One` is a placeholder until the step's target is applied.
+            // `Who::One` is a placeholder. `Reader::step` handles role names and `previous` separately.
             RoleOrList::Role(name) if self.is_target(name) || name == super::PREVIOUS => Ok(Who::One),
             RoleOrList::Role(role) => {
                 let found = Who::ROLES.into_iter().find(|who| who.to_string() == *role);

@@ -1,4 +1,4 @@
-//! Checks the steps that inject a fault at a request.
+//! Validates the steps whose fault is triggered by a request or response between two nodes.
 
 use toml::Spanned;
 
@@ -7,7 +7,8 @@ use super::{BadSchedule, Entry};
 use crate::{Aim, AnyStep, RequestFault, Who};
 
 impl Reader<'_> {
-    /// Checks that the fault and the moment of a step fit together, and reads `sever` for a loss.
+    /// Validates a step that is triggered by a request or response. For example, `lose-response` needs
+    /// `on = { response = … }`. Also parses `sever` for `lose-request` and `lose-response`.
     pub(super) fn complete_request_step(
         &self,
         spanned: &Spanned<Entry>,

@@ -1,4 +1,4 @@
-//! Writes schedules.
+//! Serializes schedules as TOML.
 
 use std::fmt::Write as _;
 
@@ -64,7 +64,8 @@ impl AnySchedule {
             let elect = step.favorite.map(|favorite| format!("\nelect = \"{favorite}\"")).unwrap_or_default();
             let command =
                 step.aim.command().map(|name| format!("\ncommand = \"{name}\"")).unwrap_or_default();
-            let (timing, name) = (timing(step), step.aim.name());
+            let timing = timing(step);
+            let name = step.aim.name();
             line(format!("\n[[step]]{comment}\n{timing}{on}\nfault = \"{name}\"\n{fields}{command}{elect}"));
         }
         text
@@ -104,7 +105,7 @@ fn timing(step: &AnyStep) -> String {
     format!("{start}{every}\n{end}{}", heal.unwrap_or_default())
 }
 
-/// Returns the field that says where a fault is injected, without naming any role.
+/// Returns the TOML line for a step's target, without role names, such as `nodes = ["n2"]`.
 pub(super) fn target_field(step: &AnyStep) -> String {
     match &step.aim.0 {
         Aimed::Named { who: Who::These(nodes), .. } => format!("nodes = {}", quoted(nodes)),

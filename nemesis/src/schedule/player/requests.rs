@@ -1,7 +1,7 @@
 //! Plays the steps that wait for a request.
 //!
-//! Such a step doesn't begin on the player's turn. It stays due until [`RequestTraps`](crate::RequestTraps)
-//! reports a hit, and then affects only the node that sent the request.
+//! `Nemesis::next_turn` never starts such a step. It stays due until [`RequestTraps`](crate::RequestTraps)
+//! intercepts a matching request, and then affects only the node that sent the request.
 
 use std::time::Duration;
 
@@ -17,8 +17,10 @@ use crate::{
 };
 
 impl Nemesis {
-    /// Begins the fault of a hit, which the caller must then inject. Its heal is an ordinary turn. Returns
-    /// `None` if the step has expired meanwhile, or if another fault has stopped the node that it would kill.
+    /// Starts the fault for an intercepted request, and returns it for the caller to inject.
+    /// [`Nemesis::next_turn`] later returns its heal.
+    ///
+    /// Returns `None` if the step has expired, or if another fault has already stopped the node to be killed.
     pub fn begin_at_request(&mut self, hit: &RequestHit, now: Time, seen: &Seen) -> Option<AnyFault> {
         let nodes = Nodes::from([hit.link.from]);
         let fault = match KindSpec::find_table_only(hit.fault.name()) {
@@ -46,7 +48,7 @@ impl Nemesis {
             fault: fault.clone(),
             step: index,
             reaction: None,
-            // In a replay, any of the step's nodes may send the request.
+            // Record all of the step's nodes, because a different node may send the request in a replay.
             aim: AnyAim::exactly(step.example_fault(&self.roles)?),
             waited: Some((self.due[turn].since, step.moment.clone()?)),
             missed_moment_wait: Duration::ZERO,
@@ -83,8 +85,8 @@ impl Nemesis {
         }
     }
 
-    /// Returns the step that repeats a fault at a request. It has a duration instead of an end time, because
-    /// the request may come later in a replay.
+    /// Returns the step that replays `done`, or `None` if no request triggered that fault. The step has a
+    /// duration instead of an end time, because the request may come later in a replay.
     pub(super) fn request_step_to_repeat(&self, done: &Applied) -> Option<AnyStep> {
         let step = &self.steps[done.step].step;
         step.request_fault()?;
@@ -100,7 +102,8 @@ impl Nemesis {
         })
     }
 
-    /// Adds the step that describes a hit of the planner, and returns its position.
+    /// Adds a due step for a fault that `--nemesis requests` chose during the run, so that it is healed and
+    /// recorded like a scheduled fault. Returns the step's index.
     fn add_due_step(&mut self, hit: &RequestHit, pattern: &str, lasting: Span, now: Time) -> Option<usize> {
         let nodes = self.roles.get(&hit.from)?.nodes().clone();
         let aim = match hit.fault {

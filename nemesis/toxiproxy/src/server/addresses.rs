@@ -1,4 +1,4 @@
-//! The addresses at which proxies listen.
+//! Resolves the proxies' listen addresses, and waits for closed ports to become free.
 
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
@@ -32,14 +32,15 @@ pub(super) async fn resolve(listen: &str) -> Result<SocketAddr, Refusal> {
     preferred.copied().ok_or_else(|| refused("no such host"))
 }
 
-/// The message of an error in the style of Go: `address already in use`.
+/// Formats an I/O error as Go does, to match upstream Toxiproxy: `address already in use`.
 pub(super) fn cause(error: &io::Error) -> String {
     let text = error.to_string();
     let text = text.split(" (os error").next().unwrap_or_default();
     text.chars().take(1).flat_map(char::to_lowercase).chain(text.chars().skip(1)).collect()
 }
 
-/// Waits until the port can be used again. A listener is closed by its task, which may be busy.
+/// Waits until the port can be bound again, for at most `CLOSE_TIMEOUT`. A dropped listener is closed
+/// asynchronously by its task.
 pub(super) async fn await_free(address: SocketAddr) {
     let deadline = Instant::now() + CLOSE_TIMEOUT;
     while TcpListener::bind(address).is_err_and(|error| error.kind() == io::ErrorKind::AddrInUse)

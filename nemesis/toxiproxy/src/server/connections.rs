@@ -1,4 +1,4 @@
-//! Serves HTTP, with a bound for everything that a client could exhaust.
+//! Serves the API's HTTP connections, with limits on their number, header size and duration.
 
 use std::convert::Infallible;
 use std::time::Duration;

@@ -23,7 +23,7 @@ pub(super) struct Proxies {
     all: Mutex<BTreeMap<String, LiveProxy>>,
 }
 
-/// The proxies while they are locked.
+/// A lock guard for the map of proxies.
 type All<'a> = MutexGuard<'a, BTreeMap<String, LiveProxy>>;
 
 impl Proxies {
@@ -46,7 +46,7 @@ impl Proxies {
         action(self.lock().await.get_mut(name).ok_or(Refusal::ProxyNotFound)?)
     }
 
-    /// Adds a proxy, and opens it unless the request says otherwise.
+    /// Adds a proxy, and starts listening unless the request sets `enabled` to false.
     pub(super) async fn create(&self, fields: ProxyFields) -> Result<Proxy, Refusal> {
         let (mut proxy, open) = new_proxy(self.seed, fields, "")?;
         let mut all = self.lock().await;
@@ -97,7 +97,8 @@ impl Proxies {
     ) -> Result<Proxy, Refusal> {
         let mut all = self.lock().await;
         let proxy = all.get_mut(name).ok_or(Refusal::ProxyNotFound)?;
-        let (fields, now) = (fields?, proxy.describe());
+        let fields = fields?;
+        let now = proxy.describe();
         let listen = short(fields.listen.unwrap_or(now.listen))?;
         let upstream = short(fields.upstream.unwrap_or(now.upstream))?;
         proxy.update(listen, upstream, fields.enabled.unwrap_or(now.enabled)).await?;
@@ -147,7 +148,8 @@ fn new_proxy(seed: u64, fields: ProxyFields, place: &str) -> Result<(LiveProxy, 
         Some(text) if !text.is_empty() => short(text),
         _ => Err(Refusal::MissingField(format!("{name}{place}"))),
     };
-    let (name, upstream) = (required(fields.name, "name")?, required(fields.upstream, "upstream")?);
+    let name = required(fields.name, "name")?;
+    let upstream = required(fields.upstream, "upstream")?;
     let listen = short(fields.listen.unwrap_or_default())?;
     let wrong = |why: &dyn Display| Refusal::BadBody(format!("toxics of proxy {name}: {why}"));
     let toxics = fields.toxics.map(serde_json::from_value::<Vec<ToxicFields>>).transpose();

@@ -17,7 +17,7 @@ pub(super) struct LiveProxy {
     /// The requested listen address, replaced by the bound address when the proxy is opened.
     listen: String,
     upstream: String,
-    /// Each toxic has an ID, so that its state survives updates.
+    /// The toxics, each with an ID that lets it keep its state on open connections when the list changes.
     toxics: Vec<(u64, Toxic)>,
     latest_toxic: u64,
     gate: LinkGate,
@@ -27,7 +27,8 @@ pub(super) struct LiveProxy {
 impl LiveProxy {
     /// Creates a closed proxy. `seed` and `name` determine its random behavior.
     pub(super) fn new(seed: u64, name: String, listen: String, upstream: String) -> LiveProxy {
-        let (toxics, gate) = (Vec::new(), LinkGate::open());
+        let toxics = Vec::new();
+        let gate = LinkGate::open();
         gate.seed(hash(seed, &name));
         LiveProxy { name, listen, upstream, toxics, latest_toxic: 0, gate, listener: None }
     }
@@ -43,7 +44,7 @@ impl LiveProxy {
         }
     }
 
-    /// The bytes so far, upstream and downstream.
+    /// Returns the proxy's byte counts as `[upstream, downstream]`.
     pub(super) fn traffic(&self) -> [Traffic; 2] {
         self.gate.traffic()
     }
@@ -88,7 +89,8 @@ impl LiveProxy {
     ) -> Result<(), Refusal> {
         if self.differs(&listen, &upstream).await? {
             self.close().await;
-            (self.listen, self.upstream) = (listen, upstream);
+            self.listen = listen;
+            self.upstream = upstream;
         }
         if open {
             self.open().await
@@ -100,7 +102,7 @@ impl LiveProxy {
 
     // --- Toxics ---------------------------------------------------------------------------------------
 
-    /// All toxics, in the order of the API.
+    /// Returns all toxics, upstream before downstream, and oldest first within each direction.
     pub(super) fn toxics(&self) -> Vec<Toxic> {
         self.toxics.iter().map(|(_, toxic)| toxic.clone()).collect()
     }
@@ -161,7 +163,8 @@ impl LiveProxy {
     }
 }
 
-/// FNV-1a, which is the same in every release.
+/// Derives a proxy's seed from the server's seed and the proxy's name. Uses FNV-1a, so that the result is
+/// stable across releases.
 fn hash(seed: u64, name: &str) -> u64 {
     let start = seed ^ 0xcbf2_9ce4_8422_2325;
     name.bytes().fold(start, |hash, byte| (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3))

@@ -20,7 +20,7 @@ pub(super) struct ProxyFields {
     pub(super) toxics: Option<Value>,
 }
 
-/// Reads a body.
+/// Parses a JSON request body leniently, like upstream Toxiproxy.
 pub(super) fn read<T: DeserializeOwned>(body: &[u8]) -> Result<T, Refusal> {
     let bad = |error: serde_json::Error| Refusal::BadBody(error.to_string());
     let first = Deserializer::from_slice(body).into_iter().next();
@@ -28,7 +28,7 @@ pub(super) fn read<T: DeserializeOwned>(body: &[u8]) -> Result<T, Refusal> {
     serde_json::from_value(lenient(value)).map_err(bad)
 }
 
-/// The value with all names in lower case, and without fields that are `null`.
+/// Recursively lowercases all field names, and removes the fields that are `null`.
 fn lenient(value: Value) -> Value {
     match value {
         Value::Object(fields) => {

@@ -35,7 +35,7 @@ type All = State<Arc<Proxies>>;
 type Body = Result<Bytes, BytesRejection>;
 type Reply<T> = Result<T, Refusal>;
 
-/// The whole API. Updates have two methods: `PATCH`, and `POST` for older clients.
+/// Builds the API's router. Updates accept both `PATCH` and, for older clients, `POST`.
 pub(super) fn routes(proxies: Arc<Proxies>) -> Router {
     let toxic = get(show_toxic).patch(update_toxic).post(update_toxic).delete(remove_toxic);
     Router::new()

@@ -1,5 +1,5 @@
 //! Tests our client against responses handwritten from the API documentation.
-#![expect(clippy::unwrap_used, reason = "a test may stop where it stands")]
+#![expect(clippy::unwrap_used, reason = "tests may panic")]
 
 use nemesis_net::Port;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
@@ -9,7 +9,8 @@ use toxiproxy::Client;
 use toxiproxy::client::Error;
 use toxiproxy::types::{Attributes, Proxy, Stream};
 
-/// A server that answers one request with this status and body, and returns the request.
+/// Starts a server that responds to one request with this status and body. Returns a client for it, and a
+/// task that yields the raw request.
 async fn answer(status: &str, body: &str) -> (Client, JoinHandle<String>) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let client = Client::new(&listener.local_addr().unwrap().to_string()).unwrap();

@@ -1,6 +1,6 @@
 //! API conformance tests. They run our client against `TOXIPROXY_URL` if it is set, and otherwise against our
 //! server.
-#![expect(clippy::unwrap_used, reason = "a test may stop where it stands")]
+#![expect(clippy::unwrap_used, reason = "tests may panic")]
 
 use std::net::SocketAddr;
 
@@ -46,7 +46,7 @@ async fn proxies_and_toxics_are_controlled(client: &Client) {
     // No other test uses this address, so none can take the port while the proxy is disabled.
     let wanted = Proxy::new("conformance a/b", "127.0.0.2:0", &echo().await.to_string());
     let name = wanted.name.as_str();
-    // Left over from a test that failed.
+    // Delete the proxy in case an earlier, failed test left it behind.
     let _missing = client.delete(name).await;
 
     let proxy = client.create(&wanted).await.unwrap();

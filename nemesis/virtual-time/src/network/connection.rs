@@ -1,4 +1,5 @@
-//! One connection: what each end sends, and what happens when that arrives.
+//! A simulated TCP connection: queues the segments that each end sends, and delivers them at their arrival
+//! times.
 
 use std::collections::VecDeque;
 use std::net::{Ipv4Addr, Shutdown, SocketAddrV4};
@@ -12,11 +13,13 @@ use nix::sys::socket::{self, AddressFamily, MsgFlags, SockFlag, SockType};
 use super::{Cut, FILLER, Network, SocketId, State, name_of, prepare, unix_address};
 use crate::scheduler::Time;
 
-/// When so many bytes are on their way, the sender's socket fills up.
+/// The limit on bytes in flight from one end. At the limit, the network stops draining the sender's socket,
+/// so its writes eventually block.
 const WINDOW: usize = 1 << 20;
-/// The most bytes that are taken from a socket at once. It holds no more.
+/// The maximum number of bytes in a segment, and in one read from a program's socket.
 pub(super) const MAX_SEGMENT: usize = 1 << 18;
-/// Writes within this time arrive together. The receiving socket holds only a few hundred segments.
+/// Writes within this many nanoseconds are merged into one segment, because the receiving Unix socket can
+/// queue only a few hundred separate writes.
 const COALESCING_TIME: Time = 20_000;
 
 pub(super) enum Segment {
@@ -28,7 +31,7 @@ pub(super) enum Segment {
     Reset,
 }
 
-/// The end of the client, and that of the server.
+/// A simulated TCP connection. `ends[0]` is the client, and `ends[1]` is the server.
 pub(super) struct Connection {
     pub(super) ends: [End; 2],
 }
@@ -36,18 +39,19 @@ pub(super) struct Connection {
 pub(super) struct End {
     pub(super) host: Ipv4Addr,
     address: SocketAddrV4,
-    /// The network's side of the program's socket. None before it is opened, and after a reset.
+    /// The Unix stream through which the network talks to the program's socket. `None` before this end is
+    /// opened, and after a reset.
     pub(super) stream: Option<UnixStream>,
-    /// The program's side, once the program has it.
+    /// The program's socket. On the server, it is `None` until the connection is accepted.
     pub(super) socket: Option<SocketId>,
-    /// What is on its way from this end, with the time of arrival.
+    /// The segments in flight from this end, each with its arrival time.
     pub(super) sent: VecDeque<(Time, Segment)>,
     pub(super) queued: usize,
     /// The time of the first write in the latest segment.
     segment_began: Time,
-    /// Whether it is connected, and its program may still write.
+    /// True if this end is connected and its program may still write.
     is_sending: bool,
-    /// Whether the other end has got its last segment.
+    /// True once this end's `Finish` segment has been delivered.
     is_done: bool,
     pub(super) is_watched: bool,
 }
@@ -94,7 +98,7 @@ impl End {
         self.is_sending && self.queued < WINDOW
     }
 
-    /// Whether its program has closed the socket.
+    /// True if the program at this end has closed its socket.
     fn is_abandoned(&self) -> bool {
         let Some(stream) = &self.stream else { return true };
         let mut entry = [PollFd::new(stream.as_fd(), PollFlags::empty())];
@@ -107,8 +111,8 @@ impl Network {
         &mut self.connections.get_mut(&number).expect("the connection is open").ends[side]
     }
 
-    /// Sends the bytes of a write without passing them through the socket. None if the socket cannot send,
-    /// and false if it must wait until its queue is shorter.
+    /// Queues all bytes of a write directly, bypassing the socket's buffer. Returns `Some(true)` on success,
+    /// `Some(false)` if too many bytes are already in flight, and `None` if the socket can't send.
     pub(crate) fn send_whole(
         &mut self,
         id: SocketId,
@@ -130,8 +134,8 @@ impl Network {
         Ok(Some(true))
     }
 
-    /// Empties a socket, unless too much is already on its way. A Unix socket holds only a few dozen small
-    /// writes.
+    /// Drains a socket's pending writes into the network, unless too many bytes are in flight. This is needed
+    /// because a Unix socket buffers only a few dozen small writes.
     pub(crate) fn make_room(&mut self, id: SocketId, now: Time) -> Result<(), Errno> {
         match self.end_of(id) {
             Some((number, side)) if self.end(number, side).takes_more() => {
@@ -141,7 +145,8 @@ impl Network {
         }
     }
 
-    /// Returns the number and the side of a socket's connection, unless the connection is over.
+    /// Returns a socket's connection number and side (0 for the client, 1 for the server), or `None` if it
+    /// has no open connection.
     fn end_of(&self, id: SocketId) -> Option<(u64, usize)> {
         self.sockets.get(&id)?.end.filter(|(number, _)| self.connections.contains_key(number))
     }
@@ -156,7 +161,8 @@ impl Network {
         Ok(())
     }
 
-    /// Sends what the program at this end has written, or the news that it has closed its socket.
+    /// Reads what the program at this end has written, and sends it as a segment. If the program has closed
+    /// its socket, sends `Finish` or `Reset` instead.
     pub(super) fn take_from(&mut self, number: u64, side: usize, now: Time) -> Result<(), Errno> {
         let id = self.end(number, side).socket;
         let closes_with_reset = id.is_some_and(|id| self.sockets[&id].closes_with_reset());
@@ -167,7 +173,7 @@ impl Network {
             Ok(0) if closes_with_reset && end.is_abandoned() => Segment::Reset,
             Ok(0) => Segment::Finish,
             Ok(length) => Segment::Bytes(buffer[..length].to_vec()),
-            // The program has closed a socket with unread bytes, which TCP answers with a reset, too.
+            // The program closed its socket with unread data. Send a reset, as TCP does.
             Err(Errno::ECONNRESET) => Segment::Reset,
             Err(error) => return Err(error),
         };
@@ -176,7 +182,8 @@ impl Network {
         self.update_watch(number, side)
     }
 
-    /// Delivers all of a connection that has arrived, and forgets the connection when it is over.
+    /// Delivers a connection's segments whose arrival time has passed. Removes the connection once both ends
+    /// have finished.
     pub(super) fn deliver(&mut self, number: u64, now: Time) -> Result<(), Errno> {
         let Some(Connection { ends: [client, server] }) = self.connections.get(&number) else {
             return Ok(());
@@ -189,7 +196,7 @@ impl Network {
             return Ok(());
         }
 
-        // Most calls come while everything is still on its way.
+        // Fast path for the common case that no segment is due yet.
         if client.next_arrival().into_iter().chain(server.next_arrival()).min().is_some_and(|due| due > now) {
             self.busy.insert(number);
             return Ok(());
@@ -219,10 +226,11 @@ impl Network {
         Ok(())
     }
 
-    /// Hands a segment to this side. Returns false if a part of it must wait until the program has read.
+    /// Delivers a segment to one side of a connection. Returns false if the receiver's buffer is full, so
+    /// that some bytes must wait.
     fn receive(&mut self, number: u64, side: usize, segment: Segment, now: Time) -> Result<bool, Errno> {
         match segment {
-            // A client that has given up sends no further request to open.
+            // Drop the connection attempt if the client has already closed its socket.
             Segment::Open if self.end(number, 0).is_abandoned() => drop(self.connections.remove(&number)),
             Segment::Open => {
                 let answer = if self.open_server(number)? { Segment::Accept } else { Segment::Reset };
@@ -231,7 +239,8 @@ impl Network {
             Segment::Accept => self.open_client(number)?,
             Segment::Bytes(bytes) => return self.write(number, side, bytes, now),
             Segment::Finish => {
-                // It fails if the program has closed its socket, and so needs no news.
+                // Ignore errors. If the receiver has closed its socket, it doesn't need the end of the
+                // stream.
                 let _ = self.end(number, side).stream.as_ref().map(|stream| stream.shutdown(Shutdown::Write));
                 self.end(number, 1 - side).is_done = true;
             }
@@ -240,7 +249,8 @@ impl Network {
         Ok(true)
     }
 
-    /// Connects to the socket that listens at the server's address. Returns whether there is one.
+    /// Connects to the socket that listens at the server's address. Returns false if there is no listener, or
+    /// its backlog is full.
     fn open_server(&mut self, number: u64) -> Result<bool, Errno> {
         let peer = self.end(number, 0).address;
         let End { host, address, .. } = *self.end(number, 1);
@@ -267,7 +277,8 @@ impl Network {
         Ok(false)
     }
 
-    /// Takes the filler out of the client's socket, which makes that writable.
+    /// Completes the client's `connect`. Drains the filler bytes that kept its socket from being writable
+    /// while it was connecting.
     fn open_client(&mut self, number: u64) -> Result<(), Errno> {
         let peer = self.end(number, 1).address;
         let client = self.end(number, 0);
@@ -280,14 +291,14 @@ impl Network {
     }
 
     fn write(&mut self, number: u64, side: usize, mut bytes: Vec<u8>, now: Time) -> Result<bool, Errno> {
-        let stream = self.end(number, side).stream.as_ref().expect("bytes follow the opening");
+        let stream = self.end(number, side).stream.as_ref().expect("the receiver is connected");
         let written = match socket::send(stream.as_raw_fd(), &bytes, MsgFlags::MSG_NOSIGNAL) {
             Ok(written) => written,
             Err(Errno::EAGAIN) => 0,
-            // The receiver has closed its socket. The sender learns that after all that the receiver had
-            // sent.
+            // The receiver no longer reads, so discard the bytes. Any reset is queued after the data that the
+            // receiver has already written.
             Err(Errno::EPIPE | Errno::ECONNRESET) => {
-                // It may also have shut down only its reading.
+                // Send a reset only if the receiver closed its socket, not if it just shut down reading.
                 if self.end(number, side).is_abandoned() {
                     self.take_all_from(number, side, now)?;
                     self.send(number, side, Segment::Reset, now);
@@ -305,7 +316,7 @@ impl Network {
         Ok(false)
     }
 
-    /// Ends a connection at both ends at once.
+    /// Resets both ends of a connection immediately, and sets the error that each program will see.
     fn reset(&mut self, number: u64) {
         let Some(Connection { ends }) = self.connections.remove(&number) else { return };
         let has_seen_finish = [ends[1].is_done, ends[0].is_done];
@@ -314,7 +325,8 @@ impl Network {
             let socket = self.known(id);
             socket.error = match socket.state {
                 State::Connecting => Some(Errno::ECONNREFUSED),
-                // Reads then return 0, and writes fail with `EPIPE`, as they do on the Unix socket.
+                // Report no error if this end has already received the end of the stream. Reads return 0 and
+                // writes fail with `EPIPE`, which the Unix socket does by itself.
                 _ if has_seen_finish => None,
                 _ => Some(Errno::ECONNRESET),
             };

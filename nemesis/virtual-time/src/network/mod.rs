@@ -1,9 +1,9 @@
 //! The TCP connections between the hosts of a [`Cluster`](crate::Cluster).
 //!
-//! Real TCP has timers of its own, and cuts a stream in other places each time. So a program gets a Unix
-//! socket for each TCP socket, with the network at the other end. The kernel still does the program's `read`
-//! and `epoll`. The network only decides when bytes pass from one socket to the next, and remembers the
-//! addresses.
+//! Real TCP isn't deterministic: it uses real timers, and splits a stream differently in each run. A program
+//! therefore gets a Unix socket in place of each TCP socket, with this simulated network at the other end.
+//! The kernel still does the program's `read` and `epoll`. The network only decides when bytes pass from one
+//! socket to the next, and remembers the addresses.
 //!
 //! ```text
 //! client ⇄ Unix socket ⇄ end ─ queue, with latency and cuts ─ end ⇄ Unix socket ⇄ server
@@ -31,14 +31,17 @@ use rand_chacha::ChaCha8Rng;
 use self::connection::{Connection, End, MAX_SEGMENT, Segment};
 use crate::scheduler::Time;
 
-/// What a link takes without any delay of its own.
+/// The base latency of every link, in nanoseconds. It is sampled for each segment.
 const LATENCY: Range<Time> = 50_000..150_000;
 const EPHEMERAL_PORTS: RangeInclusive<u16> = 32_768..=60_999;
-/// The kernel doubles this. It is set so that the machine's defaults do not decide where a write ends.
+/// The `SO_SNDBUF` value for every socket, which the kernel doubles. It is fixed so that the length of a
+/// partial write doesn't depend on the machine's defaults.
 const SEND_BUFFER: usize = 100_000;
-/// So many unread bytes keep a socket from being writable, as it must be until it is connected.
+/// The number of dummy bytes written to a connecting socket. They keep it from being writable until the
+/// connection is established, as with TCP.
 const FILLER: usize = 1 << 16;
-/// The name at which the sockets of programs connect to the network.
+/// The abstract Unix socket name that the simulated network listens on. Every outgoing connection of a
+/// program is redirected to it.
 const OWN_NAME: &[u8] = b"network";
 
 /// The inode of a program's socket.
@@ -46,47 +49,47 @@ pub(crate) type SocketId = u64;
 /// A link, from one host to another.
 type Link = (Ipv4Addr, Ipv4Addr);
 
-/// What a cut does to connections.
+/// The effect that cutting a link has on its connections.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub enum Cut {
-    /// All that is sent waits until the link is restored, as if packets were dropped.
+    /// Traffic is held until the link is restored, as if packets were dropped and retransmitted.
     Hold,
-    /// Connections are reset, and new ones are refused.
+    /// Existing connections are reset, and new ones fail with `ECONNREFUSED`.
     Reset,
 }
 
-/// What a cut link has kept from arriving.
+/// Counts of the traffic that was blocked while a link was cut.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 #[non_exhaustive]
 pub struct Stopped {
-    /// Connections that were reset or refused.
+    /// The number of connections that were reset or rejected.
     pub refused: u64,
-    /// Connections that waited to be opened.
+    /// The number of connection attempts that were held until the link was restored.
     pub held: u64,
-    /// Bytes that waited.
+    /// The number of bytes that were held until the link was restored.
     pub bytes: u64,
 }
 
-/// What a program can learn about its socket.
+/// The emulated state of a program's TCP socket.
 pub(crate) struct Socket {
     host: Ipv4Addr,
     pub(crate) local: Option<SocketAddrV4>,
     pub(crate) state: State,
-    /// What its next call fails with.
+    /// The pending error, which the next call on the socket reports.
     pub(crate) error: Option<Errno>,
-    /// The options that it has set, by level and name.
+    /// The values from `setsockopt`, by level and option name.
     pub(crate) options: BTreeMap<(i32, i32), Vec<u8>>,
     /// True after a nonblocking `connect`, until another `connect` has reported the result.
     pub(crate) has_unreported_connect: bool,
     /// The process that created or accepted the socket, and its descriptor there.
     pub(crate) owner: (i32, i32),
-    /// The number of its connection, and its side.
+    /// The socket's connection number and side (0 for the client, 1 for the server).
     end: Option<(u64, usize)>,
 }
 
 impl Socket {
-    /// Whether it is set to linger for no time.
+    /// True if `SO_LINGER` is enabled with a zero timeout, which makes `close` reset the connection.
     fn closes_with_reset(&self) -> bool {
         let linger = self.options.get(&(libc::SOL_SOCKET, libc::SO_LINGER));
         linger.is_some_and(|bytes| bytes[..] == [1, 0, 0, 0, 0, 0, 0, 0])
@@ -95,14 +98,14 @@ impl Socket {
 
 pub(crate) enum State {
     New,
-    /// With the local and the remote address of each connection that it has not accepted yet.
+    /// A listener, with the local and remote address of each connection that is waiting to be accepted.
     Listening(VecDeque<(SocketAddrV4, SocketAddrV4)>),
     Connecting,
     Connected(SocketAddrV4),
     Closed,
 }
 
-/// The links of a cluster.
+/// The simulated TCP network between a cluster's hosts.
 pub struct Network {
     hosts: BTreeSet<Ipv4Addr>,
     delay: Time,
@@ -110,30 +113,30 @@ pub struct Network {
     cuts: BTreeMap<Link, (Cut, Stopped)>,
     /// When each link last carried data or a connection attempt.
     last_used: BTreeMap<Link, Time>,
-    /// The links whose sender has opened a connection.
+    /// The `(client, server)` pairs of hosts that have had a connection attempt.
     calls: BTreeSet<Link>,
     sockets: BTreeMap<SocketId, Socket>,
-    /// The socket that has listened last at each name.
+    /// The most recent listener for each name from `name_of`. It may have been closed since.
     listeners: BTreeMap<String, SocketId>,
     last_port: u16,
     connections: BTreeMap<u64, Connection>,
     opened: u64,
-    /// The connections that have something on its way.
+    /// The connections that have segments in flight.
     busy: BTreeSet<u64>,
-    /// For each connection that waits to be accepted: its number, by the address of its client and its host.
+    /// The number of each connection that is waiting to be accepted, by client address and server host.
     unaccepted: BTreeMap<(SocketAddrV4, Ipv4Addr), u64>,
     /// The network's side of each socket that was just reset. See [`Network::take_resets`].
     resets: Vec<(SocketId, UnixStream)>,
     may_have_more: bool,
     own_listener: UnixListener,
-    /// Has the ends from which bytes may be taken.
+    /// Watches the connection ends that may send more, to find those whose program has written bytes.
     readable: Epoll,
     events: Vec<EpollEvent>,
     buffer: Vec<u8>,
 }
 
-/// The abstract name that stands for an address on a host. The kernel refuses a second socket with the same
-/// name, and a connection to a name whose socket is closed.
+/// Returns the abstract Unix socket name that represents a TCP address on a host. Binding this name lets the
+/// kernel detect an address that is in use, and reject connections once the listener is closed.
 fn name_of(host: Ipv4Addr, address: SocketAddrV4) -> String {
     format!("{host}/{address}")
 }
@@ -190,7 +193,7 @@ impl Network {
         }
     }
 
-    /// Restores that link.
+    /// Restores a link that was [cut](Network::cut), and returns how much traffic it blocked.
     pub fn restore(&mut self, from: Ipv4Addr, to: Ipv4Addr) -> Stopped {
         let Some((_, mut stopped)) = self.cuts.remove(&(from, to)) else { return Stopped::default() };
         for Connection { ends } in self.connections.values() {
@@ -225,7 +228,7 @@ impl Network {
         self.sockets.get_mut(&id)
     }
 
-    /// Takes on a new socket of a program.
+    /// Registers a socket that a program has created or accepted.
     pub(crate) fn add(&mut self, id: SocketId, file: &OwnedFd, host: Ipv4Addr) -> Result<&mut Socket, Errno> {
         socket::setsockopt(file, sockopt::SndBuf, &SEND_BUFFER)?;
         let socket = Socket {
@@ -277,7 +280,8 @@ impl Network {
         Ok(())
     }
 
-    /// True if connecting this new socket would be refused because nothing is bound to the address.
+    /// True if connecting this new socket would fail with `ECONNREFUSED`, because nothing is bound to the
+    /// address.
     pub(crate) fn would_refuse(&self, id: SocketId, to: SocketAddrV4) -> Result<bool, Errno> {
         let Socket { host, state: State::New, .. } = self.sockets[&id] else { return Ok(false) };
         let (remote_host, to) = destination(host, to);
@@ -291,7 +295,7 @@ impl Network {
             if !self.listeners.contains_key(&name) {
                 continue;
             }
-            // The listener has been closed if its name is free.
+            // Try to bind the listener's name. If that fails, the listener is still open.
             let probe = socket::socket(AddressFamily::Unix, SockType::Stream, SockFlag::SOCK_CLOEXEC, None)?;
             if socket::bind(probe.as_raw_fd(), &unix_address(name.as_bytes())).is_err() {
                 return Ok(false);
@@ -300,7 +304,7 @@ impl Network {
         Ok(true)
     }
 
-    /// Begins to connect. The socket becomes writable when that has succeeded or failed.
+    /// Starts connecting a socket. It becomes writable once the attempt has succeeded or failed.
     pub(crate) fn connect(
         &mut self,
         id: SocketId,
@@ -324,7 +328,8 @@ impl Network {
         let ip = if to.ip().is_loopback() { Ipv4Addr::LOCALHOST } else { host };
         let from = SocketAddrV4::new(ip, local.map_or_else(|| self.next_port(), |bound| bound.port()));
 
-        // Become the other end of the program's socket.
+        // Connect the program's socket to our own listener. Then fill its buffer, so that it isn't writable
+        // until the simulated handshake completes.
         socket::connect(file.as_raw_fd(), &unix_address(OWN_NAME))?;
         let (stream, _) = self.own_listener.accept().map_err(|error| errno_of(&error))?;
         prepare(&stream)?;
@@ -344,7 +349,7 @@ impl Network {
         Ok(())
     }
 
-    /// Takes on the socket that a listener has just accepted, and returns the address of its peer.
+    /// Registers the socket that a listener has just accepted, and returns the address of its peer.
     pub(crate) fn accepted(
         &mut self,
         listener: SocketId,
@@ -369,33 +374,35 @@ impl Network {
         Ok(peer)
     }
 
-    /// Returns the sockets that were reset since the last call, each with the network's side of it. The
-    /// program sees the reset when that side is dropped, and it sees an error too if that side has unread
-    /// bytes then.
+    /// Returns the sockets that were reset since the last call, each with the network's stream to it.
+    /// Dropping the stream disconnects the program's socket. If the stream has unread bytes at that point,
+    /// the program also sees an error.
     pub(crate) fn take_resets(&mut self) -> Vec<(SocketId, UnixStream)> {
         mem::take(&mut self.resets)
     }
 
-    /// True if something is on its way, or if the last exchange left bytes in a program's socket.
+    /// True if `exchange` may have work to do: segments are in flight, or a program's socket may hold more
+    /// bytes.
     pub(crate) fn has_traffic(&self) -> bool {
         !self.busy.is_empty() || self.may_have_more
     }
 
-    /// When the next thing arrives that is not due yet.
+    /// Returns the earliest time after `now` at which a segment arrives.
     pub(crate) fn next_arrival(&self, now: Time) -> Option<Time> {
         let ends =
             self.busy.iter().filter_map(|number| self.connections.get(number)).flat_map(|one| &one.ends);
         ends.filter_map(End::next_arrival).filter(|due| *due > now).min()
     }
 
-    /// Takes what programs have written, and delivers what has arrived.
+    /// Collects the bytes that programs have written, and delivers the segments that are due.
     pub(crate) fn exchange(&mut self, now: Time) -> Result<(), Errno> {
         let mut keys = Vec::new();
         if !self.connections.is_empty() {
             let count = self.readable.wait(&mut self.events, EpollTimeout::ZERO)?;
             keys.extend(self.events[..count].iter().map(EpollEvent::data));
         }
-        // Delivering can reopen a full window, and the end of a stream only shows after its last bytes.
+        // After any activity, another exchange is needed. A delivery can unblock a sender, and an end of
+        // stream is only seen after the last bytes were read.
         self.may_have_more = !keys.is_empty() || !self.busy.is_empty();
         keys.sort_unstable();
         for key in keys {
@@ -418,10 +425,11 @@ impl Network {
         self.last_port
     }
 
-    /// Puts a segment on its way from this side of a connection. It does not overtake earlier ones.
+    /// Queues a segment from one side of a connection, with a random latency. Segments are never reordered.
     fn send(&mut self, number: u64, side: usize, segment: Segment, now: Time) {
         let ends = &mut self.connections.get_mut(&number).expect("the connection is open").ends;
-        // As in a private network, only the links between nodes have a delay. Clients are on the last host.
+        // Apply the configured delay only between two different nodes. The test's clients run on the last
+        // host, and get only the base latency.
         let is_between_nodes =
             ends[0].host != ends[1].host && ends.iter().all(|end| Some(&end.host) != self.hosts.last());
         let due = now + self.random.random_range(LATENCY) + if is_between_nodes { self.delay } else { 0 };
@@ -432,12 +440,14 @@ impl Network {
         self.busy.insert(number);
     }
 
-    /// Watches an end for bytes if, and only if, they may be taken.
+    /// Registers a connection end with the `readable` epoll while it may send more, and deregisters it
+    /// otherwise.
     fn update_watch(&mut self, number: u64, side: usize) -> Result<(), Errno> {
         let end = &mut self.connections.get_mut(&number).expect("the connection is open").ends[side];
-        let Some(stream) = end.stream.as_ref().filter(|_| end.takes_more() != end.is_watched) else {
+        if end.takes_more() == end.is_watched {
             return Ok(());
-        };
+        }
+        let Some(stream) = &end.stream else { return Ok(()) };
         if end.is_watched {
             self.readable.delete(stream)?;
         } else {
@@ -448,7 +458,7 @@ impl Network {
     }
 }
 
-/// Prepares a socket of the network itself.
+/// Makes one of the network's own streams nonblocking, and gives it a fixed buffer size.
 fn prepare(stream: &UnixStream) -> Result<(), Errno> {
     stream.set_nonblocking(true).map_err(|error| errno_of(&error))?;
     socket::setsockopt(stream, sockopt::SndBuf, &SEND_BUFFER)

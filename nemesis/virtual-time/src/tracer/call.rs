@@ -22,7 +22,7 @@ const PATH_PIECE: u64 = 256;
 pub(super) enum Reply {
     /// The kernel executes the call.
     Kernel,
-    /// It returns this value, and the kernel never sees it.
+    /// The call returns this value without being executed by the kernel.
     Value(u64),
     /// The thread stays stopped. Its wait is already registered with the scheduler.
     Wait(Wait),
@@ -62,7 +62,7 @@ impl Call {
         self.registers
     }
 
-    /// Makes the kernel skip the call, which returns this value.
+    /// Makes the kernel skip the call, and sets its return value.
     pub(super) fn skip(&self, value: u64) -> Result<(), Errno> {
         let registers = user_regs_struct { orig_rax: u64::MAX, rax: value, ..self.registers };
         ptrace::setregs(Pid::from_raw(self.thread), registers)
@@ -115,13 +115,13 @@ pub(super) fn write_memory(thread: ThreadId, address: u64, bytes: &[u8]) -> Resu
     if count == remote.len { Ok(()) } else { Err(Errno::EFAULT) }
 }
 
-/// An argument of the type `int`. The upper half of its register is undefined.
+/// Converts a system call argument to an `int`. The upper half of its register is undefined.
 #[expect(clippy::cast_possible_truncation, reason = "that is its purpose")]
 pub(super) fn int(argument: u64) -> i32 {
     argument as i32
 }
 
-/// An argument of the type `size_t`.
+/// Converts a system call argument to a `size_t`.
 #[expect(clippy::cast_possible_truncation, reason = "this is x86-64")]
 pub(super) fn size(argument: u64) -> usize {
     argument as usize

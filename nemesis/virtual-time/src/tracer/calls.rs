@@ -162,7 +162,7 @@ impl Tracer {
         Ok(Reply::Value(size_of_val(&CORES) as u64))
     }
 
-    /// Describes an idle machine that has just started, with the real size of its memory.
+    /// Emulates `sysinfo`. Reports an idle machine that has just booted, with the real amount of memory.
     fn sysinfo(&mut self, call: &Call) -> Answer {
         let memory = sysinfo()?.ram_total();
         let mut words = [0; size_of::<libc::sysinfo>() / 8];

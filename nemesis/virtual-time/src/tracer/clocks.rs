@@ -13,23 +13,24 @@ use crate::scheduler::{ThreadId, Time};
 
 pub(super) const SECOND: Time = 1_000_000_000;
 pub(super) const MILLISECOND: Time = 1_000_000;
-/// The units of the second field of a `timeval` and of a `timespec`.
+/// The sub-second units of a `timeval` and a `timespec`, respectively.
 pub(super) const MICROSECOND: Time = 1_000;
 pub(super) const NANOSECOND: Time = 1;
 
 /// The wall clock's value at time 0: 2030-01-01, 00:00 UTC.
 const WALL_ORIGIN: Time = 1_893_456_000 * SECOND;
-/// The other clocks' value at time 0. It is nonzero because programs subtract from it.
+/// The monotonic clocks' value at time 0. It is large so that programs can subtract durations without
+/// underflow.
 const MONOTONIC_ORIGIN: Time = 100_000 * SECOND;
-/// Shorter sleeps count as spinning, as in Go's monitor thread.
+/// A thread that sleeps for less than this is treated as spinning, and its sleeps get exponentially longer.
 const MIN_SLEEP: Time = 100 * MICROSECOND;
-/// Go's monitor thread sleeps for between these two times, depending on the load. In a cluster it always gets
-/// the longer one, because it would otherwise cause a large share of all stops.
+/// The Go runtime's `sysmon` thread sleeps for 20 µs to 10 ms. In a cluster, its shortest sleep is extended
+/// to the longest, because it would otherwise make a large share of all traced calls.
 const GO_MONITOR_MIN_SLEEP: Time = 20 * MICROSECOND;
 const GO_MONITOR_MAX_SLEEP: Time = 10 * MILLISECOND;
-/// In a cluster, any other short `nanosleep` lasts at least this long.
+/// In a cluster, a nonzero `nanosleep` below `MIN_SLEEP` is extended to at least this duration.
 const CLUSTER_NAP: Time = 2 * MILLISECOND;
-/// The unit of `times`.
+/// The length of the clock tick that `times(2)` counts in.
 pub(super) const TICK: Time = 10 * MILLISECOND;
 
 const RDTSC: [u8; 2] = [0x0f, 0x31];
@@ -117,7 +118,7 @@ impl Tracer {
         Ok(Reply::Value(self.reading(call.process, libc::CLOCK_MONOTONIC) / TICK))
     }
 
-    /// Reports all CPU time as user time, and no use of anything else.
+    /// Emulates `getrusage`. Reports all CPU time as user time, and zero for every other field.
     pub(super) fn getrusage(&mut self, call: &Call) -> Answer {
         let [_, usage, ..] = call.arguments();
         call.write(usage, &[0; size_of::<libc::rusage>()])?;
@@ -148,7 +149,7 @@ impl Tracer {
 
     fn sleep(&mut self, call: &Call, deadline: Time, remainder: u64) -> Answer {
         let thread = call.thread;
-        // glibc sleeps with `clock_nanosleep` instead.
+        // A plain `nanosleep` suggests a Go program, because glibc uses `clock_nanosleep`.
         let may_be_go = self.hosts.is_some() && call.number() == libc::SYS_nanosleep;
         match self.time_left(deadline) {
             GO_MONITOR_MIN_SLEEP if may_be_go => self.scheduler.nap(thread, GO_MONITOR_MAX_SLEEP),

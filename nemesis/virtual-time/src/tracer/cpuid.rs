@@ -26,23 +26,24 @@ const FREE_QUERIES: u64 = 5_000;
 
 const RDRAND: u32 = 1 << 30;
 const RDSEED: u32 = 1 << 18;
-/// A hardware transaction aborts at any interrupt.
+/// The feature bit for transactional memory. It is hidden because any interrupt aborts a transaction, which
+/// isn't deterministic.
 const TRANSACTIONS: u32 = 1 << 11;
-/// These two reveal which core the cluster runs on.
+/// `RDPID` and `APIC_ID` are hidden because they reveal which core the program runs on.
 const RDPID: u32 = 1 << 22;
 const APIC_ID: u32 = 0xff << 24;
 
 impl Tracer {
-    /// Turns on the trap before a program's first traced call. Only the program itself can do that, and
-    /// `exec` undoes it.
+    /// Makes `cpuid` trap, by injecting an `arch_prctl` call before the program's first traced call. Only the
+    /// program itself can change this setting, and `exec` resets it.
     pub(super) fn trap_cpuid(&mut self, call: &Call) -> Answer {
         let orig_rax = libc::SYS_arch_prctl.cast_unsigned();
         let registers = user_regs_struct { orig_rax, rdi: ARCH_SET_CPUID, rsi: 0, ..call.registers() };
         self.follow(call, registers, Return::Injected)
     }
 
-    /// Executes the instruction at which a thread got SIGSEGV, and returns true, if that instruction is
-    /// `cpuid`.
+    /// Emulates `cpuid` for a thread that got SIGSEGV. Returns false if the thread stopped at a different
+    /// instruction.
     pub(super) fn emulate_cpuid(&mut self, thread: ThreadId) -> Result<bool, Errno> {
         let stopped = Call::of(self.thread(thread).process, thread)?;
         let mut registers = stopped.registers();
@@ -50,7 +51,8 @@ impl Tracer {
         if stopped.read(registers.rip, &mut code).is_err() || code != CPUID {
             return Ok(false);
         }
-        // The number of queries depends on the CPU, so they only take time if the thread spins on them.
+        // The first `FREE_QUERIES` queries take no virtual time, because their number depends on the CPU
+        // model. Later queries do, so that a loop around `cpuid` still advances the clock.
         let queries = &mut self.thread(thread).cpuid_queries;
         *queries += 1;
         if *queries > FREE_QUERIES {

@@ -24,13 +24,13 @@ use crate::process::End;
 use crate::scheduler::{Futex, ThreadId, Time};
 use crate::sys;
 
-/// A process of the program.
+/// A traced process.
 pub(super) struct Member {
     pub(super) id: ThreadId,
     pub(super) parent: Option<ThreadId>,
-    /// All processes that it descends from, including those that have ended.
+    /// The process's ancestors, including those that have exited.
     pub(super) ancestors: Vec<ThreadId>,
-    /// Its host, if it belongs to a cluster.
+    /// The virtual host that the process runs on. Outside a cluster, this is localhost.
     pub(super) host: Ipv4Addr,
     pub(super) clock: Option<Clock>,
     pub(super) cpu_time: Time,
@@ -44,7 +44,7 @@ pub(super) struct Thread {
     pub(super) id: ThreadId,
     pub(super) process: ThreadId,
     pub(super) stopped_in: Option<(Call, Wait)>,
-    /// Whether it was woken for a signal.
+    /// True if the thread's wait was interrupted by a signal.
     pub(super) is_signalled: bool,
     /// True if only this thread is exiting, rather than its whole process.
     pub(super) is_exiting: bool,
@@ -79,7 +79,7 @@ impl Tracer {
     }
 
     pub(super) fn with_descendants(&self, process: ThreadId) -> Vec<ThreadId> {
-        // A parent comes before its children.
+        // One pass is enough, because `members` lists parents before their children.
         let mut family = vec![process];
         for member in &self.members {
             if member.parent.is_some_and(|parent| family.contains(&parent)) {
@@ -143,7 +143,7 @@ impl Tracer {
             _ => 0,
         };
 
-        // The child stops automatically before its first instruction.
+        // Wait for the child's initial ptrace stop, unless it has already been reported.
         while !self.early_threads.contains(&child) {
             match sys::wait(self.group)? {
                 (thread, status) if libc::WIFSTOPPED(status) => self.early_threads.push(thread),
@@ -182,7 +182,8 @@ impl Tracer {
     }
 
     pub(super) fn exit_thread(&mut self, call: &Call) -> Answer {
-        // The kernel reports the main thread's exit only after all other threads have exited.
+        // Delay the main thread's exit until it is the last thread. The kernel wouldn't report the exit
+        // before then, so the tracer would hang waiting for it.
         let threads = self.threads.iter().filter(|thread| thread.process == call.process).count();
         if call.thread == call.process && threads > 1 {
             self.scheduler.wait(call.thread, None);
@@ -236,7 +237,7 @@ impl Tracer {
     fn notify_orphans(&mut self, parent: ThreadId) {
         let children = self.members.iter().filter(|member| member.parent == Some(parent));
         for child in children.map(|member| member.id).collect::<Vec<_>>() {
-            // A stopped thread can only be unreachable because it got SIGKILL.
+            // If ptrace can't reach a child that should be stopped, its parent-death signal was SIGKILL.
             let is_stopped =
                 self.threads.iter().any(|thread| thread.id == child && thread.stopped_in.is_some());
             if is_stopped && ptrace::getregs(Pid::from_raw(child)) == Err(Errno::ESRCH) {
@@ -252,7 +253,7 @@ impl Tracer {
     fn reap_orphans(&mut self, parent: ThreadId) {
         if self.hosts.is_some() {
             for (_, orphan) in self.zombies.extract_if(.., |(other, _)| *other == parent) {
-                // The parent may have reaped it already.
+                // Ignore errors, because the parent may have reaped this child before exiting.
                 let _ = waitpid(Pid::from_raw(orphan), Some(WaitPidFlag::WNOHANG));
             }
         }
@@ -271,8 +272,8 @@ impl Tracer {
         self.await_dying()
     }
 
-    /// Waits for the processes that die with their parent, so that no thread can see them disappear in real
-    /// time.
+    /// Waits for the processes that the kernel is killing because their parent died. Otherwise, other threads
+    /// would see them disappear at a nondeterministic time.
     pub(super) fn await_dying(&mut self) -> Result<(), Errno> {
         while let Some(process) = self.dying.pop() {
             self.may_be_ready = true;
@@ -283,7 +284,7 @@ impl Tracer {
 
     /// Kills every process of the program, and waits until all are gone.
     pub(super) fn kill_all(&mut self) {
-        // The ID of an empty process group may have been reused.
+        // Send no signal if all threads have exited, because the group's ID may have been reused.
         if self.threads.is_empty() {
             return;
         }

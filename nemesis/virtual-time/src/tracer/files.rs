@@ -1,4 +1,4 @@
-//! Reading and writing. The tracer looks at a program's files through copies of its descriptors.
+//! Handles read and write calls. The tracer inspects a program's files through duplicates of its descriptors.
 
 use std::os::fd::{AsFd, OwnedFd};
 
@@ -22,7 +22,8 @@ use crate::sys;
 const RANDOM_DEVICES: [libc::dev_t; 2] = [makedev(1, 8), makedev(1, 9)];
 /// The largest pipe that Linux grants by default.
 const LARGE_PIPE: i32 = 1 << 20;
-/// Each buffer costs the tracer two system calls, so the kernel handles a longer list faster.
+/// The maximum number of buffers in a `writev` that `bytes_of_short_write` copies. Each costs the tracer two
+/// system calls, so longer lists are left to the kernel.
 const MAX_SHORT_BUFFERS: u64 = 4;
 
 /// A file's device and inode numbers.
@@ -71,7 +72,8 @@ impl Tracer {
         let (file, status) = self.inspected.take().map_or_else(|| self.inspect(call, descriptor), Ok)?;
         match status.st_mode & libc::S_IFMT {
             libc::S_IFREG | libc::S_IFDIR => {
-                // A thread that keeps reading at the end of a file spins.
+                // Reset spin detection only if there is data left. Repeated reads at the end of a file count
+                // as spinning.
                 if lseek(&file, 0, Whence::SeekCur).is_ok_and(|position| position < status.st_size) {
                     self.scheduler.got_input(call.thread);
                 }
@@ -101,8 +103,8 @@ impl Tracer {
             return self.capture(call, *stream);
         }
         match status.st_mode & libc::S_IFMT {
-            // A writable pipe only guarantees room for one page. A longer write could block while the reader
-            // is stopped.
+            // Enlarge the pipe before a long write. A writable pipe only guarantees room for one page, so the
+            // write could otherwise block while the reader is stopped.
             libc::S_IFIFO if call.number() != libc::SYS_write || size(length) > libc::PIPE_BUF => {
                 let _ = fcntl(&file, FcntlArg::F_SETPIPE_SZ(LARGE_PIPE));
             }
@@ -129,7 +131,8 @@ impl Tracer {
         let is_socket = status.st_mode & libc::S_IFMT == libc::S_IFSOCK;
         let is_write = events == PollFlags::POLLOUT;
         let file_flags = fcntl(&file, FcntlArg::F_GETFL)?;
-        // The wrong end of a pipe never becomes ready, and the kernel rejects the call without waiting.
+        // Don't wait if the file isn't open for this direction. It would never become ready, and the kernel
+        // fails the call immediately.
         if file_flags & libc::O_ACCMODE == if is_write { libc::O_RDONLY } else { libc::O_WRONLY } {
             return Ok(Reply::Kernel);
         }
@@ -143,7 +146,8 @@ impl Tracer {
         let question = if self.claim_signal_file(call.process, status.into()) {
             Question::Signal(status.into())
         } else if self.hosts.is_some() && (is_socket || is_write) {
-            // A long write to a pipe needs the same care as one to a socket.
+            // Writes to pipes also take the socket path, which keeps a long write from blocking in the
+            // kernel.
             Question::Socket(status.st_ino)
         } else {
             Question::Transfer
@@ -187,8 +191,8 @@ pub(super) fn bytes_of_write(call: &Call) -> Result<Vec<u8>, Errno> {
     read_buffers(call, &buffers_of_write(call)?)
 }
 
-/// Returns the bytes of a write that has no special flags, if a writable socket would certainly take them
-/// all.
+/// Returns the bytes of a write that is at most `PIPE_BUF` long and has no special flags. A writable socket
+/// always accepts such a write in full.
 pub(super) fn bytes_of_short_write(call: &Call) -> Option<Vec<u8>> {
     let [_, _, count, flags, ..] = call.arguments();
     let is_plain = match call.number() {

@@ -12,8 +12,8 @@ use super::storage::LOCK_COMMANDS;
 /// Calls that fail as on an old kernel. libc probes them in every program and always falls back, so they
 /// aren't reported.
 const PROBES: &[c_long] = &[libc::SYS_clone3, libc::SYS_rseq];
-/// Calls that succeed and do nothing: the program stays on its core, and outside of a cluster in its process
-/// group.
+/// Calls that report success without doing anything, so that the program stays on its core. Outside a
+/// cluster, the process group calls below are ignored too.
 const IGNORED: &[c_long] = &[libc::SYS_sched_setaffinity];
 const OF_GROUPS: &[c_long] = &[libc::SYS_setpgid, libc::SYS_setsid];
 /// The offset of the first argument in the filter's input.
@@ -33,13 +33,14 @@ pub(super) fn program(is_cluster: bool) -> Vec<sock_filter> {
     };
     let mut unsupported = UNSUPPORTED.iter().map(|(call, _)| *call);
     if is_cluster {
-        // The ids in a cluster's own namespace are the same in each run.
+        // Don't emulate these calls, because a cluster's PID namespace already makes IDs reproducible.
         add(&mut [libc::SYS_getpid, libc::SYS_getppid].into_iter(), libc::SECCOMP_RET_ALLOW);
         add(&mut CLUSTER_CALLS.iter().map(|(call, _)| *call).chain(unsupported), libc::SECCOMP_RET_TRACE);
     } else {
         add(&mut ID_CALLS.iter().map(|(call, _)| *call), libc::SECCOMP_RET_TRACE);
         add(&mut OF_GROUPS.iter().copied(), libc::SECCOMP_RET_ERRNO);
-        // Stopping at these calls would change the timing of stored cases.
+        // Fail these calls in the filter. Tracing them would take virtual time, which would change how saved
+        // test cases replay.
         add(&mut unsupported, MISSING);
         add(&mut [libc::SYS_sendfile].into_iter(), MISSING);
     }
@@ -70,9 +71,9 @@ fn rules_on_arguments() -> Vec<sock_filter> {
     .concat()
 }
 
-/// Lets Go's scheduler check for network events without a stop, which saves a sixth of all stops in etcd.
-/// That call never waits. Polls with other arguments are still traced, because they may be spinning without
-/// making any other call.
+/// Returns a rule that doesn't trace the Go runtime's nonblocking `epoll_pwait` (zero timeout, 128 events).
+/// This saves a sixth of all ptrace stops in etcd. Other polls are still traced, because they may be the only
+/// call in a busy loop.
 fn pass_polls_of_go() -> Vec<sock_filter> {
     let mut block = vec![load(ARGUMENTS + 8 * 3)];
     block.extend(rule(libc::BPF_JGT, 0, libc::SECCOMP_RET_TRACE));
@@ -90,7 +91,7 @@ fn only_if(call: c_long, position: u32, comparison: u32, values: &[u32]) -> Vec<
     for_call(call, block)
 }
 
-/// Makes all other calls skip a block of instructions.
+/// Prefixes `block` with a jump, so that it only runs for the system call `call`.
 fn for_call(call: c_long, mut block: Vec<sock_filter>) -> Vec<sock_filter> {
     let length = u8::try_from(block.len()).expect("the block is short");
     block.insert(0, sock_filter { jf: length, ..instruction(libc::BPF_JMP | libc::BPF_JEQ, operand(call)) });

@@ -25,7 +25,8 @@ pub(super) fn lock() -> ForkGuard {
     FORK_LOCK.write().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Waits until no program that is being started holds a descriptor that this thread has closed.
+/// Waits until any child that another tracer has forked has finished its `exec`, which closes the descriptors
+/// that it inherited from this process.
 pub(super) fn wait_for_exec() {
     drop(FORK_LOCK.read());
 }

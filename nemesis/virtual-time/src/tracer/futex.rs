@@ -29,7 +29,8 @@ impl Tracer {
                 let deadline = read_time(call, timeout, NANOSECOND)?.map(|time| time.saturating_sub(origin));
                 self.wait_on_futex(call, futex, deadline)
             }
-            // Threads that wait on an unrelated word must not use up the wakeup.
+            // Wake all waiters of a shared futex. It is only identified by its page offset, so waking just
+            // one could pick a waiter on an unrelated futex.
             libc::FUTEX_WAKE if !is_private => {
                 Ok(Reply::Value(self.scheduler.wake_futex(futex, usize::MAX).min(1) as u64))
             }
@@ -75,7 +76,7 @@ fn read_word(call: &Call) -> Result<u32, Errno> {
     Ok(u32::from_ne_bytes(word))
 }
 
-/// True if the word of a waiting call doesn't have the value that the call expects.
+/// True if the futex's value differs from the value that a `FUTEX_WAIT` call expects.
 fn has_changed(call: &Call) -> Result<bool, Errno> {
     Ok(read_word(call)?.cast_signed() != int(call.arguments()[2]))
 }

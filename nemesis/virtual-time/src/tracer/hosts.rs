@@ -1,4 +1,5 @@
-//! What only a cluster has: the host of each process, with its name, its random bytes and its files.
+//! The tracer's state for a cluster of virtual hosts: their names, network, disks, clocks and random number
+//! generators.
 #![expect(clippy::disallowed_types, clippy::disallowed_methods, reason = "the kernel gives files real times")]
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -85,25 +86,27 @@ const NAME_OFFSET: u64 = 65;
 pub(super) struct Hosts {
     pub(super) cluster: Cluster,
     pub(super) network: Network,
-    /// None if this machine can't create a network interface.
+    /// The emulated `eth0`, or `None` if this machine doesn't allow creating it.
     pub(super) interface: Option<Interface>,
     pub(super) disks: Disks,
     pub(super) clocks: BTreeMap<Ipv4Addr, WallClock>,
     pub(super) stalls: Stalls,
-    /// The random bytes of each host, so that what one host does changes no other's.
+    /// A separate generator for each host, so that one host's use of random bytes doesn't affect the others.
     pub(super) random: BTreeMap<Ipv4Addr, ChaCha8Rng>,
-    /// The device of the cluster's own files, and the modification time of each by its inode.
+    /// The device number of the cluster's tmpfs. `file_times` holds the virtual modification times of its
+    /// files.
     pub(super) device: libc::dev_t,
     pub(super) file_times: BTreeMap<libc::ino_t, Time>,
     pub(super) proc_device: libc::dev_t,
     pub(super) statistics: Statistics,
-    /// What a process on each host has [done without](super::obstacles).
+    /// The unsupported features, such as IPv6, that a process on each host requested but kept running
+    /// without. They aren't blamed for later failures.
     pub(super) needless: BTreeSet<(Ipv4Addr, &'static str)>,
-    /// The last thing that a process on each host lacked right before it failed.
+    /// For each host, the last unsupported feature that a process requested right before it failed.
     pub(super) fatal_lacks: BTreeMap<Ipv4Addr, Lack>,
     /// The last time at which each host wrote to a TCP socket.
     pub(super) last_sent: BTreeMap<Ipv4Addr, Time>,
-    /// The real time of the start.
+    /// The real time at which the cluster was started.
     pub(super) started: SystemTime,
 }
 
@@ -149,7 +152,8 @@ impl Tracer {
         self.hosts.as_mut().expect("only a cluster traces this call")
     }
 
-    /// True if a process runs in a cluster, but not on the first program's host.
+    /// True if a process belongs to a node under test, meaning any host of a cluster except the one that runs
+    /// the first program.
     pub(super) fn is_on_node(&self, process: ThreadId) -> bool {
         self.hosts.as_ref().is_some_and(|hosts| hosts.first() != self.member(process).host)
     }
@@ -159,10 +163,10 @@ impl Tracer {
         name.map_or("", String::as_str)
     }
 
-    /// Moves a process to the host that this entry of its environment names, if it names one.
+    /// If the environment entry at address `entry` sets `HOST_VARIABLE`, assigns the process to that host.
     pub(super) fn read_host(&mut self, stopped: &Call, entry: u64) {
         let mut bytes = [0; HOST_VARIABLE.len() + "=255.255.255.255".len()];
-        // A short entry at the very end of the stack cannot be read so far.
+        // This fixed-size read fails if a short entry lies at the very end of the stack. Skip that entry.
         if stopped.read(entry, &mut bytes).is_err() {
             return;
         }

@@ -1,8 +1,7 @@
-//! The ids of processes and threads, as the program sees them.
+//! Translates between real process and thread IDs and the virtual IDs that a program sees.
 //!
-//! Programs mix ids into their random numbers, so the ids come from the seed. The kernel knows only the real
-//! ones. The calls that return an id are therefore answered here, or followed to their end, where the result
-//! is replaced.
+//! Programs mix IDs into their random numbers, so the virtual IDs must depend only on the seed. A call that
+//! returns an ID is either emulated here, or executed by the kernel and then has its result replaced.
 #![expect(clippy::unnecessary_wraps, reason = "all handlers have one signature")]
 
 use std::collections::BTreeMap;
@@ -19,8 +18,8 @@ use super::returns::Return;
 use crate::scheduler::ThreadId;
 use crate::sys::SENDER_OFFSET;
 
-/// Above the largest id that Linux gives, so that a signal to such an id cannot reach another program.
-/// Threads are numbered from the end of this range.
+/// The range of virtual process IDs. It lies above Linux's maximum PID, so a signal sent to a virtual ID
+/// can't reach an unrelated process. Virtual thread IDs start after this range.
 const PROCESS_IDS: Range<i32> = 5_000_000..9_999_999;
 
 /// The calls that are traced only because they take or return an id.
@@ -37,8 +36,8 @@ pub(super) const ID_CALLS: &[(c_long, Handler)] = &[
     (libc::SYS_sched_setscheduler, Tracer::pass_with_real_id),
 ];
 
-/// The virtual id for each real one. An entry outlives its process, whose parent still waits for it by that
-/// id.
+/// Maps real IDs to virtual IDs. Entries are kept after a process exits, because its parent may still wait
+/// for it by its virtual ID.
 #[derive(Default)]
 pub(super) struct Ids {
     by_real_id: BTreeMap<ThreadId, i32>,
@@ -46,12 +45,13 @@ pub(super) struct Ids {
 }
 
 impl Ids {
-    /// An id that is not the program's stays as it is.
+    /// Returns the virtual ID for a real ID. The ID of an untraced process is returned unchanged.
     pub(super) fn to_virtual(&self, id: ThreadId) -> i32 {
         self.by_real_id.get(&id).copied().unwrap_or(id)
     }
 
-    /// A real id stays as it is: the program can learn one from `/proc`, and libc keeps those of its threads.
+    /// Returns the real ID for a virtual ID. Other IDs are returned unchanged, because a program can also get
+    /// real IDs from `/proc` or from libc's thread structures.
     pub(super) fn to_real(&self, id: i32) -> ThreadId {
         self.by_real_id.iter().find(|(_, virtual_id)| **virtual_id == id).map_or(id, |(real, _)| *real)
     }
@@ -86,7 +86,7 @@ impl Tracer {
         Ok(value_of(parent.map_or(PROCESS_IDS.end, |parent| self.ids.to_virtual(parent))))
     }
 
-    /// Passes a call to the kernel, with the real id in place of the one that it names.
+    /// Passes a call to the kernel, after replacing the virtual ID in its arguments with the real ID.
     pub(super) fn pass_with_real_id(&mut self, call: &Call) -> Answer {
         let mut registers = call.registers();
         let is_second =
@@ -98,7 +98,8 @@ impl Tracer {
         self.follow(call, registers, Return::Id)
     }
 
-    /// The result of a call that has succeeded, with the virtual id in place of a real one.
+    /// Returns the result of a successful call, with any real ID translated to a virtual ID. For `waitid`,
+    /// translates the ID in the output buffer.
     pub(super) fn with_virtual_id(&self, call: &Call, result: u64) -> Result<u64, Errno> {
         let [_, _, information, ..] = call.arguments();
         if matches!(call.number(), libc::SYS_clone | libc::SYS_fork | libc::SYS_vfork | libc::SYS_wait4) {

@@ -46,7 +46,7 @@ impl Input {
             match pipe.write(self.queue.as_slices().0) {
                 Ok(written) => drop(self.queue.drain(..written)),
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => return,
-                // The program has closed its end.
+                // The program has closed its standard input, so discard the rest.
                 Err(_) => self.queue.clear(),
             }
         }

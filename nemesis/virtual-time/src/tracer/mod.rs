@@ -64,18 +64,19 @@ use crate::scheduler::{Scheduler, ThreadId, Time, Wakeup};
 use crate::sys;
 pub(crate) use crate::sys::continue_in_child;
 
-/// How far a busy program may get ahead of the time that its caller has set.
+/// The maximum virtual time that passes in one call to `run`.
 const MAX_LEAD: Time = 1_000_000;
-/// How long an interrupted thread of a cluster sleeps. This is enough for a short timeout to end a runaway
-/// process.
+/// How long a cluster's thread sleeps, in virtual time, after the watchdog has interrupted it. This gives a
+/// short timeout the chance to kill a runaway process.
 const CLUSTER_INTERRUPTION: Time = 100_000_000;
 /// A program that has written this many bytes stops until the caller has taken them.
 const MAX_OUTPUT: usize = 1 << 20;
-/// The number of [`ID_CALLS`] per thread that take no virtual time. Stored cases were timed without these
-/// calls, and only a spinning thread exceeds the limit.
+/// The number of [`ID_CALLS`] per thread that take no virtual time. Charging for them would change how saved
+/// test cases replay. Only a spinning thread exceeds the limit.
 const FREE_ID_QUERIES: u32 = 100;
-/// The number of file accesses outside a cluster that cost a thread no virtual time. Otherwise a different
-/// `PATH`, or a longer number in a `/proc` file, would change the run.
+/// The number of machine-dependent file accesses per thread that take no virtual time (see
+/// `answer_for_free`). Otherwise, a different `PATH` or a longer number in a `/proc` file would change the
+/// run.
 const FREE_LOOKS: u32 = 200_000;
 /// The signal that reports the end of a system call.
 const END_OF_CALL: i32 = libc::SIGTRAP | 0x80;
@@ -105,8 +106,8 @@ const PROGRAM_ERRORS: &[Errno] = &[
 ];
 
 pub(crate) struct Tracer {
-    /// The process group of the program, which has the id of its first process. In a cluster it is 1, for all
-    /// groups.
+    /// The process group to wait on, which has the ID of the program's first process. In a cluster it is 1,
+    /// so that `waitpid(-group)` matches every process.
     group: ThreadId,
     hosts: Option<Hosts>,
     scheduler: Scheduler,
@@ -114,11 +115,11 @@ pub(crate) struct Tracer {
     random: ChaCha8Rng,
     ids: Ids,
     members: Vec<Member>,
-    /// In the same order as in the scheduler.
+    /// The traced threads, in the same order as in the scheduler.
     threads: Vec<Thread>,
-    /// New threads whose first stop was reported before their creation.
+    /// New threads whose first stop was reported before their creator's `clone` event.
     early_threads: Vec<ThreadId>,
-    /// Processes that have ended, each with its parent, which may not have waited for it yet.
+    /// The `(parent, child)` pairs for exited processes that may not have been reaped yet.
     zombies: Vec<(ThreadId, ThreadId)>,
     /// Processes that the kernel is killing because their parent has ended.
     dying: Vec<ThreadId>,
@@ -128,7 +129,7 @@ pub(crate) struct Tracer {
     inspected: Option<(OwnedFd, FileStat)>,
     /// True if a thread has run or a timer has fired since the files were last polled.
     may_be_ready: bool,
-    /// True if the running thread could notice that its [clock](vdso) is a few microseconds behind.
+    /// True if the time in the running thread's [vDSO clock](vdso) must be updated before the thread resumes.
     is_clock_stale: bool,
     input: Input,
     /// Placeholder pipes for stdout and stderr. They stay empty because the tracer intercepts the writes.
@@ -242,7 +243,7 @@ impl Tracer {
         self.may_be_ready = true;
         self.is_clock_stale = true;
         match self.try_turn(id, wakeup) {
-            // A thread that cannot be reached has been killed, by the program or from outside.
+            // `ESRCH` means that the thread was killed, either by the program or externally.
             Err(Errno::ESRCH) => Ok(self.await_end_of_process(id)?),
             result => Ok(result?),
         }
@@ -275,7 +276,8 @@ impl Tracer {
                 (_, libc::SIGSEGV) if self.emulate_cycle_counter(id)? => !self.scheduler.preempts(id),
                 (_, libc::SIGSEGV) if self.emulate_cpuid(id)? => !self.scheduler.preempts(id),
                 (_, libc::SIGSTOP) => return self.on_interruption(id),
-                // A stopped process would wait for a real signal to continue.
+                // Drop job control signals. A process that really stopped would block the tracer until a real
+                // SIGCONT.
                 (_, libc::SIGTSTP | libc::SIGTTIN | libc::SIGTTOU) => true,
                 (_, other) => {
                     self.name_sender(id, other)?;
@@ -295,7 +297,8 @@ impl Tracer {
         if std::mem::take(&mut self.is_clock_stale) {
             self.set_clock(process, id)?;
         }
-        // The thread must not find a file still open that the tracer has closed.
+        // Let concurrent program starts finish first, because their forked children may keep this program's
+        // pipes open.
         forks::wait_for_exec();
         let _watch = self.watchdog.watch(process, id);
         let stops_at_return = self.thread(id).followed.is_some();
@@ -356,7 +359,8 @@ impl Tracer {
     /// Applies `reply`, and returns true if the thread keeps running. An error in `PROGRAM_ERRORS` becomes
     /// the call's result.
     fn carry_out(&mut self, call: Call, reply: Result<Reply, Errno>) -> Result<bool, Errno> {
-        // A copy that is still open would keep the program from closing its file.
+        // Drop our duplicate of the descriptor, because it would keep the file open after the program closes
+        // it.
         self.inspected = None;
         match reply {
             Ok(Reply::Kernel) => {}

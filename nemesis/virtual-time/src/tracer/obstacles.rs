@@ -1,8 +1,9 @@
-//! What a program needs and a cluster does not have. A failure that follows from that is not the program's.
+//! Tracks the unsupported features that programs request, so that the resulting failures aren't reported as
+//! bugs.
 //!
-//! Many programs ask for IPv6 or `io_uring`, and do well without. So such a lack is always reported, but it
-//! only excuses a crash or a hang that follows right after it, and only if no earlier process on the same
-//! host has done without.
+//! Many programs probe for IPv6 or `io_uring` and work fine without them. Every such request is reported, but
+//! it is only blamed for a crash or hang that immediately follows it. It isn't blamed if an earlier process
+//! on the same host kept running without the feature.
 
 use std::net::Ipv4Addr;
 use std::os::unix::process::ExitStatusExt as _;
@@ -15,14 +16,15 @@ use super::Tracer;
 use super::call::{Answer, Call};
 use crate::scheduler::{ThreadId, Time};
 
-/// A process that is still running this long after a refusal did not need what was refused.
+/// A process that is still running this long after it was denied a feature is assumed not to need that
+/// feature.
 const SURVIVAL: Time = 500_000_000;
 
 /// A host that sends nothing for this long may be hanging.
 const HANG: Time = 5_000_000_000;
 const HANG_SYMPTOM: &str = "stopped responding";
 
-/// Something that a process has not got.
+/// An unsupported feature that a process requested, and the time of its first request.
 #[derive(Clone, Copy)]
 pub(super) struct Lack {
     what: &'static str,
@@ -30,7 +32,8 @@ pub(super) struct Lack {
 }
 
 impl Tracer {
-    /// Keeps the first such sentence about the host of a process.
+    /// Records a limitation of virtual time that may explain a failure, as the host's name followed by
+    /// `predicate`. Only the first message is kept.
     pub(super) fn record_obstacle(&mut self, process: ThreadId, predicate: &str) {
         let sentence = format!("{} {predicate}", self.name_of_host(process));
         self.record.obstacle.get_or_insert(sentence);
@@ -63,10 +66,12 @@ impl Tracer {
         Some(format!("{} {}", hosts.cluster.names[&host], explain(HANG_SYMPTOM, lack.what)))
     }
 
-    /// True if a host has been silent ever since one of its processes lacked something.
+    /// True if a server stopped sending right after it requested this unsupported feature, and hasn't sent
+    /// since.
     fn is_hanging(&self, host: Ipv4Addr, lack: Lack) -> bool {
         let Some(hosts) = &self.hosts else { return false };
-        // A worker without a port may never send anything.
+        // Only consider hosts that listen on a port, because a healthy background worker may never send
+        // anything.
         let is_server = !hosts.network.listening(host).is_empty();
         let last_sent = hosts.last_sent.get(&host).copied().unwrap_or_default();
         let is_silent = last_sent < lack.since + SURVIVAL && self.scheduler.now() > lack.since + HANG;

@@ -48,7 +48,7 @@ impl Watched {
     }
 }
 
-/// The kind of call, with what is needed to write its result.
+/// The kind of call that is waiting for files, with the data needed to write its result.
 pub(super) enum Question {
     Transfer,
     /// A read or write in a cluster, on the socket with this inode.
@@ -61,7 +61,7 @@ pub(super) enum Question {
         entries: Vec<[u8; 8]>,
         positions: Vec<usize>,
     },
-    /// The set and the descriptor of each watched file.
+    /// A `select` call, with the set index (read, write or except) and the descriptor of each watched file.
     Select {
         members: Vec<(usize, usize)>,
     },
@@ -71,7 +71,7 @@ pub(super) struct FileWait {
     question: Question,
     files: Vec<Watched>,
     deadline: Option<Time>,
-    /// The mask of signals that replaces the thread's own.
+    /// The signal mask that a call such as `ppoll` installs while it waits.
     pub(super) blocked: Option<u64>,
 }
 
@@ -90,7 +90,8 @@ fn events(files: &[Watched]) -> Result<Vec<PollFlags>, Errno> {
 
 fn poll(entries: &mut [libc::pollfd]) -> Result<(), Errno> {
     while !entries.is_empty() {
-        // A pipe reports its end only after every copy of its other end has been closed.
+        // Let concurrent program starts finish first. Their forked children hold copies of our pipes, which
+        // would hide an end of file.
         forks::wait_for_exec();
         match sys::poll_now(entries) {
             Err(Errno::EINTR) => {}
@@ -230,7 +231,7 @@ impl Tracer {
             }
             self.scheduler.wait(call.thread, wait.deadline);
         } else if self.scheduler.polled_in_vain(call.thread) {
-            // Input still wakes the thread immediately.
+            // The thread is busy-polling, so make it sleep. Input still wakes it immediately.
             self.scheduler.nap(call.thread, 0);
         } else {
             return self.report(call, wait, &events);
@@ -270,8 +271,8 @@ impl Tracer {
             return self.report(call, wait, &events);
         }
         if is_signalled && has_signal(call.thread, wait.blocked) {
-            // The kernel knows whether the handler wants a read to be restarted, and only it can change the
-            // mask. It does not block with a signal pending.
+            // Let the kernel interrupt reads, writes and calls with a signal mask, because only it can apply
+            // `SA_RESTART` and change the mask. The call won't block, since a signal is pending.
             return if matches!(wait.question, Question::Transfer | Question::Socket(_) | Question::Signal(_))
                 && call.number() != libc::SYS_connect
                 || wait.blocked.is_some()
@@ -281,12 +282,13 @@ impl Tracer {
                 Err(Errno::EINTR)
             };
         }
-        // Another thread has taken the input or the signal.
+        // Keep waiting, because another thread has consumed the input or the signal.
         self.scheduler.wait(call.thread, wait.deadline);
         Ok(Reply::Wait(Wait::Files(wait)))
     }
 
-    /// Ends a call with these events, which may all be empty.
+    /// Completes a waiting call, given the events of each watched file. If there are no events, the call has
+    /// timed out.
     fn report(&mut self, call: &Call, mut wait: FileWait, events: &[PollFlags]) -> Answer {
         if events.iter().any(|events| events.contains(PollFlags::POLLIN)) {
             self.scheduler.got_input(call.thread);

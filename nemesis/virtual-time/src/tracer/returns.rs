@@ -1,4 +1,5 @@
-//! The calls that the kernel carries out, and that the tracer sees again at their end to finish them.
+//! Post-processes system calls that the kernel executes. The tracer stops the thread again when the call
+//! returns, to record its effect or change its result.
 
 use std::os::fd::OwnedFd;
 
@@ -19,41 +20,43 @@ const INSTRUCTION: u64 = 2;
 /// The time between two attempts to get a lock.
 const LOCK_INTERVAL: Time = 500_000;
 
-/// What is left to do at the end of a call.
+/// The tracer's remaining work when a system call returns.
 pub(super) enum Return {
-    /// It may return a real id of a process or thread.
+    /// Translate any process or thread ID in the result to a virtual ID.
     Id,
-    /// It returns a Unix socket that stands for a TCP socket.
+    /// Register the returned Unix socket as an emulated TCP socket.
     Socket,
-    /// The same for a connection to this listener.
+    /// Register the returned socket as a connection that this listener has accepted.
     Accepted(SocketId),
-    /// It has described a file.
+    /// Replace the timestamps in a `stat` result with virtual times.
     Status,
     HostName,
-    /// It may have created, removed, renamed, resized or touched a file.
+    /// Record that a file may have been created, removed, renamed, resized or touched.
     FileChange,
-    /// It has written to a file whose changes are mirrored.
+    /// Record a write to this file, so that a simulated power failure can undo it.
     FileWrite(OwnedFd),
-    /// It has received from a TCP socket, and the length of the sender's address is at this address.
+    /// Zero the length of the sender's address, because TCP reports no sender. The value is the location of
+    /// that length.
     Received(u64),
-    /// It returns a socket that stands for a `signalfd` with these signals.
+    /// Register the returned socket as an emulated `signalfd` for this set of signals.
     SignalFile(u64),
-    /// It has taken a signal for a read of a `signalfd`.
+    /// Convert the result of `rt_sigtimedwait` into the result of a `signalfd` read.
     Signal,
-    /// It has sent a signal to this process.
+    /// Wake this process, to which the call has sent a signal.
     Signalled(ThreadId),
-    /// Only its arguments were changed.
+    /// Only restore the call's original arguments.
     Plain,
-    /// It was a write to this socket, which had these flags before it was kept from blocking.
+    /// Restore this file's flags, after it was made nonblocking for one write.
     Write(OwnedFd, OFlag),
-    /// It has tried to get a lock without waiting, and is made again if that has failed.
+    /// Retry the call after a delay if it failed to get a file lock.
     Lock,
-    /// The tracer has inserted this call, so the program's own call comes next.
+    /// Restart the program's original call, which the tracer replaced with a call of its own.
     Injected,
 }
 
 impl Tracer {
-    /// Passes a call to the kernel with these registers. At its end, it gets its own arguments back.
+    /// Lets the kernel execute a call with these registers. When it returns, `on_return` restores the
+    /// original arguments and does the work in `then`.
     pub(super) fn follow(&mut self, call: &Call, registers: user_regs_struct, then: Return) -> Answer {
         if registers != call.registers() {
             ptrace::setregs(Pid::from_raw(call.thread), registers)?;
@@ -62,7 +65,7 @@ impl Tracer {
         Ok(Reply::Kernel)
     }
 
-    /// Handles a thread at the end of such a call. Returns whether it goes on.
+    /// Finishes a call that was started with `follow`. Returns true if the thread keeps running.
     pub(super) fn on_return(&mut self, id: ThreadId) -> Result<bool, Errno> {
         let Some((call, then)) = self.thread(id).followed.take() else { return Ok(true) };
         let user_regs_struct { rdi, rsi, rdx, r10, r8, r9, orig_rax, .. } = call.registers();

@@ -25,7 +25,7 @@ pub(super) const RECORD_SIZE: usize = size_of::<signalfd_siginfo>();
 pub(super) struct SignalFile {
     id: FileId,
     socket: OwnedFd,
-    /// The process whose signals it reports.
+    /// The process whose pending signals the file reports.
     process: ThreadId,
     creator: ThreadId,
     signals: u64,
@@ -37,7 +37,8 @@ impl Tracer {
         let [descriptor, set, _, flags, ..] = call.arguments();
         let [signals] = call.read_words(set)?;
         if int(descriptor) == -1 {
-            // The flags of both calls have the same values.
+            // Create a socket instead. The `signalfd4` flags can be passed on, because they equal
+            // `SOCK_NONBLOCK` and `SOCK_CLOEXEC`.
             let flags = if call.number() == libc::SYS_signalfd4 { int(flags) } else { 0 };
             let registers = user_regs_struct {
                 orig_rax: libc::SYS_socket.cast_unsigned(),
@@ -81,8 +82,8 @@ impl Tracer {
         Ok(())
     }
 
-    /// True if this is a `signalfd`. It then reports the signals of this process, which may have inherited
-    /// it.
+    /// Returns true if `id` is an emulated `signalfd`. If so, makes it report the signals of `process`, which
+    /// may have inherited it.
     pub(super) fn claim_signal_file(&mut self, process: ThreadId, id: FileId) -> bool {
         let Some(file) = self.signal_files.iter_mut().find(|file| file.id == id) else { return false };
         file.process = process;
@@ -90,8 +91,8 @@ impl Tracer {
         true
     }
 
-    /// Passes the files of a process that has exited back to their creator, or else to its first child, as a
-    /// daemon needs.
+    /// Reassigns each `signalfd` of an exited process to the process that created it. If the creator is gone,
+    /// the first child gets the file, which covers a program that daemonizes.
     pub(super) fn hand_over_signal_files(&mut self, process: ThreadId) {
         let child = self.members.iter().find(|member| member.parent == Some(process)).map(|member| member.id);
         for file in self.signal_files.iter_mut().filter(|file| file.process == process) {
@@ -119,7 +120,8 @@ impl Tracer {
         }
     }
 
-    /// Lets the kernel take one pending signal for a read of a `signalfd`.
+    /// Emulates a read of a `signalfd` by turning it into `rt_sigtimedwait`, which dequeues one pending
+    /// signal.
     pub(super) fn read_signal(&mut self, call: &Call, id: FileId) -> Answer {
         let [_, buffer, length, ..] = call.arguments();
         if call.number() != libc::SYS_read {
@@ -155,8 +157,8 @@ impl Tracer {
         let mut copy = |to: usize, from: usize, length| {
             record[to..][..length].copy_from_slice(&information[from..][..length]);
         };
-        // Both start with the signal, an error and a code. The sender's process and user follow, and then a
-        // value.
+        // Both structures start with the signal number, errno and code. In a `siginfo_t`, the sender's PID
+        // and UID are at byte 16, and the exit status or value is at byte 24.
         copy(0, 0, 12);
         copy(offset_of!(signalfd_siginfo, ssi_pid), 16, 8);
         if is_from_child {

@@ -21,7 +21,7 @@ use crate::sys;
 /// The signals that do nothing unless they have a handler.
 const HARMLESS: u64 = bit(libc::SIGCHLD) | bit(libc::SIGURG) | bit(libc::SIGWINCH) | bit(libc::SIGCONT);
 
-/// The signals with which libc cancels a thread, and changes the user of all threads.
+/// The internal signals that libc uses for `pthread_cancel`, and to apply `setuid` to all threads.
 const LIBC_SIGNALS: [i32; 2] = [32, 33];
 
 /// The signal that only asks whether its target exists.
@@ -31,7 +31,7 @@ pub(super) const fn bit(signal: i32) -> u64 {
     1 << (signal - 1)
 }
 
-/// The sets of signals that the kernel reports for a thread.
+/// The contents of a thread's `/proc/ID/status`, which lists its pending, blocked and ignored signals.
 struct Status(String);
 
 impl Status {
@@ -98,9 +98,9 @@ impl Tracer {
         let group_of = |process| getpgid(Some(Pid::from_raw(process))).map(Pid::as_raw);
         let group = if group == 0 { group_of(call.process)? } else { group };
 
-        // A signal from another host is meant for a whole node. A probe and SIGKILL reach every process that
-        // has left the group. Other signals reach only daemons, since the harness finds the rest of the
-        // family by itself.
+        // A signal from another host comes from the test harness and is meant for a whole node, so include
+        // descendants that have left the group. Signal 0 and SIGKILL go to all of them. Other signals only go
+        // to orphans, because the harness finds the other descendants itself.
         let caller = self.member(call.process).host;
         let family = self.with_descendants(group);
         let is_daemon = |member: &Member| {
@@ -111,8 +111,8 @@ impl Tracer {
             self.members.iter().filter(|member| group_of(member.id) == Ok(group) || is_daemon(member));
         let processes: Vec<ThreadId> = members.map(|member| member.id).collect();
         if processes.is_empty() {
-            // Let the kernel check for zombies in the group, except for a probe, which ignores them. Never
-            // pass on group 1, because -1 means every process.
+            // The group has no live process. Let the kernel check for zombies, with two exceptions: signal 0
+            // should ignore zombies, and `kill(-1)` would signal every process.
             return if group == 1 || signal == PROBE { Err(Errno::ESRCH) } else { Ok(Reply::Kernel) };
         }
         for process in processes {
@@ -184,15 +184,16 @@ impl Tracer {
         let thread = thread.or_else(|| self.receiver(process, signal));
         sys::signal(process, thread, signal)?;
         if signal == libc::SIGKILL {
-            // Only SIGKILL affects a stopped tracee, and it does so in real time.
+            // SIGKILL takes effect in real time, even on a stopped tracee. Wait for the exit to keep the run
+            // deterministic.
             return self.await_end_of_process(process);
         }
         self.interrupt_wait(process, thread);
         Ok(())
     }
 
-    /// Prepares the delivery of a signal. libc ignores its own signals unless they come from the same
-    /// process, and the kernel has recorded the tracer as their sender.
+    /// Makes libc's internal signals appear to come from the receiving process. The tracer is their real
+    /// sender, and libc would ignore them.
     pub(super) fn name_sender(&mut self, thread: ThreadId, signal: i32) -> Result<(), Errno> {
         if !LIBC_SIGNALS.contains(&signal) {
             return Ok(());

@@ -23,7 +23,8 @@ use crate::sys;
 const MAX_STEPS: usize = 10_000;
 const SYSCALL: [u8; 2] = [0x0f, 0x05];
 
-/// A position in a loop. The smallest is in the outermost function, which is the least likely to hold a lock.
+/// A position in a busy loop. Positions sort by stack depth first, so the minimum is in the outermost
+/// function, which is the least likely to hold a lock.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct Point {
     stack: Reverse<u64>,
@@ -31,7 +32,8 @@ struct Point {
 }
 
 impl Tracer {
-    /// Moves a thread that was interrupted in its own code to the smallest point of its loop.
+    /// Single-steps an interrupted thread to the minimum [`Point`] of its loop, so that it stops at the same
+    /// instruction in every run.
     pub(super) fn park_spinning_thread(&mut self, id: ThreadId) -> Result<(), Errno> {
         let Some(mut smallest) = self.step(id)? else { return Ok(()) };
         for _ in 0..MAX_STEPS {
@@ -46,8 +48,8 @@ impl Tracer {
         Ok(())
     }
 
-    /// Executes one instruction and returns its position. Returns `None` if only a regular turn can execute
-    /// it.
+    /// Single-steps one instruction and returns its position. Returns `None` if the instruction is a system
+    /// call, or if the thread gets a signal or exits.
     fn step(&mut self, id: ThreadId) -> Result<Option<Point>, Errno> {
         let stopped = Call::of(self.thread(id).process, id)?;
         let instruction = stopped.registers().rip;
@@ -60,10 +62,10 @@ impl Tracer {
         let Some(status) = self.await_stop(id)? else { return Ok(None) };
         match libc::WSTOPSIG(status) {
             libc::SIGTRAP => return Ok(Some(Point { stack: Reverse(stopped.stack_pointer()), instruction })),
-            // The instruction raises a fault again when the thread resumes, and SIGSTOP comes from the
-            // watchdog.
+            // These signals can be dropped. A faulting instruction raises its signal again when the thread
+            // resumes, and SIGSTOP comes from the watchdog.
             libc::SIGSEGV | libc::SIGBUS | libc::SIGFPE | libc::SIGILL | libc::SIGSTOP => {}
-            // Resuming the thread would discard any other signal.
+            // Send any other signal again, because resuming the thread would discard it.
             signal => sys::signal(stopped.process, Some(id), signal)?,
         }
         Ok(None)

@@ -15,8 +15,8 @@ use super::clocks::MICROSECOND;
 use super::storage::changes_files;
 use crate::scheduler::Time;
 
-/// A seed stalls one in this many calls. Frequent stalls find races, and rare ones leave timeouts
-/// undisturbed.
+/// The average number of calls per stall. Each run picks one of these values: frequent stalls expose races,
+/// and rare stalls avoid triggering timeouts.
 const CALLS_PER_STALL: [u32; 3] = [60, 300, 2000];
 const SHORTEST: Time = 100 * MICROSECOND;
 /// A stall is up to this many times as long as the shortest.
@@ -64,7 +64,8 @@ impl Stalls {
 impl Tracer {
     /// Decides whether a thread is delayed before this call, and puts it to sleep if so.
     pub(super) fn stalls(&mut self, call: &Call) -> bool {
-        // The first host runs the test itself, whose timing should stay exact.
+        // Only stall the I/O calls of nodes. The test harness is traced too, but its timing should stay
+        // exact.
         if !self.is_on_node(call.process) || !(TRANSFERS.contains(&call.number()) || changes_files(call)) {
             return false;
         }

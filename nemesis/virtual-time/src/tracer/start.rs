@@ -27,7 +27,8 @@ use crate::sys;
 
 const SHELL: &str = "/bin/sh";
 const WORD: u64 = 8;
-/// A tracer needs about ten descriptors, and there is one for each node of each run in progress.
+/// The open file limit to request. Every node of every concurrent run has a tracer, which needs about ten
+/// descriptors.
 const OPEN_FILES: libc::rlim_t = 65_536;
 
 impl Tracer {
@@ -113,7 +114,8 @@ impl Tracer {
             | Options::PTRACE_O_TRACEVFORK;
         ptrace::setoptions(Pid::from_raw(first), options)?;
         self.add_member(first, None)?;
-        // Containers may allow ptrace and forbid this.
+        // Check early that `pidfd_getfd` works, because a container may forbid it even though it allows
+        // ptrace.
         sys::copy_descriptor(&self.member(first).handle, libc::STDIN_FILENO)?;
 
         let personality = fs::read_to_string(format!("/proc/{first}/personality")).unwrap_or_default();
@@ -160,7 +162,8 @@ impl Tracer {
 
         self.member_mut(process).clock = None;
         let Some((entry, start)) = vdso else { return Ok(()) };
-        // Outside a cluster, stored cases rely on the timing of one stop per clock read.
+        // Outside a cluster, hide the vDSO instead of replacing it. Saved test cases only replay correctly if
+        // every clock read is a traced call.
         if self.hosts.is_some() && self.replace_vdso(&stopped, start, file_name).is_ok() {
             return Ok(());
         }

@@ -17,7 +17,7 @@ use crate::sys;
 /// The size of a `timespec` or `timeval`. The setting of a timer is two of them: interval and first expiry.
 const TIME_SIZE: u64 = 16;
 
-/// How a process names a timer.
+/// Identifies a timer within its process.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Name {
     Alarm,
@@ -44,9 +44,9 @@ pub(super) struct Timer {
     effect: Effect,
     clock: i32,
     due: Option<Time>,
-    /// 0 for a timer that fires once.
+    /// The period of a repeating timer, or 0 for a timer that fires once.
     interval: Time,
-    /// True if it is due at a certain time of day.
+    /// True if the deadline is an absolute wall-clock time, so that it moves when the clock jumps.
     follows_wall_clock: bool,
 }
 
@@ -64,22 +64,24 @@ impl Tracer {
         self.timers.iter().filter_map(|timer| timer.due).min()
     }
 
-    /// Returns true if any timer was due.
+    /// Fires all due timers. Returns true if there were any.
     pub(super) fn fire_timers(&mut self) -> bool {
         let now = self.scheduler.now();
         if self.next_timer().is_none_or(|due| due > now) {
             return false;
         }
         for position in 0..self.timers.len() {
-            // A signal may have ended a process, and its timers with it.
+            // The list can shrink during this loop, because a timer's signal may kill a process and remove
+            // its timers.
             let Some(timer) = self.timers.get_mut(position) else { break };
             let Some(due) = timer.due.filter(|due| *due <= now) else { continue };
-            // Expirations that were missed in a pause count as one.
+            // Schedule the next expiration, skipping any that were missed. A zero interval disarms the timer.
             timer.due = (now - due)
                 .checked_rem(timer.interval)
                 .map(|late| (now - late).saturating_add(timer.interval));
 
-            // These fail only if the process was killed, which its next turn reports.
+            // Ignore errors. Firing only fails if the process was killed, which is detected when it next
+            // runs.
             let process = timer.process;
             let _ = match timer.effect {
                 Effect::None => Ok(()),
@@ -89,8 +91,8 @@ impl Tracer {
                 }
                 Effect::Signal { signal, timer, value, thread } => {
                     let thread = thread.or_else(|| self.receiver(process, signal));
-                    // Linux queues a timer's signal only once, but real-time signals from others would pile
-                    // up.
+                    // Skip the signal if it is still pending, as Linux does for timers. Real-time signals
+                    // sent by the tracer would otherwise pile up.
                     if pending_signals(thread.unwrap_or(process)) & bit(signal) != 0 {
                         continue;
                     }
@@ -130,7 +132,8 @@ impl Tracer {
             self.count_leak("timer_create for CPU time");
             return Ok(Reply::Kernel);
         }
-        // The kernel numbers its timers from 0.
+        // Use high IDs for emulated timers, so that they don't collide with the kernel's IDs, which start
+        // at 0.
         let mut numbers = 1 << 20..i32::MAX;
         let timer = numbers.find(|number| self.find_timer(call, Name::Posix(*number)).is_none());
         let timer = timer.ok_or(Errno::EAGAIN)?;
@@ -205,7 +208,8 @@ impl Tracer {
             fs::read_to_string(format!("/proc/self/fdinfo/{}", file.as_raw_fd())).unwrap_or_default();
         let clock = details.lines().find_map(|line| line.strip_prefix("clockid:")?.trim().parse().ok());
 
-        // The descriptor may have been closed and used for another timer since.
+        // Replace any earlier entry, because the descriptor may have been closed and reused for another
+        // timer.
         let name = Name::Descriptor(int(descriptor));
         if let Some(position) = self.find_timer(call, name) {
             self.timers.remove(position);
@@ -257,7 +261,7 @@ impl Tracer {
     }
 }
 
-/// Makes a `timerfd` readable. The kernel does that in an interrupt, so this waits for it.
+/// Makes a `timerfd` expire, and waits until it is readable, because the kernel fires it asynchronously.
 fn expire(file: &OwnedFd) -> Result<(), Errno> {
     sys::set_timer_file(file, true)?;
     while poll(&mut [PollFd::new(file.as_fd(), PollFlags::POLLIN)], PollTimeout::NONE) == Err(Errno::EINTR) {}

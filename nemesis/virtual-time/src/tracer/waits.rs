@@ -11,7 +11,7 @@ use super::polling::FileWait;
 use crate::scheduler::{Time, Wakeup};
 
 pub(super) enum Wait {
-    /// The thread's next turn. Its call hasn't been handled yet.
+    /// The thread was descheduled before its call was handled, and waits to run again.
     Turn,
     Yield,
     /// The end of a sleep. If a signal interrupts it, the remaining time is written to `remainder`.
@@ -20,23 +20,24 @@ pub(super) enum Wait {
         remainder: u64,
     },
     Futex,
-    /// The disk, for a sync or a synchronous write. It holds the call's file, whose descriptor may be closed
-    /// meanwhile.
+    /// The completion of a sync or synchronous write. Holds a duplicate of the file's descriptor, because the
+    /// program may close its own in the meantime.
     Sync(Option<OwnedFd>),
     Files(FileWait),
     /// The end of a child process.
     Child,
-    /// A signal. `blocked` replaces the mask of the thread, and the call takes the `awaited` signals itself.
+    /// A signal. `blocked` is the signal mask during the wait, and `awaited` is the set that
+    /// `rt_sigtimedwait` accepts.
     Signal {
         blocked: Option<u64>,
         awaited: u64,
     },
-    /// The end of the other threads of its process.
+    /// The exit of all other threads, which an exiting main thread waits for.
     LastThread,
 }
 
 impl Wait {
-    /// The mask that replaces the thread's own during this wait.
+    /// Returns the temporary signal mask for this wait, if the call installs one.
     pub(super) fn blocked_signals(&self) -> Option<u64> {
         match self {
             Wait::Signal { blocked, .. } => *blocked,

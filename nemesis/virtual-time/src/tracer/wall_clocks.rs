@@ -13,7 +13,7 @@ use crate::scheduler::{ThreadId, Time};
 /// The wall clock of a host.
 #[derive(Default)]
 pub(super) struct WallClock {
-    /// The number of nanoseconds by which it is ahead.
+    /// The number of nanoseconds by which the clock is ahead.
     offset: i64,
     wrong_readings: u64,
 }
@@ -25,7 +25,8 @@ impl Tracer {
         clock.map_or(0, |clock| clock.offset)
     }
 
-    /// Returns what a clock of this process would have shown at the time 0.
+    /// Returns the value to add to the virtual time to get a process's reading of `clock`, including any
+    /// skew.
     pub(super) fn origin_for(&self, process: ThreadId, clock: i32) -> Time {
         let offset = if is_wall_clock(clock) { self.clock_offset(process) } else { 0 };
         origin(clock).saturating_add_signed(offset)

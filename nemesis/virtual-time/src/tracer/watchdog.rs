@@ -16,7 +16,7 @@ use crate::sys;
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 /// One second, in the 10 ms ticks that the kernel uses to report CPU time.
 const MAX_CPU_TICKS: u64 = 100;
-/// The number of checks that may find the thread asleep.
+/// A thread is interrupted once this many checks have found it blocked in the kernel.
 const MAX_SLEEPING_CHECKS: u32 = 4;
 
 /// The period from resuming a thread until its next stop.
@@ -32,11 +32,11 @@ type Current = Arc<Mutex<Option<Stretch>>>;
 pub(super) struct Watchdog {
     current: Current,
     stretches: u64,
-    /// Dropping it ends the watchdog's thread.
+    /// Dropping this sender stops the watchdog's thread.
     _alive: mpsc::Sender<()>,
 }
 
-/// The thread is watched until this is dropped.
+/// A guard that keeps the watchdog monitoring the running thread until it is dropped.
 pub(super) struct Watch(Current);
 
 impl Watchdog {
@@ -64,7 +64,8 @@ impl Drop for Watch {
 
 fn patrol(current: &Current, dropped: &mpsc::Receiver<()>) {
     let mut watched = None;
-    let (mut first_ticks, mut sleeping_checks) = (0, 0);
+    let mut first_ticks = 0;
+    let mut sleeping_checks = 0;
     while dropped.recv_timeout(CHECK_INTERVAL) == Err(RecvTimeoutError::Timeout) {
         // The lock is held until the signal is sent, so the tracer cannot go on to another thread meanwhile.
         let current = current.lock().unwrap_or_else(PoisonError::into_inner);
@@ -72,7 +73,8 @@ fn patrol(current: &Current, dropped: &mpsc::Receiver<()>) {
         let Some((is_sleeping, ticks)) = activity(stretch) else { continue };
         if watched != Some(stretch) {
             watched = Some(stretch);
-            (first_ticks, sleeping_checks) = (ticks, 0);
+            first_ticks = ticks;
+            sleeping_checks = 0;
         }
         sleeping_checks += u32::from(is_sleeping);
         if ticks.saturating_sub(first_ticks) >= MAX_CPU_TICKS || sleeping_checks >= MAX_SLEEPING_CHECKS {
@@ -82,11 +84,11 @@ fn patrol(current: &Current, dropped: &mpsc::Receiver<()>) {
     }
 }
 
-/// Whether the thread sleeps, and the CPU time that its own code has used. Time in the kernel doesn't count,
-/// because it depends on whether the program's pages are cached.
+/// Returns whether the thread is sleeping, and its user CPU time in ticks. System time is left out, because
+/// it depends on whether the program's pages are cached.
 fn activity(Stretch { process, thread, .. }: Stretch) -> Option<(bool, u64)> {
     let status = fs::read_to_string(format!("/proc/{process}/task/{thread}/stat")).ok()?;
-    // The fields after the name, which may contain anything. See proc_pid_stat(5).
+    // Skip past the program's name, which may contain spaces and parentheses. See `proc_pid_stat(5)`.
     let fields: Vec<&str> = status.rsplit_once(')')?.1.split_whitespace().collect();
     Some((*fields.first()? == "S", fields.get(11)?.parse().ok()?))
 }

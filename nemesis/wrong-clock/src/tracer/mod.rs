@@ -67,14 +67,15 @@ fn receive(socket: &mut UnixStream) -> io::Result<i32> {
 struct Tracer {
     clock: PathBuf,
     scope: Scope,
-    /// The processes that are mapping the clock.
+    /// The processes that are between `Patch::begin` and `Patch::finish`.
     unfinished: BTreeMap<Pid, Patch>,
 }
 
 impl Tracer {
-    /// Runs in a grandchild of the helper, since the program may wait for all of its children.
+    /// Forks again and runs the tracer in the orphaned grandchild. As a direct child, the tracer would hang a
+    /// program that waits for all of its children.
     fn run_as_orphan(mut self, helper: Pid, mut to_helper: UnixStream) -> io::Result<()> {
-        // A signal to the group is meant for the program.
+        // Block all signals, because those sent to the shared process group are meant for the program.
         SigSet::all().thread_block()?;
         env::set_current_dir("/")?;
         if sys::fork()?.is_parent() {
@@ -94,7 +95,8 @@ impl Tracer {
 
         loop {
             match sys::wait() {
-                // This fails only for a thread that was killed meanwhile, and its end is reported next.
+                // Ignore errors. They only occur if the thread was just killed, and a later wait reports its
+                // exit.
                 Ok((thread, status)) => self.handle(thread, status).unwrap_or_default(),
                 Err(Errno::EINTR) => {}
                 Err(Errno::ECHILD) => return Ok(()),
@@ -112,7 +114,8 @@ impl Tracer {
         }
         match (status >> 16, libc::WSTOPSIG(status)) {
             (libc::PTRACE_EVENT_EXEC, _) => report(self.begin_patch(thread)),
-            // A program that is being patched has not run yet, so the trap is that of the stub.
+            // This trap means that the injected code has mapped the clock file. It can't come from the
+            // program, which hasn't started yet.
             (NO_EVENT, libc::SIGTRAP) if let Some(patch) = self.unfinished.remove(&thread) => {
                 report(patch.finish());
             }

@@ -34,7 +34,7 @@ const CALLED: [(&str, u64); 2] =
 /// The stack space reserved for the `MAP_CLOCK` stub, in bytes.
 const STUB_STACK: u64 = 128;
 
-/// A process that is mapping the clock.
+/// A patch in progress, for a process that is running injected code to map the clock file.
 pub(super) struct Patch {
     process: Pid,
     memory: File,
@@ -48,8 +48,8 @@ pub(super) struct Patch {
 }
 
 impl Patch {
-    /// Copies the stubs into a process that is stopped at `exec`. When it continues, it maps the clock and
-    /// traps.
+    /// Copies the stubs into a process that is stopped at `exec`. When the process is resumed, it maps the
+    /// clock file and raises SIGTRAP.
     pub(super) fn begin(process: Pid, clock: &Path) -> io::Result<Patch> {
         let memory = File::options().read(true).write(true).open(format!("/proc/{process}/mem"));
         let memory = memory.map_err(cannot("open its memory"))?;
@@ -68,7 +68,8 @@ impl Patch {
             memory.write_all_at(&(base + symbol.value).to_ne_bytes(), base + stubs_offset + position)?;
         }
 
-        // The kernel sets the result of `exec` only after this stop.
+        // Save the registers to restore later. Set `rax` to 0, because the kernel only stores the result of
+        // `exec` after this stop.
         let start = user_regs_struct { rax: 0, ..ptrace::getregs(process)? };
         let path = [clock.as_os_str().as_bytes(), b"\0"].concat();
         let path_address = start.rsp - STUB_STACK - path.len() as u64;
@@ -79,7 +80,8 @@ impl Patch {
         Ok(Patch { process, memory, vdso, base, stubs_offset, start })
     }
 
-    /// Points the symbols at the stubs, once the process has trapped. When it continues, its program starts.
+    /// Points the vDSO's symbols at the stubs, once the process has mapped the clock file and trapped. When
+    /// the process is resumed, its program starts.
     pub(super) fn finish(self) -> io::Result<()> {
         let Patch { process, memory, vdso, base, stubs_offset, start } = self;
         let mapped = ptrace::getregs(process)?.rax;

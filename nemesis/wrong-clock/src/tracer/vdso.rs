@@ -21,7 +21,7 @@ pub(super) struct Vdso {
 
 pub(super) struct Symbol {
     name: String,
-    /// The position of the function.
+    /// The function's offset in the vDSO.
     pub(super) value: u64,
     /// The file offset of `value` itself, within the symbol table.
     pub(super) value_position: u64,
@@ -36,7 +36,7 @@ struct Section {
 }
 
 impl Vdso {
-    /// None unless the image is a 64-bit ELF file with symbols.
+    /// Parses a vDSO image. Returns `None` unless it is a 64-bit ELF file with dynamic symbols.
     pub(super) fn parse(image: &[u8]) -> Option<Vdso> {
         if !image.starts_with(MAGIC) {
             return None;
@@ -69,7 +69,7 @@ impl Vdso {
         (position >= self.used).then_some(position as u64)
     }
 
-    /// The symbols of a function. It is exported with and without a prefix.
+    /// Returns the symbols for a function, which is exported both as `name` and as `__vdso_name`.
     pub(super) fn symbols(&self, name: &str) -> impl Iterator<Item = &Symbol> {
         self.symbols.iter().filter(move |symbol| symbol.name.trim_start_matches("__vdso_") == name)
     }

@@ -26,7 +26,7 @@ const NAME: &str = "eth0";
 const NETMASK: Ipv4Addr = Ipv4Addr::new(255, 255, 255, 0);
 
 pub(in crate::tracer) struct Interface {
-    /// The interface exists while this is open.
+    /// The TAP device. Closing it removes the interface.
     _device: OwnedFd,
     control: OwnedFd,
     address: Option<Ipv4Addr>,
@@ -34,8 +34,8 @@ pub(in crate::tracer) struct Interface {
 
 impl Interface {
     pub(in crate::tracer) fn create() -> io::Result<Interface> {
-        // Sockets for IPv6 are rejected, so no interface should have such an address. The kernel may not have
-        // IPv6.
+        // Disable IPv6 addresses, because the tracer rejects IPv6 sockets. Ignore errors, since the kernel
+        // may lack IPv6.
         let _ = fs::write("/proc/sys/net/ipv6/conf/all/disable_ipv6", "1");
 
         let device = open("/dev/net/tun", OFlag::O_RDWR | OFlag::O_CLOEXEC, Mode::empty())?;
@@ -46,7 +46,7 @@ impl Interface {
             &(libc::IFF_TAP | libc::IFF_NO_PI).to_le_bytes(),
         )?;
         let control = socket::socket(AddressFamily::Inet, SockType::Datagram, SockFlag::SOCK_CLOEXEC, None)?;
-        // ARP would fail after a timeout in real time.
+        // Bring both interfaces up. Disable ARP, whose timeouts run in real time.
         for (name, flags) in
             [("lo", libc::IFF_UP), (NAME, libc::IFF_UP | libc::IFF_MULTICAST | libc::IFF_NOARP)]
         {
@@ -87,7 +87,8 @@ impl Tracer {
         Ok(Reply::Kernel)
     }
 
-    /// Prepares the interface for a call on this file, if it is a netlink or UDP socket.
+    /// Gives `eth0` the calling host's address if `file` is a netlink or UDP socket, which could reveal that
+    /// address.
     pub(super) fn show_interface(&mut self, call: &Call, file: &OwnedFd) -> Result<(), Errno> {
         if matches!(family_of(file), Some(AddressFamily::Inet | AddressFamily::Netlink)) {
             self.query_interfaces(call)?;
@@ -95,7 +96,8 @@ impl Tracer {
         Ok(())
     }
 
-    /// Prepares a transfer on a file that is not a TCP socket.
+    /// Prepares a read or write on a file that isn't a TCP socket. For UDP and netlink, gives `eth0` the
+    /// calling host's address. UDP is also recorded as an unsupported feature.
     pub(super) fn use_other_socket(&mut self, call: &Call, file: &OwnedFd) -> Result<(), Errno> {
         match family_of(file) {
             Some(AddressFamily::Inet) => self.note_lack(call.process, "UDP"),

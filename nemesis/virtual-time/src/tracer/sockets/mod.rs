@@ -45,7 +45,7 @@ fn has_ended(file: &OwnedFd) -> Result<bool, Errno> {
 /// Returns the pending error of a socket, and clears it.
 fn take_error(socket: &mut Socket, file: &OwnedFd) -> Option<Errno> {
     let error = socket.error.take()?;
-    // The Unix socket has the same error, and must not report it a second time.
+    // Clear the underlying Unix socket's error too, so that it isn't reported twice.
     let _ = getsockopt(file, sockopt::SocketError);
     Some(error)
 }
@@ -83,12 +83,13 @@ fn write_sized(call: &Call, buffer: u64, length: u64, bytes: &[u8]) -> Result<()
 }
 
 impl Tracer {
-    /// A TCP socket by its inode. None for any other file.
+    /// Returns the emulated TCP socket with this inode, if there is one.
     pub(super) fn tcp_socket(&mut self, id: SocketId) -> Option<&mut Socket> {
         self.hosts.as_mut()?.network.socket(id)
     }
 
-    /// The TCP socket that the first argument of a call names. None for any other file.
+    /// Returns the inode and a duplicate of the descriptor in a call's first argument, or `None` if it isn't
+    /// a TCP socket.
     fn socket_of(&mut self, call: &Call) -> Result<Option<(SocketId, OwnedFd)>, Errno> {
         let file = self.copy_descriptor(call, int(call.arguments()[0]))?;
         let status = fstat(&file)?;
@@ -101,10 +102,11 @@ impl Tracer {
         let [family, kind, ..] = call.arguments().map(int);
         let is_stream = kind & !(libc::SOCK_NONBLOCK | libc::SOCK_CLOEXEC) == libc::SOCK_STREAM;
         match family {
-            // libc opens local sockets to look up users, which does no harm.
+            // Outside a cluster, IP sockets are real and therefore nondeterministic. Other sockets aren't
+            // counted, because libc opens them just to look up users.
             libc::AF_INET | libc::AF_INET6 if self.hosts.is_none() => self.count_leak("socket"),
             _ if self.hosts.is_none() => {}
-            // The kernel doesn't know the virtual hosts' addresses, so a program that asked would find none.
+            // Without the emulated `eth0`, reject netlink, which would list no address for the virtual host.
             libc::AF_NETLINK if self.hosts().interface.is_none() => {
                 return self.refuse(call, "a list of network interfaces", Errno::EAFNOSUPPORT);
             }
@@ -164,7 +166,8 @@ impl Tracer {
         if matches!(socket.state, State::Connected(_)) && std::mem::take(&mut socket.has_unreported_connect) {
             return SUCCESS;
         }
-        // A Unix socket can only be connected once. Leaving it untouched lets the program try again.
+        // If nothing is listening, fail a blocking `connect` without touching the underlying Unix socket.
+        // That socket can only be connected once, and the program may want to retry.
         if !never_waits && self.hosts().network.would_refuse(id, address)? {
             return Err(Errno::ECONNREFUSED);
         }
@@ -205,7 +208,8 @@ impl Tracer {
         let [_, message, third, flags, address, length] = call.arguments();
         match call.number() {
             libc::SYS_connect => SUCCESS,
-            // The kernel would write the address of a Unix socket.
+            // Pass a null address buffer, so that the kernel doesn't write a Unix address. `add_accepted`
+            // writes the TCP address.
             libc::SYS_accept | libc::SYS_accept4 if is_tcp => {
                 self.follow(call, user_regs_struct { rsi: 0, ..call.registers() }, Return::Accepted(id))
             }
@@ -217,7 +221,7 @@ impl Tracer {
             libc::SYS_recvfrom if self.must_wait_for_all(call, &file, third, flags)? => {
                 self.try_again_soon(call)
             }
-            // TCP reports no sender.
+            // Hide the Unix socket's sender address, because TCP doesn't report one.
             libc::SYS_recvfrom if is_tcp && address != 0 => self.follow(
                 call,
                 user_regs_struct { r8: 0, r9: 0, ..call.registers() },
@@ -284,7 +288,8 @@ impl Tracer {
                 return Ok(Reply::Value(bytes.len() as u64));
             }
         }
-        // TCP ignores the address of a receiver, but a Unix socket would reject it.
+        // Remove the destination address from `sendto`. TCP ignores it, but the underlying Unix socket would
+        // reject it.
         let mut registers = call.registers();
         if is_tcp && call.number() == libc::SYS_sendto {
             registers.r8 = 0;
@@ -345,8 +350,8 @@ impl Tracer {
         let Some(hosts) = &mut self.hosts else { return Ok(()) };
         hosts.network.exchange(self.scheduler.now())?;
         for (id, _other_side) in hosts.network.take_resets() {
-            // A Unix socket only reports `POLLERR` if its other side is closed with unread bytes, so send it
-            // one.
+            // Write one byte from the program's socket before `_other_side` is dropped. A Unix socket only
+            // reports `POLLERR` if its peer is closed with unread data.
             let (process, descriptor) = hosts.network.socket(id).expect("sockets are never forgotten").owner;
             if let Some(owner) = self.members.iter().find(|member| member.id == process)
                 && let Ok(file) = sys::copy_descriptor(&owner.handle, descriptor)

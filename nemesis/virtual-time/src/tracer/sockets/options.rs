@@ -9,9 +9,9 @@ use crate::network::State;
 use crate::tracer::Tracer;
 use crate::tracer::call::{Answer, Call, Reply, SUCCESS, int, size};
 
-/// The most bytes of an option that are kept.
+/// The maximum stored size of an option's value, in bytes.
 const MAX_OPTION: usize = 64;
-/// The options that work on a Unix socket as on a TCP socket.
+/// The options that are passed to the kernel, because they work the same on the underlying Unix socket.
 const KERNEL_OPTIONS: [i32; 4] = [libc::SO_ACCEPTCONN, libc::SO_RCVTIMEO, libc::SO_SNDTIMEO, libc::SO_TYPE];
 const SEGMENT_SIZE: i32 = 1460;
 
@@ -57,7 +57,7 @@ fn is_for_kernel((level, name): (i32, i32)) -> bool {
     level == libc::SOL_SOCKET && KERNEL_OPTIONS.contains(&name)
 }
 
-/// Returns a `tcp_info` with the state of a socket, and the figures of an idle connection.
+/// Returns a `tcp_info` with the socket's state and segment size. All other fields are zero.
 fn tcp_info(state: &State) -> [u8; size_of::<libc::tcp_info>()] {
     let mut info = [0; size_of::<libc::tcp_info>()];
     // These are the kernel's numbers for the states of TCP.

@@ -1,7 +1,7 @@
-//! Follows the calls that change names and lengths of files.
+//! Tracks the calls that create, remove, rename or resize files.
 //!
-//! The kernel executes them. Afterwards, the tracer finds out which files they concerned, updates their
-//! timestamps, and tells the [disks](crate::Disks).
+//! The kernel executes them. Afterwards, the tracer updates the virtual timestamps of the affected files, and
+//! records the change in the [crash model](crate::Disks).
 
 use std::ffi::OsString;
 use std::fs;
@@ -57,7 +57,8 @@ pub(in crate::tracer) fn changes_files(call: &Call) -> bool {
     change_of(call).is_some()
 }
 
-/// Returns a path under `/proc` at which the tracer finds a program's file. Each node has its own mounts.
+/// Returns a path through which the tracer can reach the file in a call's argument. The path goes through
+/// `/proc`, because each node has its own mounts.
 fn locate(call: &Call, argument: Argument) -> Option<PathBuf> {
     let arguments = call.arguments();
     let (directory, path) = match argument {
@@ -88,7 +89,8 @@ impl Tracer {
         self.follow(call, call.registers(), Return::FileChange)
     }
 
-    /// Notes a shared mapping through which the program can change a file.
+    /// Handles a shared `mmap`. If it is writable, records that the file can now change without a system
+    /// call.
     #[expect(clippy::unnecessary_wraps, reason = "all handlers have one signature")]
     pub(in crate::tracer) fn map_file(&mut self, call: &Call) -> Answer {
         let [_, _, protection, _, descriptor, _] = call.arguments();
@@ -108,7 +110,8 @@ impl Tracer {
         stat(path).ok().filter(|status| status.st_dev == self.hosts().device)
     }
 
-    /// Returns the directory and the name of a path on the cluster's own file system.
+    /// Returns the status of a path's parent directory and its file name, if the directory is on the
+    /// cluster's tmpfs.
     fn own_name(&mut self, path: &Path) -> Option<(FileStat, OsString)> {
         Some((self.own_file(path.parent()?)?, path.file_name()?.to_owned()))
     }
@@ -117,7 +120,7 @@ impl Tracer {
     pub(in crate::tracer) fn record_file_change(&mut self, call: &Call, result: i32) {
         let [_, mode, offset, length, flags, _] = call.arguments();
         let locate = |argument| locate(call, argument).unwrap_or_default();
-        match change_of(call).expect("only such a call is followed") {
+        match change_of(call).expect("the call changes a file") {
             Change::Open => self.record_open(call, result),
             Change::Name(name) => self.record_name(call, &locate(name)),
             Change::Rename(from, to) => {

@@ -1,4 +1,4 @@
-//! File locks.
+//! Emulates blocking file locks (`flock` and `fcntl`).
 
 use nix::libc::{self, user_regs_struct};
 
@@ -6,12 +6,13 @@ use crate::tracer::Tracer;
 use crate::tracer::call::{Answer, Call, Reply, int};
 use crate::tracer::returns::Return;
 
-/// The commands of `fcntl` that wait for a lock, each with the one that does not.
+/// Pairs of a blocking `fcntl` lock command and its nonblocking equivalent.
 pub(in crate::tracer) const LOCK_COMMANDS: [(i32, i32); 2] =
     [(libc::F_SETLKW, libc::F_SETLK), (libc::F_OFD_SETLKW, libc::F_OFD_SETLK)];
 
 impl Tracer {
-    /// Turns a wait for a lock into attempts, since its holder cannot run while this thread is in the kernel.
+    /// Turns a blocking lock call into repeated nonblocking attempts. Blocking in the kernel would deadlock,
+    /// because the lock's holder can't run in the meantime.
     pub(in crate::tracer) fn lock(&mut self, call: &Call) -> Answer {
         let command = int(call.arguments()[1]);
         let attempt = if call.number() == libc::SYS_flock {

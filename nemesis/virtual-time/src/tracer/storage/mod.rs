@@ -18,8 +18,8 @@ use super::call::{Answer, Call, Reply};
 use crate::cluster::FILES;
 
 impl Tracer {
-    /// Answers a call that must not take time, because the number of such calls depends on the machine. For
-    /// example, a longer `PATH` makes a shell look at more files. Returns `None` for all other calls.
+    /// Handles the calls that must take no virtual time, because their number depends on the machine. For
+    /// example, a longer `PATH` makes a shell `stat` more files. Returns `None` for all other calls.
     pub(super) fn answer_for_free(&mut self, call: &Call) -> Option<Answer> {
         let device = self.hosts.as_ref()?.device;
         let [first, second, ..] = call.arguments();
@@ -35,14 +35,16 @@ impl Tracer {
                 let is_foreign = status.st_mode & libc::S_IFMT == libc::S_IFREG && status.st_dev != device;
                 return is_foreign.then_some(Ok(Reply::Kernel));
             }
-            // The first host prepares the nodes' directories, in a way that depends on the working directory.
+            // The test harness's file changes take no time, because the way it sets up the nodes' directories
+            // depends on the working directory.
             _ if changes_files(call) && !self.is_on_node(call.process) => return Some(Ok(Reply::Kernel)),
             _ => return None,
         };
 
         let path = call.read_path(path).ok()?;
         if path.as_os_str().as_bytes().starts_with(b"/tmp") {
-            // This is either a node's own file, which needs a virtual time, or a file of the user's project.
+            // A path in `/tmp` may be a node's file or part of the user's project. Use `Tracer::stat`, which
+            // gives only the node's file virtual timestamps.
             return Some(self.stat(call));
         }
         let is_foreign = path.is_absolute() && !path.starts_with(FILES);

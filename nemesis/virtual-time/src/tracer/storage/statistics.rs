@@ -25,7 +25,8 @@ const RESIDENT_KB: &str = "16384";
 /// Rewrites the contents of a file.
 type Rewrite = fn(&str) -> String;
 
-/// The inode and the rewritten contents of the latest file. Programs read a long file in many small pieces.
+/// Caches the inode and rewritten contents of the last `/proc` file that was read, because programs read a
+/// long file in many small pieces.
 #[derive(Default)]
 pub(in crate::tracer) struct Statistics(Option<(ino_t, String)>);
 
@@ -111,8 +112,8 @@ fn zero_counters(text: &str) -> String {
     zeroed
 }
 
-/// Lets the idle time in `/proc/stat` follow the clock, because programs divide by the ticks between two
-/// samples.
+/// Rewrites `/proc/stat` so that all cores are idle. The idle time advances with the virtual clock, because
+/// programs divide by the ticks between two samples.
 fn idle_cores(text: &str, now: Time) -> String {
     let idle = (origin(libc::CLOCK_MONOTONIC) + now) / TICK;
     let booted = (origin(libc::CLOCK_REALTIME) - origin(libc::CLOCK_MONOTONIC)) / SECOND;
@@ -126,7 +127,7 @@ fn idle_cores(text: &str, now: Time) -> String {
     text.split_inclusive('\n').map(rewrite).collect()
 }
 
-/// Describes a machine whose memory is all free, as `sysinfo` does.
+/// Rewrites `/proc/meminfo` so that all memory is free, matching the emulated `sysinfo`.
 fn free_memory(text: &str) -> String {
     let total = text.split_whitespace().nth(1).unwrap_or("0");
     replace_values(text, |key| match key {
@@ -146,16 +147,16 @@ fn process_status(text: &str) -> String {
     })
 }
 
-/// Keeps the address and size of each mapping, but not which of its pages are resident.
+/// Rewrites `/proc/PID/smaps`. Keeps each mapping's address and size, and zeroes its page counters.
 fn mappings(text: &str) -> String {
     const COUNTERS: [&str; 9] =
         ["Rss", "Pss", "Shared", "Private", "Referenced", "Anon", "File", "Lazy", "Swap"];
     replace_values(text, |key| COUNTERS.iter().any(|prefix| key.starts_with(prefix)).then_some("0"))
 }
 
-/// The field numbers are from `proc_pid_stat(5)`.
+/// Replaces the varying counters in `/proc/PID/stat`. The field numbers are from `proc_pid_stat(5)`.
 fn process_stat(text: &str) -> String {
-    // The second field is the program's name, which may contain anything.
+    // Split after the second field, the program's name, which may contain spaces and parentheses.
     let Some((start, from_third)) = text.rsplit_once(") ") else { return text.to_owned() };
     let fields = replace_fields(from_third, " ", |field| match field + 2 {
         // Page faults, CPU time, the start time, the core, and I/O delays.
@@ -166,13 +167,15 @@ fn process_stat(text: &str) -> String {
     format!("{start}) {fields}")
 }
 
-/// Replaces fields of a single line by their number, which starts at 1.
+/// Rewrites a line of fields. `replacement` maps a field's number, starting at 1, to its new value, or to
+/// `None` to keep it.
 fn replace_fields(line: &str, separator: &str, replacement: fn(usize) -> Option<&'static str>) -> String {
     let fields = line.split(separator).zip(1..).map(|(field, number)| replacement(number).unwrap_or(field));
     fields.collect::<Vec<_>>().join(separator)
 }
 
-/// Replaces values in lines such as `MemFree: 100 kB` by their key.
+/// Rewrites lines such as `MemFree: 100 kB`. `replacement` maps a key to its new value, or to `None` to keep
+/// the line.
 fn replace_values<'a>(text: &str, replacement: impl Fn(&str) -> Option<&'a str>) -> String {
     let replace = |line: &str| {
         let (key, rest) = line.split_once(':')?;

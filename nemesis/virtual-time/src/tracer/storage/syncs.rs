@@ -20,7 +20,7 @@ use crate::tracer::clocks::MILLISECOND;
 use crate::tracer::returns::Return;
 use crate::tracer::waits::Wait;
 
-/// How often a held sync checks whether it may complete.
+/// How often a sync that is blocked by `Disks::hold_syncs` checks whether it may complete.
 const HOLD_INTERVAL: Time = 10 * MILLISECOND;
 
 /// Returns the flags of a file, together with the flags that `pwritev2` adds for one write.
@@ -35,7 +35,7 @@ fn write_flags(call: &Call, file: &OwnedFd) -> Result<i32, Errno> {
     Ok(added.fold(fcntl(file, FcntlArg::F_GETFL)?, |flags, (_, flag)| flags | flag))
 }
 
-/// Returns the inode and the bytes of each file on this device that an `msync` covers.
+/// Returns the inode and byte range of each file on `device` that an `msync` call covers.
 fn mapped_ranges(call: &Call, device: libc::dev_t) -> Vec<(u64, Range<u64>)> {
     let [start, length, ..] = call.arguments();
     let device = format!("{:02x}:{:02x}", major(device), minor(device));
@@ -126,7 +126,8 @@ impl Tracer {
         Ok(Reply::Wait(Wait::Sync(file)))
     }
 
-    /// Completes a sync or a synchronous write whose time has passed.
+    /// Completes a sync or synchronous write after its simulated latency. Keeps it waiting if the host's
+    /// syncs are blocked.
     pub(in crate::tracer) fn end_sync(&mut self, call: &Call, file: Option<OwnedFd>) -> Answer {
         let host = self.member(call.process).host;
         if self.hosts().disks.is_held(host) {
@@ -147,7 +148,7 @@ impl Tracer {
             (_, None) => {
                 for (file, bytes) in mapped_ranges(call, device) {
                     disks.record(|mirror| {
-                        // The mapping may have become writable only through `mprotect`.
+                        // Register the mapping now. If `mprotect` made it writable, it was missed at `mmap`.
                         mirror.on_map(file);
                         mirror.sync(file, Some(bytes.clone()), true)
                     });

@@ -1,7 +1,8 @@
-//! The timestamps of a cluster's files.
+//! Gives a cluster's files virtual timestamps.
 //!
-//! A file has the time of its last change, or else the time at which it was first looked at. The kernel's own
-//! times can't even tell whether a file has changed, since they advance in steps of real time.
+//! A file's timestamp is the virtual time of its last change, or of its first `stat` if no change was seen.
+//! The kernel's timestamps can't be used to detect changes, because they advance in coarse steps of real
+//! time.
 #![expect(clippy::disallowed_types, clippy::disallowed_methods, reason = "it must recognize real times")]
 
 use std::mem::offset_of;
@@ -17,7 +18,7 @@ use crate::tracer::call::{Answer, Call};
 use crate::tracer::clocks::{NANOSECOND, write_time};
 use crate::tracer::returns::Return;
 
-/// Where the four times are in a `statx`, and the three in a `stat`.
+/// The offsets of the timestamps in a `statx`.
 const STATX_TIMES: [usize; 4] = [
     offset_of!(libc::statx, stx_atime),
     offset_of!(libc::statx, stx_btime),
@@ -26,7 +27,8 @@ const STATX_TIMES: [usize; 4] = [
 ];
 const STAT_TIMES: [usize; 3] =
     [offset_of!(libc::stat, st_atime), offset_of!(libc::stat, st_ctime), offset_of!(libc::stat, st_mtime)];
-/// A time that is further from the real time of the run was set by a program, and stays.
+/// A timestamp within this margin of the run's real time span is assumed to come from the kernel, and is
+/// replaced. Other timestamps were set explicitly by a program, and are kept.
 const MARGIN: Duration = Duration::from_secs(2);
 
 impl Tracer {
@@ -46,7 +48,7 @@ impl Tracer {
         self.origin_for(process, libc::CLOCK_REALTIME) + self.scheduler.now()
     }
 
-    /// Replaces the times in the description that a call has returned.
+    /// Replaces the real timestamps in the result of a `stat` or `statx` call with virtual times.
     pub(in crate::tracer) fn write_file_times(&mut self, call: &Call) -> Result<(), Errno> {
         let [_, second, third, _, fifth, _] = call.arguments();
         let word =
